@@ -22,10 +22,10 @@ from tidings.cli.applications.procfile import Procfile
 from tidings.cli.applications.wrappers import advice_on
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
-from tidings.testing.trouble.cluster import instances
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.supervision import deployment, sources
+from tidings.trouble.cluster import instances
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.supervision import deployment, sources
 
 PYTHON = shlex.quote(sys.executable)
 

@@ -14,6 +14,8 @@ def test_serve_command_imports_no_optional_modules() -> None:
     assert "tidings.kafka.handlers.produce" in modules
     optional = {
         "tidings.kafka.metrics.service",
+        "tidings.testing",
+        "tidings.trouble",
         "starlette",
         "tomllib",
     }

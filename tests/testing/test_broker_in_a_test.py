@@ -250,7 +250,7 @@ def test_corrupt_data_directory_stops_broker_with_cause(
             "    async with tidings.open('memory:') as log: await log.create_topic('news')\n"
             "asyncio.run(main())"
         ),
-        "import tidings.testing.trouble.kinds",
+        "import tidings.trouble.kinds",
     ],
     ids=["broker", "library", "pytest plugin"],
 )

@@ -23,7 +23,7 @@ from tidings.protocol.wire.schema import Entity
 from tidings.testing import broker
 from tidings.testing.faults import Faults
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.wire.error_responses import _SHAPES
+from tidings.trouble.wire.error_responses import _SHAPES
 
 pytestmark = pytest.mark.real
 

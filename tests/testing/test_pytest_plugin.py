@@ -142,7 +142,7 @@ def test_plugin_works_with_an_old_pytest_or_stays_out_of_its_way(tmp_path, versi
 def test_documentation_examples_pass(tmp_path: Path) -> None:
     text = "".join(guide.read_text() for guide in GUIDES)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
-    # tests/testing/trouble runs the examples that are meant for trouble.
+    # tests/trouble runs the examples that are meant for trouble.
     tests = [b for b in blocks if "\ndef test_" in b and not re.search("kafka_trouble|autouse", b)]
     assert len(tests) >= 4
     assert f"{len(tests)} passed" in run_pytest(tmp_path, "\n".join(tests))

@@ -3,7 +3,7 @@
 A command is imported only when it is used, so that a challenge node starts quickly.
 
 - The commands are in a package for each section of the help: `broker`, `applications`, `records`,
-  `administration`, `operations` and `glomers`.
+  `administration`, `operations` and `challenge`. `sim` runs the simulator.
 - `settings` resolves the broker's settings, and `logs` configures logging.
 - Clients share `client_options` (`--broker` and error handling), `security_options` (TLS and
   logins), `positions`, `confirmation` and `completion`. Commands that judge runs share `options`

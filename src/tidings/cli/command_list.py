@@ -15,11 +15,11 @@ SECTIONS = {
 
 COMMANDS = sorted(name for names in SECTIONS.values() for name in names)
 
-_PACKAGES = ("broker", "applications", "records", "administration", "operations", "glomers")
+_PACKAGES = ("broker", "applications", "records", "administration", "operations", "challenge")
 """The package of each section."""
 
-_MODULES = {"check": "challenge", "trouble": "trouble.command"}
-"""The modules that are not named after their command."""
+_MODULES = {"check": "challenge.challenge", "sim": "sim", "trouble": "applications.trouble.command"}
+"""The modules that are not named after their command, or are not in their section's package."""
 
 _SYNONYMS = {
     "serve": ("start", "up", "server", "broker", "dev"),
@@ -55,7 +55,7 @@ def module_of(name: str) -> str:
     """Return the module that defines a command, relative to `tidings.cli`."""
     sections = zip(_PACKAGES, SECTIONS.values(), strict=True)
     package = next(package for package, names in sections if name in names)
-    return f"{package}.{_MODULES.get(name, name)}"
+    return _MODULES.get(name, f"{package}.{name}")
 
 
 def unknown_command(name: str) -> str:

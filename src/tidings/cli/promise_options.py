@@ -9,10 +9,10 @@ import click
 
 from tidings.cli.output import say, say_text
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.history import What, load_events
-from tidings.testing.trouble.promises import Promise, judge, promise, promise_of_json
-from tidings.testing.trouble.promises.judge import topics_with
-from tidings.testing.trouble.report import write_report
+from tidings.trouble.history import What, load_events
+from tidings.trouble.promises import Promise, judge, promise, promise_of_json
+from tidings.trouble.promises.judge import topics_with
+from tidings.trouble.report import write_report
 
 KEPT = 0
 BROKEN = 1

@@ -4,11 +4,8 @@
 the hooks in `pytest_promises`. The broker runs in `broker_thread`. `quarantine` keeps out clients
 of earlier tests, `schema_registry` serves its schemas, and `reset_endpoint` empties it over HTTP.
 `faults` and `full_disk` let a test inject faults. `security` manages users and their client
-settings, and `authority` issues `certificates` and tokens.
-
-**Tests of applications.** `trouble` injects the faults of real clusters, from a seed.
-`environment` names the variables in which an application finds its broker. `judging` waits for an
-application and judges its promises.
+settings, and `authority` issues certificates and tokens. The faults of real clusters, and the
+judge of an application's promises, come from `tidings.trouble`.
 
 **Tests of stores**: the suites in `contract`.
 

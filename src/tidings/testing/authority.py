@@ -10,7 +10,7 @@ from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet
 
 from tidings.ports import Clock
-from tidings.testing.certificates import CertificateAuthority
+from tidings.protocol.security.certificate_authority import CertificateAuthority
 
 TOKEN_LIFETIME_S = 3600
 

@@ -39,20 +39,18 @@ from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
 from tidings.system.loopback import ServerSocket, sockets_of
-from tidings.testing.environment import reachable_host
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.reset_endpoint import ResetEndpoint
 from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
-from tidings.testing.trouble.history import Event, Recorder, stored_events
-from tidings.testing.trouble.injection.injector import Trouble
+from tidings.trouble.environment import reachable_host
+from tidings.trouble.history import Event, Recorder, stored_events
+from tidings.trouble.hosted_broker import TIMEOUT_S, HostedBroker
+from tidings.trouble.injection.injector import Trouble
 
 if TYPE_CHECKING:
-    from tidings.testing.trouble.promises import Promise
-
-TIMEOUT_S = 30.0
-"""How long a test waits for its broker before it fails."""
+    from tidings.trouble.promises import Promise
 
 T = TypeVar("T")
 
@@ -70,7 +68,7 @@ class Hosting(NamedTuple):
     """How the user sets the port, for error messages."""
 
 
-class BrokerThread:
+class BrokerThread(HostedBroker):
     """Runs a broker. Its methods may be called from any other thread."""
 
     def __init__(
@@ -83,10 +81,8 @@ class BrokerThread:
         self._memory = new_memory()
         self.port = 0
         self.host = reachable_host(settings.every_listener[0].host)
-        """The address at which this machine reaches `port`."""
         self.listening: Sequence[Listening] = ()
         self.parts: Mapping[str, WebAddress] = {}
-        """The addresses of the HTTP services, by name."""
         self.ended: Future[None] = Future()
         """Completes when the broker has stopped or crashed."""
         self.disk = Disk()
@@ -94,7 +90,6 @@ class BrokerThread:
         self.trouble = Trouble(self._disconnect_node)
         self.faults.inner = self.trouble.request_handler
         self.recorder: Recorder | None = None
-        """Records what clients do, from the first call of `record` to the next reset."""
         self.idle_timeout_s: float | None = None
         self.promises: list[Promise] = []
         """The promises made since the last reset."""
@@ -134,10 +129,7 @@ class BrokerThread:
         self._started.result(TIMEOUT_S)
 
     def restart(self, *, clear_data: bool, quarantine_clients: bool) -> None:
-        """Stop the broker abruptly, and start it again.
-
-        Open connections are closed, unless their clients are quarantined.
-        """
+        """See `HostedBroker`."""
         self._raise_if_crashed()
         self._started = Future()
         self._clears_data = clear_data
@@ -157,17 +149,17 @@ class BrokerThread:
         self._raise_if_crashed()
 
     def with_log(self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
-        """Run a coroutine function with the log, in the broker's thread; return its result."""
+        """See `HostedBroker`."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._log), self._loop).result(TIMEOUT_S)
 
     def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
-        """Run a coroutine function with the broker, in its thread; return its result."""
+        """See `HostedBroker`."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._broker), self._loop).result(TIMEOUT_S)
 
     def record(self) -> Recorder:
-        """Return the recorder. The first call starts the recording."""
+        """See `HostedBroker`."""
         if self.recorder is None:
             recorder = Recorder(self._loop.time)
             self.call(lambda: self.trouble.record(recorder))
@@ -176,20 +168,20 @@ class BrokerThread:
         return self.recorder
 
     def history(self) -> list[Event]:
-        """Return the recorded events, preceded by the records that were stored earlier."""
+        """See `HostedBroker`."""
         recorder = self.record()
         return self.with_log(lambda log: recorder.complete(log, self._broker.log))
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
-        """Whether a client that is not quarantined is connected, to `ports` if given."""
+        """See `HostedBroker`."""
         return bool(self._server.connections.count if ports is None else self.count_at(ports))
 
     def count_at(self, ports: Sequence[int]) -> int:
-        """Return the number of connections to some ports."""
+        """See `HostedBroker`."""
         return sum(map(self._server.connections.count_at, ports))
 
     def has_had_clients(self) -> bool:
-        """Whether any client has connected since the last start, or before a client's reset."""
+        """See `HostedBroker`."""
         return self._had_clients or self._server.connections.arrivals > 0
 
     def refused_replicas(self) -> int:
@@ -203,20 +195,8 @@ class BrokerThread:
         """Make the broker reload its certificate now."""
         self.call(self._server.renew_certificate)
 
-    def call(self, function: Callable[[], None]) -> None:
-        """Call a function in the broker's thread, and wait until it returns."""
-
-        async def call(_log: EmbeddedLog) -> None:
-            function()
-
-        self.with_log(call)
-
     def registry_port(self) -> int:
-        """Return the port of the schema registry. The first call starts it.
-
-        Raises:
-            InvalidRequest: The `registry` extra is not installed.
-        """
+        """See `HostedBroker`."""
 
         async def start(_log: EmbeddedLog) -> int:
             if self._registry is None:
@@ -234,7 +214,7 @@ class BrokerThread:
         return self.with_log(start)
 
     def reset_url(self) -> str:
-        """Return the URL at which a test suite resets the broker. The first call starts serving."""
+        """See `HostedBroker`."""
         assert self._data is None, "no request may delete a data folder"
 
         async def start(_log: EmbeddedLog) -> str:

@@ -23,7 +23,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.testing.trouble.wire.error_responses import check_has_errors, refuse
+from tidings.trouble.wire.error_responses import check_has_errors, refuse
 
 _MODULES = {api.module.replace("_", ""): api.module for api in APIS}
 

@@ -17,7 +17,7 @@ _IS_SUPPORTED = hasattr(pytest, "StashKey")  # since pytest 7.0
 if _IS_SUPPORTED:
     pytest_plugins = [
         "tidings.testing.pytest_promises",
-        "tidings.testing.trouble.runs.pytest_plugin",
+        "tidings.trouble.runs.pytest_plugin",
     ]
 
     SHARED_BROKER: "pytest.StashKey[tuple[RunningBroker, Mapping[str, Any]]]" = pytest.StashKey()

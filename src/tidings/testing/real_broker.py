@@ -18,20 +18,20 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.environment import reachable_host
 from tidings.testing.faults import Fault, FaultKind, code_of_name
-from tidings.testing.trouble.cluster.scope import UNLIMITED, Scope
-from tidings.testing.trouble.history import Event, Recorder
-from tidings.testing.trouble.injection.injector import Setup, TroubleEvent
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.planning.seeds import Opportunity
-from tidings.testing.trouble.runs.active_brokers import ACTIVE_BROKERS
+from tidings.trouble.cluster.scope import UNLIMITED, Scope
+from tidings.trouble.environment import reachable_host
+from tidings.trouble.history import Event, Recorder
+from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.planning.seeds import Opportunity
+from tidings.trouble.runs.active_brokers import ACTIVE_BROKERS
 
 if TYPE_CHECKING:
-    from tidings.testing.judging import SourceOrSink
     from tidings.testing.security import ClientSettings, SecureBroker, Security
-    from tidings.testing.trouble.history.listings import Rows
-    from tidings.testing.trouble.promises import Promise
+    from tidings.trouble.history.listings import Rows
+    from tidings.trouble.promises import Promise
+    from tidings.trouble.runs.judging import SourceOrSink
 
 _NODE_ID_MAX = 2**31 - 1
 
@@ -379,8 +379,8 @@ class RunningBroker:
             InvalidRequest: The arguments are invalid.
         """
         # Imported late, like the other modules below: most tests do not need them.
-        from tidings.testing.judging import names_of, record_promise  # noqa: PLC0415
-        from tidings.testing.trouble.promises import promise  # noqa: PLC0415
+        from tidings.trouble.promises import promise  # noqa: PLC0415
+        from tidings.trouble.runs.judging import names_of, record_promise  # noqa: PLC0415
 
         functions: dict[str, Rows] = {}
         promised = promise(
@@ -416,7 +416,7 @@ class RunningBroker:
             InvalidRequest: Nothing can be judged, for example because the source is empty.
         """
         if promises := self.take_promises():
-            from tidings.testing.judging import wait_and_judge  # noqa: PLC0415
+            from tidings.trouble.runs.judging import wait_and_judge  # noqa: PLC0415
 
             timeout_s = self._thread.idle_timeout_s if patience_s is None else patience_s
             wait_and_judge(promises, self._thread, timeout_s)
@@ -466,7 +466,7 @@ class RunningBroker:
             AssertionError: The application crashed, hung or broke a promise.
             InvalidRequest: There is no promise, or the command cannot be started.
         """
-        from tidings.testing.trouble.supervision.in_test import supervise  # noqa: PLC0415
+        from tidings.trouble.supervision.in_test import supervise  # noqa: PLC0415
 
         supervise(
             self._thread,
@@ -477,6 +477,7 @@ class RunningBroker:
             relays=relays or {},
             instances=instances,
             time_limit_s=time_limit_s,
+            idle_timeout_s=self._thread.idle_timeout_s,
         )
 
     # Reset and restart --------------------------------------------------------------------------
@@ -504,7 +505,7 @@ class RunningBroker:
 
         With `records`, that reset also starts the recording.
         """
-        self._thread.call(lambda: self._thread.trouble.configure(Setup(plan, scope, records)))
+        self._thread.begin_trouble(plan, records=records, scope=scope)
 
     @property
     def thread(self) -> BrokerThread:
@@ -514,13 +515,8 @@ class RunningBroker:
     @contextmanager
     def without_trouble(self) -> Iterator[None]:
         """Exempt all clients from new trouble inside the block, for a test's setup or checks."""
-        trouble = self._thread.trouble
-        previous = trouble.is_suspended
-        self._thread.call(lambda: trouble.suspend(is_suspended=True))
-        try:
+        with self._thread.without_trouble():
             yield
-        finally:
-            self._thread.call(lambda: trouble.suspend(is_suspended=previous))
 
     def trouble(self) -> list[TroubleEvent]:
         """Return the trouble events since the last reset."""
@@ -528,11 +524,7 @@ class RunningBroker:
 
     def opportunities(self) -> list[Opportunity]:
         """Return the opportunities for trouble that a baseline run has had so far."""
-
-        async def read(_: Broker) -> list[Opportunity]:
-            return self._thread.trouble.opportunities
-
-        return self._thread.with_broker(read)
+        return self._thread.opportunities()
 
     # Faults -------------------------------------------------------------------------------------
 

@@ -16,8 +16,8 @@ from tests.support.challenge.in_process import make_settings
 from tidings import cli
 from tidings.challenge.workbench.challenge import challenge, check_file
 from tidings.challenge.workbench.displays import PlainDisplay
-from tidings.cli.glomers import challenge as options
-from tidings.cli.glomers.run_folders import make_run_folder
+from tidings.cli.challenge import challenge as options
+from tidings.cli.challenge.run_folders import make_run_folder
 
 NODES = ROOT / "tests/support/challenge/nodes"
 CLI = (sys.executable, "-m", "tidings")
@@ -247,7 +247,7 @@ def test_version_option_prints_package_version() -> None:
 
 def test_maelstrom_command_does_not_import_workbench() -> None:
     program = (
-        "import sys, tidings.cli.glomers.maelstrom\n"
+        "import sys, tidings.cli.challenge.maelstrom\n"
         "print(sorted(m for m in sys.modules if 'tidings' in m))"
     )
     output = subprocess.check_output([sys.executable, "-c", program], text=True)

@@ -13,7 +13,7 @@ from tests import ROOT
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.workbench.summary import reasons
-from tidings.cli.glomers.maelstrom_options import name_nodes
+from tidings.cli.challenge.maelstrom_options import name_nodes
 
 MEMORY_LOG = ROOT / "tests/support/challenge/nodes/memory_log.py"
 CLI = (sys.executable, "-m", "tidings")

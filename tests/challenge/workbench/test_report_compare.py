@@ -19,7 +19,7 @@ from tidings.challenge.workbench.report.compare import (
     table_lines,
 )
 from tidings.challenge.workbench.report.load import load_record
-from tidings.cli.glomers import challenge as options
+from tidings.cli.challenge import challenge as options
 
 MEMORY_LOG = str(ROOT / "tests/support/challenge/nodes/memory_log.py")
 GOOD = history(*sent(0, "k", 0, 1), *polled(1, {"k": [[0, 1]]}))

@@ -32,8 +32,8 @@ from tests.support.trouble.wire_scenarios import COMPACTED, WIRE_SCENARIOS
 from tidings.embedded import NewRecord
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.planning.plan import Plan
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.planning.plan import Plan
 
 PRICES = [(b"apples", b"1"), (b"apples", b"2"), (b"apples", b"3"), (b"pears", b"4")]
 

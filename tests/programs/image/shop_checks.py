@@ -14,7 +14,7 @@ import pytest
 from tests import ROOT
 from tests.programs.image.docker import COMPOSE, IMAGE, run
 from tests.support.servers import dependencies
-from tidings.testing.trouble.compose import sandbox
+from tidings.trouble.compose import sandbox
 
 TIDINGS = [sys.executable, "-m", "tidings"]
 

@@ -27,11 +27,11 @@ from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.applications.trouble.short_form import ResultOptions
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.history import Event, save_events
-from tidings.testing.trouble.planning.plan import BASELINE, Plan, read_plan
-from tidings.testing.trouble.runs.search import Run, plans_after
-from tidings.testing.trouble.supervision.commands import CommandRunner
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.history import Event, save_events
+from tidings.trouble.planning.plan import BASELINE, Plan, read_plan
+from tidings.trouble.runs.search import Run, plans_after
+from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.task import Task
 
 PAGE = Path(__file__).with_name("README.md")
 RESULTS = ROOT / "build" / "trouble"
@@ -112,7 +112,7 @@ def task_of_arguments(arguments: list[str]) -> Task:
 
 def runner_of(task: Task, kafka: RunningBroker) -> Runner:
     """Return a runner that runs a task as `tidings trouble` does."""
-    runner = CommandRunner(task, kafka)
+    runner = CommandRunner(task, kafka.thread)
 
     def run_plan(plan: Plan) -> Run[Details]:
         run = runner.run(plan)

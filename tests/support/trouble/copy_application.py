@@ -7,8 +7,8 @@ import aiokafka
 from aiokafka.errors import KafkaError
 
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.planning.plan import Plan
+from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.planning.plan import Plan
 
 TIMEOUT_S = 60.0
 ORDERS = [b"%d" % number for number in range(6)]

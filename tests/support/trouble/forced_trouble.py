@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.injection import injector
-from tidings.testing.trouble.kinds import KINDS, Kind
-from tidings.testing.trouble.planning import schedule
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.injection import injector
+from tidings.trouble.kinds import KINDS, Kind
+from tidings.trouble.planning import schedule
 
 
 def kind_named(name: str, variant: str | None = None, at: At | None = None) -> Kind:

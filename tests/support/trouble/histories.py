@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from tidings.testing.trouble.history import Content, Event, What
-from tidings.testing.trouble.promises.promise import Commits, Promise
+from tidings.trouble.history import Content, Event, What
+from tidings.trouble.promises.promise import Commits, Promise
 
 SOURCE, SINK = "orders", "invoices"
 

@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.support.servers.databases import postgres, postgres_bin_folder
 from tests.support.servers.mysql import mysql
 from tidings.clock import SystemClock
-from tidings.testing.certificates import CertificateAuthority
+from tidings.protocol.security.certificate_authority import CertificateAuthority
 
 PASSWORD = "secret"
 

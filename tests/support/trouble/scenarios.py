@@ -32,14 +32,14 @@ from tests.support.trouble.raw_client import call
 from tidings.clock import SystemClock
 from tidings.embedded import NewRecord
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.cluster.scope import Scope
-from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.promises import promise
-from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.commands import CommandRunner
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.cluster.scope import Scope
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.promises import promise
+from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.task import Task
 
 SERVICE = """
 import os, signal
@@ -321,7 +321,7 @@ def _restart_with_tidings(name: str) -> Callable[[RunningBroker], object]:
                 time_limit_s=TIMEOUT_S,
             )
             task = Task(application, Path(folder), promise("orders", "invoices"))
-            assert len(CommandRunner(task, kafka).run(Plan(1)).events) == 1
+            assert len(CommandRunner(task, kafka.thread).run(Plan(1)).events) == 1
         return _invoices(kafka)
 
     return run

@@ -8,10 +8,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from tidings.cli import main
-from tidings.testing.trouble.planning import seeds
-from tidings.testing.trouble.promises import progress
-from tidings.testing.trouble.runs import idle_detection, search
-from tidings.testing.trouble.supervision import phases
+from tidings.trouble.planning import seeds
+from tidings.trouble.promises import progress
+from tidings.trouble.runs import idle_detection, search
+from tidings.trouble.supervision import phases
 
 SERVICE = """
 import json, os, signal, sys, time

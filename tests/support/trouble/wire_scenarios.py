@@ -19,10 +19,10 @@ from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, encode_batch
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.supervision.feeder import Feeder
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.supervision.feeder import Feeder
 
 POLL_S = 0.1
 

@@ -17,11 +17,11 @@ from tidings.kafka_config.properties import Properties
 from tidings.kafka_config.topics import translate_topics
 from tidings.kafka_config.translation import translate_configs
 from tidings.system import extras
-from tidings.testing.environment import reachable_host
-from tidings.testing.trouble.compose.engine import EngineError
-from tidings.testing.trouble.compose.gateway import HOST
-from tidings.testing.trouble.compose.replaced import Replaced
-from tidings.testing.trouble.compose.system import ComposeSystem
+from tidings.trouble.compose.engine import EngineError
+from tidings.trouble.compose.gateway import HOST
+from tidings.trouble.compose.replaced import Replaced
+from tidings.trouble.compose.system import ComposeSystem
+from tidings.trouble.environment import reachable_host
 
 LISTENER = "CONTAINERS"
 """The broker's listener for the containers that get no trouble."""

@@ -16,7 +16,7 @@ from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 
 if TYPE_CHECKING:
-    from tidings.testing.trouble.supervision.task import Task
+    from tidings.trouble.supervision.task import Task
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
 

@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 
 from tidings.system.local_ports import is_taken
-from tidings.testing.environment import BROKER_VARIABLES
+from tidings.trouble.environment import BROKER_VARIABLES
 
 KAFKA_PORT = 9092
 

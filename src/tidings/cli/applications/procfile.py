@@ -16,9 +16,9 @@ from tidings.kafka_config.files import read_text
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.trouble.supervision.services import Service, labelled
-from tidings.testing.trouble.supervision.shell import SHELL, Shell
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.supervision.services import Service, labelled
+from tidings.trouble.supervision.shell import SHELL, Shell
+from tidings.trouble.supervision.task import Task
 
 SERVICES_MAX = 32
 

@@ -49,8 +49,8 @@ from tidings.kafka.web.parts import WebPart
 from tidings.system.foreground import Job, Launch
 from tidings.system.process import CannotStart
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.environment import RESET_VARIABLE
-from tidings.testing.trouble.cluster.nodes import NODES
+from tidings.trouble.cluster.nodes import NODES
+from tidings.trouble.environment import RESET_VARIABLE
 
 _ARGUMENTS = f"{__name__}.arguments"
 

@@ -31,10 +31,10 @@ from tidings.cli.settings.resolution import PREFIX
 from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.environment import BROKER_VARIABLES, SPRING_REFERENCES
-from tidings.testing.real_broker import TEST_SETTINGS, RunningBroker
-from tidings.testing.trouble.supervision.services import Service
-from tidings.testing.trouble.supervision.task import Task
+from tidings.testing.real_broker import TEST_SETTINGS
+from tidings.trouble.environment import BROKER_VARIABLES, SPRING_REFERENCES
+from tidings.trouble.supervision.services import Service
+from tidings.trouble.supervision.task import Task
 
 SILENCE_NOTICE_S = 20.0
 """After this time without any client, the user is told. A slow start may still succeed."""
@@ -89,7 +89,7 @@ def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
 @contextmanager
 def launched_search(
     task: Task, *, broker_count: int, port: int, partitions: int | None
-) -> Iterator[tuple[Task, list[RunningBroker]]]:
+) -> Iterator[tuple[Task, Sequence[BrokerThread]]]:
     """Run the brokers of a search until the block ends; yield them, and the task with its services.
 
     Raises:
@@ -126,7 +126,7 @@ def launched_search(
         # A compose file's services have shown that they connect.
         remedies = "--variable" if options.option else "--variable, --port and --compose"
         with nullcontext() if options.compose else _notice_of_silence(threads, remedies):
-            yield task, [RunningBroker(thread, thread.host) for thread in threads]
+            yield task, threads
 
 
 def _described_broker(words: list[str]) -> TemporaryBroker:

@@ -30,13 +30,13 @@ from tidings.kafka.web.parts import WebPart
 from tidings.services.registry import web_part as registry
 from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread, Hosting
-from tidings.testing.environment import (
+from tidings.testing.schema_registry import RegistryAddress
+from tidings.trouble.environment import (
     BROKER_VARIABLES,
     REGISTRY_VARIABLES,
     SPRING_REFERENCES,
     reachable_host,
 )
-from tidings.testing.schema_registry import RegistryAddress
 
 DEFAULTS = {
     "port": 0,

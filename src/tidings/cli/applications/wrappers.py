@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import PurePath
 
 from tidings.errors import InvalidRequest
-from tidings.testing.trouble.supervision.services import engine_arguments
+from tidings.trouble.supervision.services import engine_arguments
 
 _HOST_NETWORK = re.compile(r"--net(?:work)?[= ](?:host|container:)")
 

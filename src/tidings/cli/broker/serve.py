@@ -46,7 +46,7 @@ from tidings.protocol.security.protocols import SecurityProtocol
 
 if TYPE_CHECKING:
     from tidings.deployment.location import ClusterLocation
-    from tidings.testing.trouble.planning.plan import Plan
+    from tidings.trouble.planning.plan import Plan
 
 _CONTEXT = {"auto_envvar_prefix": PREFIX, "show_default": True}
 
@@ -143,7 +143,7 @@ def _trouble(values: dict[str, object], location: object) -> broker.Interceptor 
     if not (location is None or isinstance(location, Path)):
         raise click.UsageError("--trouble works only with a single broker, not in a cluster.")
     # Imported late: few brokers use --trouble.
-    from tidings.testing.trouble.runs.continuous_mode import EndlessTrouble  # noqa: PLC0415
+    from tidings.trouble.runs.continuous_mode import EndlessTrouble  # noqa: PLC0415
 
     return EndlessTrouble(plan)
 

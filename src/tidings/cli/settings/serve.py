@@ -44,7 +44,6 @@ from tidings.kafka.configs.broker_configs import (
 )
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.principal import read_principals
-from tidings.testing.trouble.planning.plan import read_plan
 
 _PORT = Integer(0, 2**16 - 1)
 _COUNT = Integer(1, 2**31 - 1)
@@ -52,6 +51,12 @@ _BYTES = Size(1024, 2**31 - 1)
 _MILLISECONDS = WholeDuration(MILLISECOND)
 
 _DEFAULTS = BrokerSettings()
+
+
+def _read_plan(text: str) -> object:
+    from tidings.trouble.planning.plan import read_plan  # noqa: PLC0415 -- only for --trouble
+
+    return read_plan(text)
 
 
 def _field(
@@ -320,7 +325,7 @@ SERVE_SETTINGS = [
     *CLUSTER_SETTINGS,
     Setting(
         ["--trouble"],
-        type=ParsedValue("seed", read_plan),
+        type=ParsedValue("seed", _read_plan),
         default=None,
         help="Inject the faults of real Kafka clusters, to test an application during "
         "development. The value is a random seed, such as 7.",

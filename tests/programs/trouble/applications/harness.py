@@ -13,11 +13,11 @@ from typing import ClassVar, NamedTuple, Protocol
 
 from confluent_kafka import Producer
 
-from tidings.testing.judging import wait_until_done
 from tidings.testing.real_broker import RunningBroker
-from tidings.testing.trouble.cluster.scope import Scope
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.promises import Verdict, judge, promise
+from tidings.trouble.cluster.scope import Scope
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.promises import Verdict, judge, promise
+from tidings.trouble.runs.judging import wait_until_done
 
 logger = logging.getLogger(__name__)
 

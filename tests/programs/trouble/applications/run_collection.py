@@ -19,8 +19,8 @@ from tests.programs.trouble.series import (
     write_section,
 )
 from tidings.testing import broker
-from tidings.testing.trouble.planning.plan import Plan
-from tidings.testing.trouble.runs.search import Run
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.runs.search import Run
 
 
 @contextmanager

@@ -18,12 +18,12 @@ from tests.programs.trouble.series import (
 )
 from tidings.embedded import NewRecord
 from tidings.testing import broker
-from tidings.testing.trouble.cluster.scope import Scope
-from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.kinds import excluded_kinds
-from tidings.testing.trouble.promises import promise
-from tidings.testing.trouble.supervision.application import Application
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.cluster.scope import Scope
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.kinds import excluded_kinds
+from tidings.trouble.promises import promise
+from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.task import Task
 
 ORDERS = [(b"customer %d" % (number % 5), b'{"order_id": %d}' % number) for number in range(24)]
 

@@ -12,8 +12,8 @@ from tests.programs.trouble.series import task_of_arguments
 from tests.programs.trouble.short_form.run_short_form import INPUTS
 from tests.support.trouble.histories import SAVED_BASELINES
 from tidings.testing import broker
-from tidings.testing.trouble.planning.plan import BASELINE
-from tidings.testing.trouble.supervision.commands import CommandRunner
+from tidings.trouble.planning.plan import BASELINE
+from tidings.trouble.supervision.commands import CommandRunner
 
 SERVICES = (
     "declined-payments",
@@ -36,7 +36,7 @@ def main() -> None:
             options = ["--input=orders=input", "--database=DATABASE_URL=shop.db", "--output=runs"]
             task = task_of_arguments([*options, sys.executable, str(PROGRAM), name, "sound"])
             with task.opened():
-                runner = CommandRunner(task, kafka)
+                runner = CommandRunner(task, kafka.thread)
                 assert not runner.run(BASELINE).has_failed
                 runner.baselines.complete()
         data = gzip.compress(msgspec.json.encode(runner.baselines.evidence), mtime=0)

@@ -1,4 +1,4 @@
-"""`tidings trouble`, the command line of `tidings.testing.trouble`.
+"""`tidings trouble`, the command line of `tidings.trouble`.
 
 `command` has the options, with those of `short_form` and `fault_options`, and `input_files` reads
 the input. `session` drives the runs and writes their `transcript`, in which `learned`, `diagnosis`

@@ -42,22 +42,22 @@ from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
 from tidings.system.process import STOP_TIMEOUT_S
-from tidings.testing.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
-from tidings.testing.trouble.history.outputs import SENT_REQUESTS
-from tidings.testing.trouble.injection.input_writer import Input
-from tidings.testing.trouble.planning.plan import Plan, read_plan
-from tidings.testing.trouble.promises.baseline import Rules
-from tidings.testing.trouble.relays.addresses import Dependency, read_dependency
-from tidings.testing.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
-from tidings.testing.trouble.supervision.application import (
+from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
+from tidings.trouble.history.outputs import SENT_REQUESTS
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.planning.plan import Plan, read_plan
+from tidings.trouble.promises.baseline import Rules
+from tidings.trouble.relays.addresses import Dependency, read_dependency
+from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
+from tidings.trouble.supervision.application import (
     INSTANCES_MAX,
     TIME_LIMIT_S,
     Application,
 )
-from tidings.testing.trouble.supervision.commands import CommandRunner
-from tidings.testing.trouble.supervision.presets import SHORT_FORM, STATED
-from tidings.testing.trouble.supervision.protection import Protection
-from tidings.testing.trouble.supervision.task import Task, UnknownSources
+from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.presets import SHORT_FORM, STATED
+from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.task import Task, UnknownSources
 
 _ARGUMENTS = "tidings.trouble.arguments"
 

@@ -3,21 +3,21 @@
 from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
-from tidings.testing.trouble.cluster.moments import At
-from tidings.testing.trouble.history import What
-from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.kinds import OPTIONAL_KINDS
-from tidings.testing.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
-from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
-from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.testing.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
-from tidings.testing.trouble.kinds.restarts import KilledApplication, PausedInstance
-from tidings.testing.trouble.planning.moment_classes import describe_step
-from tidings.testing.trouble.planning.pairs import Pair, pairs_of
-from tidings.testing.trouble.relays.addresses import MYSQL, POSTGRESQL
-from tidings.testing.trouble.runs.search import Run
-from tidings.testing.trouble.supervision.result import Result
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.history import What
+from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.kinds import OPTIONAL_KINDS
+from tidings.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
+from tidings.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
+from tidings.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
+from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
+from tidings.trouble.planning.moment_classes import describe_step
+from tidings.trouble.planning.pairs import Pair, pairs_of
+from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.trouble.runs.search import Run
+from tidings.trouble.supervision.result import Result
+from tidings.trouble.supervision.task import Task
 
 PAIRS_SHOWN_MAX = 5
 

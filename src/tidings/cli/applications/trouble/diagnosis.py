@@ -9,12 +9,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
-from tidings.testing.trouble.history.events import Event, What, has_client, is_empty_fetch
-from tidings.testing.trouble.history.keys import fields_of, is_missing
-from tidings.testing.trouble.promises.flow import Flow
-from tidings.testing.trouble.promises.matching import key_of_output
-from tidings.testing.trouble.promises.verdict import Breach
-from tidings.testing.trouble.supervision.result import Result
+from tidings.trouble.history.events import Event, What, has_client, is_empty_fetch
+from tidings.trouble.history.keys import fields_of, is_missing
+from tidings.trouble.promises.flow import Flow
+from tidings.trouble.promises.matching import key_of_output
+from tidings.trouble.promises.verdict import Breach
+from tidings.trouble.supervision.result import Result
 
 TOPICS_MAX = 10
 """The most topics or fields that a sentence names."""

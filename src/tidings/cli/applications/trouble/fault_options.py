@@ -8,11 +8,11 @@ import click
 from click.decorators import FC
 
 from tidings.cli.options import SECONDS_ABOVE_ZERO
-from tidings.testing.trouble.cluster.scope import OUTAGE_S, Scope
-from tidings.testing.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
-from tidings.testing.trouble.kinds.inputs import BAD_RECORD_KINDS
-from tidings.testing.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.testing.trouble.supervision.presets import Preset
+from tidings.trouble.cluster.scope import OUTAGE_S, Scope
+from tidings.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
+from tidings.trouble.kinds.inputs import BAD_RECORD_KINDS
+from tidings.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.trouble.supervision.presets import Preset
 
 
 class FaultOptions(NamedTuple):

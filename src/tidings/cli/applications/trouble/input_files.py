@@ -23,9 +23,9 @@ from tidings.inputs.rows.formats import detect_format
 from tidings.inputs.rows.model import RowOptions
 from tidings.inputs.text import read_separator
 from tidings.system import extras
-from tidings.testing.trouble.http_input.syntax import SUFFIXES, Request
-from tidings.testing.trouble.http_input.variables import read_requests
 from tidings.topics.names import name_refusal
+from tidings.trouble.http_input.syntax import SUFFIXES, Request
+from tidings.trouble.http_input.variables import read_requests
 
 _FILE = FilePath(exists=True, dir_okay=False)
 

@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Iterator
 
 from tidings.cli.output import counted
-from tidings.testing.trouble.history.keys import describe_key
-from tidings.testing.trouble.history.outputs import Medium, medium_of
-from tidings.testing.trouble.promises.baseline import Baseline, Output
-from tidings.testing.trouble.promises.flow import Flow
-from tidings.testing.trouble.promises.promise import Commits, Promise
-from tidings.testing.trouble.supervision.baselines import Baselines
+from tidings.trouble.history.keys import describe_key
+from tidings.trouble.history.outputs import Medium, medium_of
+from tidings.trouble.promises.baseline import Baseline, Output
+from tidings.trouble.promises.flow import Flow
+from tidings.trouble.promises.promise import Commits, Promise
+from tidings.trouble.supervision.baselines import Baselines
 
 OUTPUTS_SHOWN_MAX = 12
 

@@ -13,22 +13,22 @@ from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagno
 from tidings.cli.applications.trouble.learned import describe_learned
 from tidings.cli.applications.trouble.transcript import Transcript
 from tidings.cli.output import counted
-from tidings.testing.environment import BROKER_VARIABLES
-from tidings.testing.trouble.history import What
-from tidings.testing.trouble.injection.injector import TroubleEvent
-from tidings.testing.trouble.planning.plan import BASELINE, Plan
-from tidings.testing.trouble.promises.judge import topics_with
-from tidings.testing.trouble.promises.losses import SHARED_ROWS
-from tidings.testing.trouble.promises.order import UNSORTED_LISTING
-from tidings.testing.trouble.promises.uncommitted import NEVER_COMMITTED
-from tidings.testing.trouble.report import write_report
-from tidings.testing.trouble.runs.causes import Cause, group_by_cause
-from tidings.testing.trouble.runs.junit import Case, write_junit
-from tidings.testing.trouble.runs.search import Finding, Run, plans_after, shrink_with_short_waits
-from tidings.testing.trouble.runs.summary import describe_finding, describe_kinds, describe_run
-from tidings.testing.trouble.supervision.commands import CommandRunner
-from tidings.testing.trouble.supervision.result import TESTED_NOTHING, End, Result
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.environment import BROKER_VARIABLES
+from tidings.trouble.history import What
+from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.planning.plan import BASELINE, Plan
+from tidings.trouble.promises.judge import topics_with
+from tidings.trouble.promises.losses import SHARED_ROWS
+from tidings.trouble.promises.order import UNSORTED_LISTING
+from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
+from tidings.trouble.report import write_report
+from tidings.trouble.runs.causes import Cause, group_by_cause
+from tidings.trouble.runs.junit import Case, write_junit
+from tidings.trouble.runs.search import Finding, Run, plans_after, shrink_with_short_waits
+from tidings.trouble.runs.summary import describe_finding, describe_kinds, describe_run
+from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.result import TESTED_NOTHING, End, Result
+from tidings.trouble.supervision.task import Task
 
 PASSED = 0
 FAILED = 1

@@ -11,10 +11,10 @@ from tidings.cli.applications.trouble.fault_options import repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
-from tidings.testing.trouble.databases import Database, read_databases
-from tidings.testing.trouble.promises import Promise
-from tidings.testing.trouble.promises.promise import Commits
-from tidings.testing.trouble.supervision.task import Task
+from tidings.trouble.databases import Database, read_databases
+from tidings.trouble.promises import Promise
+from tidings.trouble.promises.promise import Commits
+from tidings.trouble.supervision.task import Task
 
 
 class ResultOptions(NamedTuple):

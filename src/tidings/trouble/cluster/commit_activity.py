@@ -1,0 +1,42 @@
+"""Tells whether the application is still committing, for trouble that waits until it is done."""
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from tidings.protocol.wire.codec import field
+from tidings.trouble.history.commit_checks import COMMIT_APIS
+from tidings.trouble.wire.messages import ClientRequest
+
+RECENT_MAX = 64
+"""The number of commits that are kept, to recognize automatic ones that repeat their offsets."""
+
+
+class CommitActivity:
+    """Counts the commits of transactions and of new offsets in a run."""
+
+    def __init__(self) -> None:
+        self.may_be_early = False
+        """Whether the judge accepts commits before their outputs, so only a loss exposes them."""
+        self.finished_count = 0
+        self._arrived_count = 0
+        self._recent: deque[object] = deque(maxlen=RECENT_MAX)
+
+    @contextmanager
+    def tracking(self, request: ClientRequest) -> Iterator[None]:
+        """Count a request if it is such a commit. The block handles it."""
+        is_counted = request.module in COMMIT_APIS
+        offsets: object = field(request.body, "topics", None) if is_counted else None
+        if offsets is not None:
+            is_counted = offsets not in self._recent
+            self._recent.extend([offsets] * is_counted)
+        self._arrived_count += is_counted
+        try:
+            yield
+        finally:
+            self.finished_count += is_counted
+
+    @property
+    def is_in_progress(self) -> bool:
+        """Whether a commit awaits its response, which a reading of the sinks may delay."""
+        return self.finished_count < self._arrived_count

@@ -1,0 +1,119 @@
+"""Recognizes client libraries, for trouble that would fail every application on one of them.
+
+Reporting a library's open bug in every project would hide the project's own bugs. Trouble therefore
+avoids the bugs below, unless its scope `triggers_known_bugs`. A failed run names those that it hit.
+
+A library is recognized by the software name in its ApiVersions request. Some send none, but ask for
+a combination of API versions that no other does. Applications choose their `client.id` freely, so
+it says nothing.
+"""
+
+import re
+from collections.abc import Sequence
+
+from kio.schema.errors import ErrorCode
+
+from tidings.protocol.wire.codec import field
+from tidings.trouble.history.events import Event
+from tidings.trouble.history.recorder import OTHER_RECORDS
+from tidings.trouble.wire.messages import ClientRequest
+
+CLIENTS_MAX = 10_000
+"""The most client ids whose library is remembered."""
+
+_LIBRDKAFKA = re.compile(r"rdkafka|confluent-kafka|kcat", re.IGNORECASE)
+_NEVER_RETRIED = (ErrorCode.not_coordinator, ErrorCode.coordinator_not_available)
+
+_RETRIES_CORRUPT_WRITES = re.compile(r"apache-kafka-java|sarama")
+
+_KAFKAJS_API_VERSIONS = 2
+_KAFKA_GO_API_VERSIONS_AND_FETCH = (0, 10)
+_AIOKAFKA_API_VERSIONS_AND_OFFSET_FETCH = (0, 3)
+
+LIBRDKAFKA_HANGS = (
+    "librdkafka never starts to fetch after NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE on "
+    "OffsetFetch: https://github.com/confluentinc/librdkafka/issues/5586"
+)
+AIOKAFKA_IGNORES_ERROR = (
+    "aiokafka 0.14 takes a rejected OffsetFetch for missing offsets, so it skips or repeats records"
+)
+STUCK_AT_EMPTY_BATCH = (
+    "KafkaJS and kafka-go cannot read past an empty batch: "
+    "https://github.com/segmentio/kafka-go/issues/1416"
+)
+KAFKAJS_REUSES_SEQUENCE = (
+    "after a lost response, an idempotent KafkaJS producer with concurrent sends reuses a sequence "
+    "number, and the broker drops the record"
+)
+
+
+class Libraries:
+    """Tracks which library each client of a run uses."""
+
+    def __init__(self, *, triggers_known_bugs: bool) -> None:
+        self._triggers_known_bugs = triggers_known_bugs
+        # The ApiVersions request of each client id.
+        self._handshakes: dict[str, ClientRequest] = {}
+        self._hangs_at_empty_batches = False
+        self._triggered_bugs: dict[str, None] = {}
+
+    @property
+    def avoids_empty_batches(self) -> bool:
+        """Whether a consumer would hang at an empty batch, and must be spared."""
+        return self._hangs_at_empty_batches and not self._triggers_known_bugs
+
+    def note_request(self, request: ClientRequest) -> None:
+        """Note the client's library, if the request reveals it."""
+        if request.module == "api_versions" and len(self._handshakes) < CLIENTS_MAX:
+            self._handshakes[request.client_id] = request
+        elif request.module == "fetch":
+            version = self._handshake_version(request.client_id)
+            is_kafka_go = (version, request.version) == _KAFKA_GO_API_VERSIONS_AND_FETCH
+            self._hangs_at_empty_batches |= is_kafka_go or version == _KAFKAJS_API_VERSIONS
+
+    def avoids_error(self, request: ClientRequest, code: ErrorCode) -> bool:
+        """Whether a client must be spared an error, which would trigger a bug of its library."""
+        return not self._triggers_known_bugs and bool(self._bug_after(request, code))
+
+    def note_rejection(self, request: ClientRequest, code: ErrorCode) -> None:
+        """Note that trouble has rejected a request."""
+        if bug := self._bug_after(request, code):
+            self._triggered_bugs[bug] = None
+
+    def known_bugs(self, history: Sequence[Event]) -> list[str]:
+        """Describe the bugs whose signature appears in this run."""
+        bugs = dict(self._triggered_bugs)
+        for event in history:
+            if event.kind == "empty batches" and self._hangs_at_empty_batches:
+                bugs[STUCK_AT_EMPTY_BATCH] = None
+            is_kafkajs = self._handshake_version(event.client) == _KAFKAJS_API_VERSIONS
+            if is_kafkajs and event.words == OTHER_RECORDS:
+                bugs[KAFKAJS_REUSES_SEQUENCE] = None
+        return list(bugs)
+
+    def _bug_after(self, request: ClientRequest, code: ErrorCode) -> str:
+        if request.module != "offset_fetch":
+            return ""
+        versions = self._handshake_version(request.client_id), request.version
+        if versions == _AIOKAFKA_API_VERSIONS_AND_OFFSET_FETCH or "aiokafka" in self._software(
+            request
+        ):
+            return AIOKAFKA_IGNORES_ERROR
+        is_librdkafka = _LIBRDKAFKA.search(self._software(request))
+        return LIBRDKAFKA_HANGS if is_librdkafka and code in _NEVER_RETRIED else ""
+
+    def _handshake_version(self, client_id: str) -> int | None:
+        handshake = self._handshakes.get(client_id)
+        return None if handshake is None else handshake.version
+
+    def retries_corrupt_write(self, request: ClientRequest) -> bool:
+        """Whether a producer is known to retry after CORRUPT_MESSAGE. Most libraries give up."""
+        return bool(_RETRIES_CORRUPT_WRITES.search(self._software(request)))
+
+    def _software(self, request: ClientRequest) -> str:
+        """Return the name and version of a client's library; blank if it sent none."""
+        handshake = self._handshakes.get(request.client_id)
+        if handshake is None:
+            return ""
+        names = ("client_software_name", "client_software_version")
+        return " ".join(field(handshake.body, name, "") for name in names)

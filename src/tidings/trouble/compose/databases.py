@@ -1,0 +1,154 @@
+"""Recognizes the databases among a project's dependencies, and how to log in to them."""
+
+import re
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+from urllib.parse import quote
+
+from tidings.trouble.compose.gateway import HOST
+from tidings.trouble.compose.model import Definition
+from tidings.trouble.databases.engine import ServerEngine
+from tidings.trouble.databases.variables import engine_of
+from tidings.trouble.relays.addresses import (
+    HTTP,
+    MONGODB,
+    MYSQL,
+    POSTGRESQL,
+    REDIS,
+    read_dependency,
+)
+
+_SECOND_PORTS = (33060, 8001)
+"""Those of MySQL's X protocol, and of the dashboard in Redis Stack."""
+
+
+class _Kind(NamedTuple):
+    """What shows that a service is a server of some protocol."""
+
+    port: int
+    images: str
+    programs: str
+    schemes: str
+    """These three are regular expressions."""
+    own_database: str
+
+
+_KINDS = {
+    POSTGRESQL: _Kind(
+        5432,
+        "postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|example-postgres",
+        "postgres",
+        "postgres(?:ql)?",
+        "postgres",
+    ),
+    MYSQL: _Kind(
+        3306, "mysql(-server)?|mariadb|example-mysql", "mysqld|mariadbd", "mysql|mariadb", "mysql"
+    ),
+    MONGODB: _Kind(27017, "mongo(db)?(-community-server)?", "mongod", "mongodb", "admin"),
+    REDIS: _Kind(
+        6379, "redis(-stack(-server)?)?|valkey|keydb", "redis-server|valkey-server", "redis", "0"
+    ),
+}
+
+_OTHER_STORE_PORTS = (8123, 9200, 5672, 11211, 7687, 4222)
+"""The ports of ClickHouse, Elasticsearch, RabbitMQ, Memcached, Neo4j and NATS."""
+
+_REDIS_PASSWORD = re.compile(r"""--requirepass[= ]+["']?([^\s"']+)""")
+
+_STORING_PORTS = (5432, 3306, 27017, 1433, 1521, 9042, 26257)
+"""The ports of PostgreSQL, MySQL, MongoDB, SQL Server, Oracle, Cassandra and CockroachDB."""
+
+
+def served_protocol(server: Definition) -> str:
+    """Return the protocol of a database that the file shows. A job may have the same image."""
+    for protocol, kind in _KINDS.items():
+        has_image = re.fullmatch(kind.images, server.image_name) and server.command[:1] in ("", "-")
+        start = r"(?:^|(?:[;&|\n]|\bexec|sh -\w*c|entrypoint\.sh)\s*)(?:/[\w./-]*/)?"
+        if has_image or re.search(rf"{start}(?:{kind.programs})(?:\s|$)", server.command):
+            return protocol
+    return ""
+
+
+def is_store(server: Definition, others: Sequence[Definition], ports: Sequence[int] = ()) -> bool:
+    """Whether a service is a database or the like, by the file and the `ports` that it serves."""
+    named = [port for other in others for port in other.ports_named(server)]
+    return bool(served_protocol(server)) or any(
+        port in (*_STORING_PORTS, *_OTHER_STORE_PORTS)
+        or protocol_of(server, port, others) in _KINDS
+        for port in (*ports, *named, *server.published)
+    )
+
+
+def protocol_of(server: Definition, port: int, clients: Sequence[Definition]) -> str:
+    """Return the protocol at a dependency's port, if a relay knows it."""
+    for protocol, kind in _KINDS.items():
+        url = rf"\b(?:{kind.schemes})(?:\+\w+)?://(?:\S*@)?(?:{server.host_pattern}):{port}\b"
+        is_kind = (
+            re.fullmatch(kind.images, server.image_name) or served_protocol(server) == protocol
+        )
+        is_named = any(re.search(url, client.text) for client in clients)
+        if port == kind.port or is_named or (is_kind and port not in _SECOND_PORTS):
+            return protocol
+    suffix = rf"(?::{port}\b)" + ("?" if port == 80 else "")
+    pattern = re.compile(rf"http://(?:{server.host_pattern}){suffix}(?![\w.:-])")
+    return HTTP if any(pattern.search(client.text) for client in clients) else ""
+
+
+def keeps_state_in_files(server: Definition, ports: Sequence[int]) -> bool:
+    """Whether a dependency is known to have the same state after a restart."""
+    return any(
+        port in _STORING_PORTS or protocol_of(server, port, ()) not in ("", REDIS) for port in ports
+    )
+
+
+class DatabaseServer(NamedTuple):
+    """A database server on loopback. A failed query raises InvalidRequest."""
+
+    protocol: str
+    port: int
+    user: str
+    password: str
+
+    def url(self, database: str) -> str:
+        """Return the URL of a database, with the login."""
+        login = f"{quote(self.user, safe='')}:{quote(self.password, safe='')}@"
+        login *= bool(self.user or self.password)
+        return f"{self.protocol}://{login}{HOST}:{self.port}/{quote(database, safe='')}"
+
+    def databases(self) -> list[str]:
+        """Return those that services may use. Their names need not be in the compose file."""
+        return self._engine().databases()
+
+    def create_missing(self, names: Sequence[str]) -> None:
+        """Create the databases that a service would create, so that they can be read before."""
+        for name in names:
+            self._engine().create(name)
+
+    def _engine(self) -> ServerEngine:
+        return engine_of(read_dependency("server", self.url(_KINDS[self.protocol].own_database)))
+
+
+def login_of(protocol: str, variable: Callable[[str], str], command: str) -> tuple[str, str]:
+    """Return the user with the most rights, and the password, from a server's variables."""
+
+    def first(*names: str) -> str:
+        return next(filter(None, map(variable, names)), "")
+
+    if protocol == REDIS:
+        if not (option := _REDIS_PASSWORD.search(f"{command} {first('REDIS_ARGS')}")):
+            return "", first("REDIS_PASSWORD", "VALKEY_PASSWORD")
+        return "", (option[1].startswith("$") and first(option[1].strip("${}"))) or option[1]
+    if protocol == MONGODB:
+        prefixes = "MONGO_INITDB_ROOT", "MONGODB_INITDB_ROOT", "MONGODB_ROOT"
+        password = first(*(f"{prefix}_PASSWORD" for prefix in prefixes))
+        user = first(*(f"{prefix}_USERNAME" for prefix in prefixes), "MONGODB_ROOT_USER")
+        return (user or "root") * bool(password), password
+    if protocol == POSTGRESQL:
+        if password := first("POSTGRESQL_POSTGRES_PASSWORD"):
+            return "postgres", password
+        user = first("POSTGRES_USER", "POSTGRESQL_USERNAME", "POSTGRESQL_USER") or "postgres"
+        return user, first("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD")
+    password = first("MYSQL_ROOT_PASSWORD", "MARIADB_ROOT_PASSWORD")
+    if not password and (user := first("MYSQL_USER", "MARIADB_USER")):
+        return user, first("MYSQL_PASSWORD", "MARIADB_PASSWORD")
+    return "root", password

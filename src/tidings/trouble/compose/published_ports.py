@@ -1,0 +1,121 @@
+"""The ports that a compose file publishes. The user's own stack may be listening on them."""
+
+import socket
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from functools import partial
+
+from tidings.errors import InvalidRequest
+from tidings.inputs.addresses import read_address
+from tidings.system.fence import (
+    HIDDEN_PROCESS,
+    Decision,
+    Hidden,
+    Interceptor,
+    Server,
+    Target,
+    fence,
+)
+from tidings.system.local_ports import is_local, is_taken
+from tidings.system.process import Process
+from tidings.trouble.compose.gateway import HOST, Gateway
+
+
+class PublishedPorts:
+    """Serves those that are free, and keeps a suite away from the others."""
+
+    def __init__(self, say: Callable[[str], None]) -> None:
+        self._say = say
+        # The variable that leads to the test's service, for each port of another program.
+        self._foreign: dict[int, str] = {}
+        self._reported: set[int] = set()
+        self.has_service = False
+        """Whether the command is a service, through whose relays the ports then lead."""
+        self._bypasses: dict[int, Interceptor] = {}
+        self._relays: Mapping[str, str] = {}
+        self._process: Process | None = None
+
+    def publish(self, port: int, variable: str, direct_port: int, gateway: Gateway) -> None:
+        """Claim the port of a service, which `direct_port` leads to without a relay."""
+
+        def target() -> tuple[str, int]:
+            is_running = self._process is None or self._process.wait(0) is None
+            if self.has_service and is_running and variable in self._relays:
+                return read_address(self._relays[variable])
+            return HOST, direct_port
+
+        def bypass(client: socket.socket, relay: socket.socket) -> None:
+            relay.close()
+            gateway.adopt(client, direct_port)
+
+        self.claim(port, variable, partial(gateway.redirect, target))
+        if self.has_service and port not in self._foreign:
+            self._bypasses[port] = bypass
+
+    def decide_for_shell(self, target: Target) -> Decision:
+        """Keep a shell command away from other programs, and from the faults of the service."""
+        if (
+            isinstance(target, Server)
+            and target.port in self._bypasses
+            and is_local(target.ip_address)
+        ):
+            return self._bypasses[target.port]
+        return self._is_allowed(target)
+
+    def claim(self, port: int, variable: str, listen: Callable[[int], object]) -> None:
+        """Listen on a port, or warn that it leads elsewhere."""
+        if is_taken(port):
+            self._foreign[port] = variable
+            self._say(
+                f"Port {port} belongs to another program, perhaps your own stack. The address of "
+                f"the test's service is in ${variable}."
+            )
+            return
+        try:
+            listen(port)
+        except OSError as error:
+            self._say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.")
+
+    def launch(self, start: Callable[[], Process], variables: Mapping[str, str] = {}) -> Process:
+        """Start a process that cannot connect to the ports of other programs.
+
+        `variables` are those that it gets, with the addresses of its relays.
+
+        Raises:
+            InvalidRequest: There are such ports, and this system cannot deny them.
+        """
+        self._process, self._relays = None, variables
+        self._process = self._start_fenced(start)
+        return self._process
+
+    def _start_fenced(self, start: Callable[[], Process]) -> Process:
+        if not self._foreign:
+            return start()
+        with ExitStack() as stack:
+            try:
+                thread = stack.enter_context(fence(self._is_allowed, watches_files=False))
+            except OSError as error:
+                raise InvalidRequest(
+                    f"no fence can keep the command away from port {min(self._foreign)} "
+                    f"({error.strerror}). Stop the program that listens there, or publish another "
+                    "port in a second --compose file."
+                ) from error
+            return thread.submit(start).result()
+
+    def _is_allowed(self, target: Target) -> bool:
+        """Whether a command may connect to a target. Say why if it may not."""
+        if isinstance(target, Hidden):
+            self._say(f"The command was denied a connection: {HIDDEN_PROCESS}.")
+            return False
+        if not isinstance(target, Server) or target.port not in self._foreign:
+            return True
+        port = target.port
+        if not is_local(target.ip_address):
+            return True
+        if port not in self._reported:
+            self._reported.add(port)
+            self._say(
+                f"The command was denied port {port}, which belongs to another program. Stop that "
+                f"program, or let the command read ${self._foreign[port]}."
+            )
+        return False

@@ -1,0 +1,308 @@
+"""The user's database, and the copy of it that one run gets."""
+
+import os
+import re
+from collections import ChainMap, Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import permutations, starmap
+from pathlib import Path
+
+import msgspec
+
+from tidings.errors import InvalidRequest
+from tidings.system.fence import Server, WriteLock
+from tidings.trouble.databases.engine import (
+    SEQUENCE_GAP,
+    Column,
+    Engine,
+    IsIgnored,
+    Location,
+    Table,
+    Tables,
+    check_size,
+)
+from tidings.trouble.databases.sqlite import begins_transaction
+from tidings.trouble.databases.variables import Variables
+from tidings.trouble.history.events import Content
+from tidings.trouble.relays.addresses import (
+    HOST,
+    MONGODB,
+    REDIS,
+)
+from tidings.trouble.relays.gate import Gate
+
+DELETED = "(deleted)"
+"""The column that marks a row which existed before the run, and no longer does."""
+
+
+class Database:
+    """A database whose tables are outputs. Enter `opened` before asking for `copy`."""
+
+    def __init__(self, names: str, address: str, *, relay_variable: str = "") -> None:
+        """Describe the database at `address`, which the application finds in the variables `names`.
+
+        One with a `relay_variable` is disposable: it starts anew in each run, as in a container,
+        and is read in place. The caller connects the application to it, through that relay.
+
+        Raises:
+            InvalidRequest: The address is invalid, or its driver is not installed.
+        """
+        self.spellings = [Variables(names, address)]
+        """One for each option that names it."""
+        self.variable = self.spellings[0].names[0]
+        self.relay_variable = relay_variable or self.variable
+        self.is_disposable = bool(relay_variable)
+        self._engine = self.spellings[0].engine
+        protocol = server.protocol if (server := self._engine.original.dependency) else ""
+        self.has_sql = protocol not in (MONGODB, REDIS)
+        self.note = ""
+        """What the user should know about the comparison."""
+        if protocol == REDIS:
+            self.note = f"Keys with an expiry in {self.variable} count as caches, and are ignored."
+        self.originals = [self._engine.original.name]
+        """The databases on its server of which the search has copies."""
+        self.server = None if self.is_disposable else self._engine.original.dependency
+        """The original's server, if each run gets a relay to it."""
+
+    def check_setup(self, command: str, *, is_first: bool) -> None:
+        """Raise InvalidRequest unless a shell command evidently works on the copy.
+
+        No fence sees a route through a proxy, or through a daemon that is already running. Only the
+        first database gets the variables of its command-line client.
+        """
+        if self.is_disposable:
+            return
+        original = self._engine.original
+        name = Path(original.name).name
+        own = [name for spelling in self.spellings for name in spelling.names]
+        variables = [*own, *(key for key in original.variables if "DATABASE" in key)]
+        has_variable = re.search(
+            rf"(\${{?|%)({'|'.join(variables if is_first else own)})\b", command
+        )
+        uses_psql = "PGDATABASE" in original.variables and re.search(r"\bpsql\b", command)
+        expanded = os.path.expandvars(re.sub(rf"\${{?({'|'.join(variables)})\b", "", command))
+        if re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w.-])", expanded):
+            problem = f"mentions {name}"
+        elif not has_variable and not (uses_psql and is_first and "PGSERVICE" not in os.environ):
+            problem = f"does not mention ${self.variable}"
+        else:
+            return
+        raise InvalidRequest(
+            f"--setup {problem}, so it might write your own database instead of the run's copy. "
+            f'Pass it "${self.variable}", or omit --setup: each run starts with a fresh copy.'
+        )
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Take the snapshot of which each run gets a copy, and remove it afterwards.
+
+        Raises:
+            InvalidRequest: The database cannot be read or copied.
+        """
+        with ExitStack() as stack:
+            if not self.is_disposable:
+                with self._explained():
+                    stack.enter_context(self._engine.snapshot(self.originals))
+            yield
+
+    @contextmanager
+    def copy(self, number: int, folder: Path, is_ignored: IsIgnored) -> Iterator["RunDatabase"]:
+        """Provide the database of a run, whose files belong in `folder`.
+
+        Raises:
+            InvalidRequest: It cannot be created.
+        """
+        with ExitStack() as stack:
+            with self._explained():
+                location = self._engine.original
+                if not self.is_disposable:
+                    location = stack.enter_context(self._engine.copy(number, folder))
+                read = stack.enter_context(self._engine.reader(location))
+            yield RunDatabase(self, self._engine, location, read, is_ignored)
+
+    @contextmanager
+    def _explained(self) -> Iterator[None]:
+        try:
+            yield
+        except InvalidRequest as error:
+            verb = "read" if self.is_disposable else "copy"
+            raise InvalidRequest(
+                f"cannot {verb} the database of {self.variable}: {error}"
+            ) from error
+
+
+class RunDatabase:
+    """The database of one run. Only one thread at a time may read it."""
+
+    def __init__(
+        self,
+        database: Database,
+        engine: Engine,
+        location: Location,
+        read: Callable[[IsIgnored], Tables],
+        is_ignored: IsIgnored,
+    ) -> None:
+        self.variable = database.variable
+        self.relay_variable = database.relay_variable
+        self._spellings = database.spellings
+        self.has_sql = database.has_sql
+        self.is_copy = not database.is_disposable
+        self.dependency = location.dependency if self.is_copy else None
+        """The server for the relay, which gives the application `variable`."""
+        self.has_changed = False
+        """Whether a reading has differed from the first one."""
+        self._engine = engine
+        self._location = location
+        self._read = read
+        self._is_ignored: IsIgnored = lambda name: any(
+            map(is_ignored, (name, self.variable, f"{self.variable}.{name}"))
+        )
+        self._initial: Tables = {}
+        self._sessions: set[int] = set()
+        self._rows: object = None
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The variables that lead to the copy, including all that led to the original."""
+        if not self.is_copy:
+            return {}
+        return {**self._location.variables, **self._values(None, str)}
+
+    def _values(self, port: int | None, adapt: Callable[[str], str]) -> dict[str, str]:
+        values = (spelling.values(self._location.name, port, adapt) for spelling in self._spellings)
+        return dict(ChainMap(*values))
+
+    def gate(self) -> Gate | None:
+        """Return a new gate for a relay to it, if it needs one."""
+        return self._engine.gate()
+
+    def relayed_variables(self, port: int, gate: Gate | None) -> dict[str, str]:
+        """Return those of the `variables` that differ behind a relay at `port`."""
+        if gate is None or gate.passes_tls:
+            # A client that has the original's name must not find an unchecked route in PGPORT.
+            return self._values(port, str)
+        replaced = {"HOST": HOST, "PORT": str(port)}
+        if gate.tls.has_root_file:
+            replaced["ROOTCERT"] = gate.tls.relay_root
+        client = self._location.variables
+        return {
+            **{name: replaced[end] for name in client for end in replaced if name.endswith(end)},
+            **self._values(port, gate.tls.trusting_relay),
+        }
+
+    def begins_transaction(self, lock: WriteLock) -> bool:
+        """Whether a lock begins a write to the copy's file."""
+        return self.dependency is None and begins_transaction(lock, Path(self._location.name))
+
+    def is_copy_at(self, target: Path | Server) -> bool:
+        """Whether a target is the copy's file."""
+        return self.dependency is None and target == Path(self._location.name).resolve()
+
+    def is_original_at(self, target: Path | Server) -> bool:
+        """Whether a target is the original's file, or its server without the relay."""
+        return self._engine.is_at(target)
+
+    def begin(self) -> None:
+        """Take the present rows for those that the application starts with."""
+        self._initial = self._read(self._is_ignored)
+        check_size(self._initial)
+
+    def changes(self) -> dict[str, list[Content]]:
+        """Return the rows that are new, updated or deleted since `begin`, by table.
+
+        A record's key is the row's primary key, and its value is the row.
+        """
+        tables, empty = self._read(self._is_ignored), Table((), ())
+        check_size(tables)
+        self.has_changed |= tables != self._initial
+        return {
+            name: _changed_rows(self._initial.get(name, empty), tables.get(name, empty))
+            for name in {**self._initial, **tables}
+        }
+
+    def advance_sequences(self, step: int) -> list[Column]:
+        """Skip some generated ids; return the generated columns for which that is impossible.
+
+        Each sequence skips its own amount. Steps are multiples of `SEQUENCE_GAP`; 0 skips none.
+
+        Raises:
+            InvalidRequest: The schema cannot be read.
+        """
+        return self._engine.advance_sequences(self._location, step)
+
+    def watch_original(self) -> None:
+        """Note the original's sessions and rows, for `has_original_changed`."""
+        self._sessions, self._rows = set(self._engine.sessions()), self._original_rows()
+
+    def has_original_changed(self, *, compares_rows: bool) -> bool:
+        """Whether the original has new sessions, or other rows."""
+        has_new_sessions = not self._sessions.issuperset(self._engine.sessions())
+        return has_new_sessions or (compares_rows and self._original_rows() != self._rows)
+
+    def _original_rows(self) -> object:
+        return self._engine.checksums(self._is_ignored)
+
+
+def read_databases(options: Iterable[tuple[str, str]]) -> list[Database]:
+    """Return the databases for pairs of variables and an address. Several may name the same one.
+
+    Raises:
+        InvalidRequest: An address is invalid, or its driver is not installed.
+    """
+    databases: list[Database] = []
+    for new in starmap(Database, options):
+        if same := [old for old in databases if old.spellings[0].is_same(new.spellings[0])]:
+            same[0].spellings += new.spellings
+        else:
+            databases.append(new)
+    for first, second in permutations(databases, 2):
+        if first.spellings[0].is_beside(second.spellings[0]):
+            first.originals.append(second.originals[0])
+    return databases
+
+
+def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
+    """Return the changes in all databases. With several, tables are named `VARIABLE.TABLE`."""
+    return {
+        _prefix_of(database, databases) + name: rows
+        for database in databases
+        for name, rows in database.changes().items()
+    }
+
+
+def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Column]:
+    """Call `advance_sequences` of all databases. Tables are named as by `changes_of`."""
+    return [
+        (_prefix_of(database, databases) + table, column)
+        for index, database in enumerate(databases)
+        for table, column in database.advance_sequences(
+            step and step + index * SEQUENCE_GAP // len(databases)
+        )
+    ]
+
+
+def _prefix_of(database: RunDatabase, databases: Sequence[RunDatabase]) -> str:
+    """The tables of the only SQL database keep their plain names beside other stores."""
+    rivals = [other for other in databases if other.has_sql or not database.has_sql]
+    return f"{database.variable}." * (len(rivals) > 1)
+
+
+def _changed_rows(before: Table, after: Table) -> list[Content]:
+    if before == after:
+        return []
+    primary_key = after.primary_key or before.primary_key
+    old, new = Counter((*before.rows, *after.replaced)), Counter((*after.rows, *before.replaced))
+
+    def key_of(row: str) -> str:
+        fields = msgspec.json.decode(row, type=dict[str, msgspec.Raw])
+        return msgspec.json.encode({name: fields.get(name) for name in primary_key}).decode()
+
+    added = [Content(key_of(row), row) for row in (new - old).elements()]
+    keys = {content.key for content in added}
+    # Without a primary key, an update cannot be told from a deletion and an insertion.
+    removed = [key_of(row) if primary_key else row for row in (old - new).elements()]
+    deleted = [
+        Content(key, f'{{"{DELETED}": true, {key[1:]}') for key in removed if key not in keys
+    ]
+    return added + deleted if primary_key or len(removed) > len(added) else added

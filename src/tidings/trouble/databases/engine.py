@@ -1,0 +1,140 @@
+"""What a database engine provides: copies of the original, and the rows of a database."""
+
+import re
+import secrets
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from tidings.errors import InvalidRequest
+from tidings.system.fence import Server
+from tidings.trouble.history.listings import ROWS_MAX
+from tidings.trouble.relays.addresses import Dependency
+from tidings.trouble.relays.gate import Gate
+
+PREFIX = "tidings_trouble_"
+
+COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+(_log)?)?")
+"""Matches a search's own copy of the original, and the copies of that one for its runs."""
+
+MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
+
+MARK_TABLE = "tidings_scratch_copy"
+"""Holds the mark, where a database cannot have a comment."""
+
+CONNECT_TIMEOUT_S = 10
+
+READ_TIMEOUT_S = 30
+
+SMALL_TABLE_ROWS_MAX = 5000
+"""A table with more rows is not read in full after each commit."""
+
+SEQUENCE_GAP = 1000
+"""The distance between the amounts by which two sequences are shifted."""
+
+Column = tuple[str, str]
+"""The names of a table and of one of its columns."""
+
+
+class Table(NamedTuple):
+    """The contents of a table."""
+
+    primary_key: Sequence[str]
+    rows: Sequence[str]
+    """Each is a JSON object."""
+    replaced: Sequence[str] = ()
+    """If `rows` has only what differs from some earlier state: the rows of that state which the
+    table no longer has. Both may also list rows that are unchanged."""
+
+
+Tables = Mapping[str, Table]
+
+IsIgnored = Callable[[str], bool]
+"""Tells the tables that need not be read."""
+
+
+class Location(NamedTuple):
+    """Where a database is."""
+
+    address: str
+    """In the syntax that the user chose."""
+    name: str
+    """Its name on the server, or its file."""
+    dependency: Dependency | None = None
+    """For a relay; None if it has no server."""
+    variables: Mapping[str, str] = {}
+    """What leads the engine's own command-line client to it."""
+
+
+class Engine(Protocol):
+    """The server or file of the user's database. Methods raise `InvalidRequest` if they fail."""
+
+    @property
+    def original(self) -> Location:
+        """The user's database."""
+
+    def locate(self, name: str) -> Location:
+        """Return the location of the copy with this `Location.name`, in the original's syntax."""
+
+    def gate(self) -> Gate | None:
+        """Return a new gate for a relay to a copy; None if no session can leave the copy."""
+
+    def checksums(self, is_ignored: IsIgnored) -> object:
+        """Return a value that changes with the rows of the original."""
+
+    def snapshot(self, originals: Collection[str]) -> AbstractContextManager[None]:
+        """Copy the original for a search, after removing the copies of searches that have ended.
+
+        `originals` are all databases on this server that gates have to protect.
+        """
+
+    def copy(self, number: int, folder: Path) -> AbstractContextManager[Location]:
+        """Copy the snapshot for a run, whose files belong in `folder`."""
+
+    def reader(self, location: Location) -> AbstractContextManager[Callable[[IsIgnored], Tables]]:
+        """Provide a function that reads all tables at one point in time, in any one thread."""
+
+    def advance_sequences(self, location: Location, step: int) -> list[Column]:
+        """Make a copy skip generated ids by `shift_of`; return the columns that cannot."""
+
+    def is_at(self, target: Path | Server) -> bool:
+        """Whether a target is the original's file, or one of its server's sockets."""
+
+    def sessions(self) -> Collection[int]:
+        """Return the ids of the other clients' sessions on the original, as far as visible."""
+
+
+class ServerEngine(Engine, Protocol):
+    """An engine whose server has several databases."""
+
+    def databases(self) -> list[str]:
+        """Return those that services may use."""
+
+    def create(self, name: str) -> None:
+        """Create a database, so that it can be read, unless it exists."""
+
+
+def new_search_name() -> str:
+    """Return the name of a search's snapshot, which no other search has."""
+    return PREFIX + secrets.token_hex(6)
+
+
+def shift_of(step: int, rank: int, count: int, room: int) -> int:
+    """Return the shift for one of `count` sequences, which has `room` values left; 0 if none fits.
+
+    Shifts differ for all ranks and steps. They are small, since ids may be formatted to a width.
+    """
+    shift = step and step * count + rank * SEQUENCE_GAP
+    return next((amount for amount in (shift, shift // 10) if 2 * amount < room), 0)
+
+
+def check_size(tables: Tables) -> None:
+    """Raise InvalidRequest if a reading has stopped at its limit."""
+    for name, table in tables.items():
+        if max(len(table.rows), len(table.replaced)) > ROWS_MAX:
+            raise InvalidRequest(
+                f"too many rows of {name} would have to be read after each commit (limit: "
+                f"{ROWS_MAX:,}). Migrate and fill the table before the search, in a database that "
+                f"you own. If it holds no results, add --ignore {name}."
+            )

@@ -1,0 +1,183 @@
+"""Keeps the clients of a relay away from an original on PostgreSQL.
+
+The server confines a session to the database of its login. What remains are the few statements
+that act on the whole server, and those that make it connect to itself.
+"""
+
+import re
+import struct
+import unicodedata
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
+
+from tidings.client.authentication import log_in_by_scram
+from tidings.errors import Unavailable
+from tidings.protocol.login.scram import Scram
+from tidings.system import extras
+from tidings.trouble.relays.addresses import POSTGRESQL
+from tidings.trouble.relays.channel import Channel
+from tidings.trouble.relays.deadlocks import postgres_message
+from tidings.trouble.relays.gate import TLS_HANDSHAKE, Gate, Session, bounded
+
+NAME_BYTES_MAX = 63
+"""The server truncates longer names."""
+
+_CANCEL, _TLS, _GSSAPI = (struct.pack(">HH", 1234, code) for code in (5678, 5679, 5680))
+_OK, _PASSWORD, _SASL, _SASL_FINAL = (struct.pack(">I", code) for code in (0, 3, 10, 12))
+
+_ERROR = re.compile(rb"E\0\0..S[^\0]+\0(?:V\w+\0)?C\w{5}\0M([^\0]*)", re.DOTALL)
+
+_TOKEN = re.compile(
+    r"""(?P<comment>/\*.*?\*/|--[^\n]*) | "[^"]*"
+    | (?P<string>\b[eE]'(?:[^'\\]|\\.|'')*+'|'[^']*')""",
+    re.DOTALL | re.VERBOSE,
+)
+_RUNS_STRINGS = re.compile(r"(?i)(?:^|;)\s*do\b|\b(?:execute|function|procedure|dblink\w*)\b")
+_CONNECTS = re.compile(r"(?i)\b(?:dblink\w*\s*\(|(?:create|alter)\s+(?:server|subscription)\b)")
+_ON_DATABASE = r"(?i)\b(?:drop|alter|on|in)\s+database\b\s*(?:if\s+exists\b\s*)?"
+_OWNED = re.compile(r"(?is)\b(drop|reassign)\s+owned\s+by\b(.*?)(?:\bto\b|[;']|$)")
+_KEYWORDS = (b"database", b"owned", b"dblink", b"server", b"subscription")
+
+
+class Original(NamedTuple):
+    """A database that must not change."""
+
+    name: str
+    roles: Mapping[str, Collection[str]]
+    """The roles for which `drop` OWNED would revoke rights on it, or `reassign` give it away."""
+
+
+def reaches(statement: str, original: Original) -> bool:
+    """Whether a statement could change a database from a session on another one."""
+    text = _TOKEN.sub(lambda token: " " if token["comment"] else token[0], statement)
+    code = _TOKEN.sub(lambda token: "''" if token["string"] else token[0], text)
+    name = rf"{re.escape(original.name)}(?![\w$-])"
+    if _CONNECTS.search(code) and re.search(rf"(?:dbname[\s=']+|://[^/']*/){name}", text):
+        return True
+    if _RUNS_STRINGS.search(code):
+        code = text
+        if re.search(f"{_ON_DATABASE}[%']", text) and f"'{original.name}'" in text:
+            return True
+    for verb, roles in _OWNED.findall(code):
+        names = {quoted or plain.lower() for quoted, plain in re.findall(r'"([^"]*)"|(\w+)', roles)}
+        affected = original.roles[verb.lower()]
+        if affected and ("%" in roles or not names or not names.isdisjoint(affected)):
+            return True
+    return bool(re.search(rf'{_ON_DATABASE}(?:[^\s,;]+\s*,\s*)*(?:u&)?"?{name}', code))
+
+
+class PostgresSession(Session):
+    """A connection to PostgreSQL."""
+
+    protocol = POSTGRESQL
+
+    def __init__(
+        self, originals: Sequence[Original], gate: Gate, client: Channel, server: Channel
+    ) -> None:
+        super().__init__(gate, client, server)
+        self._originals = originals
+
+    async def log_in(self, *, passes_tls: bool) -> bool:
+        """See `Session`."""
+        if not await self._negotiate(passes_tls=passes_tls):
+            return False
+        startup = await self._read_startup()
+        strings = startup[8:].split(b"\0")
+        parameters = dict(zip(strings[::2], strings[1::2], strict=False))
+        database = parameters.get(b"database") or parameters.get(b"user", b"")
+        for original in self._gate.originals:
+            if database[:NAME_BYTES_MAX] == original.encode()[:NAME_BYTES_MAX]:
+                self._visit(original)
+                # The last setting wins, and RESET returns to it.
+                body = startup[4:-1] + b"default_transaction_read_only\0on\0\0"
+                startup = postgres_message(b"", body)
+        self._server.write(startup)
+        if startup[4:8] != _CANCEL:
+            await self._authenticate()
+        return True
+
+    async def _read_startup(self) -> bytes:
+        return await self._client.read_exactly(bounded(int.from_bytes(await self._client.peek(4))))
+
+    async def _negotiate(self, *, passes_tls: bool) -> bool:
+        client, server = self._client, self._server
+        if (await client.peek(8))[4:] == _GSSAPI:
+            await self._read_startup()
+            client.write(b"N")
+        start = await client.peek(8)
+        is_direct, is_asking = start.startswith(TLS_HANDSHAKE), start[4:] == _TLS
+        if not (is_direct or is_asking or (self._gate.tls.is_required and not server.is_private)):
+            return True
+        server.write(struct.pack(">I", 8) + _TLS)
+        has_tls = await server.read_exactly(1) == b"S"
+        is_offered = has_tls and (passes_tls or extras.DATABASE_TLS.is_installed())
+        if is_asking:
+            await self._read_startup()
+            client.write(b"S" if is_offered else b"N")
+        if is_offered and (is_asking or is_direct):
+            if passes_tls:
+                return False
+            await self._end_tls()
+        elif has_tls:
+            await self._encrypt_server()
+        elif is_direct or self._gate.tls.is_required:
+            raise ConnectionAbortedError
+        return True
+
+    async def _authenticate(self) -> None:
+        while (request := await self._read_authentication())[5:9] != _OK:
+            if request[5:9] == _SASL and b"-PLUS\0" in request:
+                await self._answer_scram()
+                continue
+            self._client.write(request)
+            if request[5:9] != _SASL_FINAL:
+                self._server.write(await self._read_checked())
+        self._client.write(request)
+
+    async def _read_authentication(self) -> bytes:
+        while not (message := await _read_message(self._server)).startswith(b"R"):
+            self._client.write(self.note_response(message))
+        return message
+
+    async def _answer_scram(self) -> None:
+        """Log in for the client, whose own proof would be bound to the relay's certificate."""
+        self._client.write(postgres_message(b"R", _PASSWORD))
+        password = (await _read_message(self._client))[5:-1].decode(errors="replace")
+
+        async def send(body: bytes) -> bytes:
+            if body.startswith(b"n,,"):
+                body = b"SCRAM-SHA-256\0" + struct.pack(">I", len(body)) + body
+            self._server.write(postgres_message(b"p", body))
+            return (await self._read_authentication())[9:]
+
+        try:
+            await log_in_by_scram(Scram.SHA_256, "", unicodedata.normalize("NFKC", password), send)
+        except Unavailable as error:
+            raise ConnectionAbortedError from error
+
+    async def _read_checked(self) -> bytes:
+        message = await _read_message(self._client)
+        if self._visited and message.startswith(b"F"):  # It calls a function by its number.
+            self._refuse(self._visited)
+        if message[:1] in b"QP" and self._gate.originals:
+            statement = (message[5:] + b"\0").split(b"\0", 2)[message.startswith(b"P")]
+            self._keep_read_only(statement)
+            lowered = statement.lower()
+            if any(keyword in lowered for keyword in _KEYWORDS):
+                for original in self._originals:
+                    if reaches(statement.decode(errors="replace"), original):
+                        self._refuse(original.name)
+        return message
+
+    def note_response(self, data: bytes) -> bytes:
+        """See `Session`."""
+        # After the first error, a transaction only repeats that it is aborted.
+        if (error := _ERROR.search(data)) and b"\0C25P02\0" not in error[0]:
+            self._gate.database_error = error[1].decode(errors="replace")
+            if self._visited and b"\0C25006\0" in error[0]:  # It has tried to write.
+                self._gate.refused = self._visited
+        return data
+
+
+async def _read_message(channel: Channel) -> bytes:
+    return await channel.read_exactly(1 + bounded(int.from_bytes((await channel.peek(5))[1:])))

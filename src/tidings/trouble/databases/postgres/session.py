@@ -1,0 +1,57 @@
+"""A blocking connection to PostgreSQL."""
+
+import asyncio
+from collections.abc import Coroutine, Iterator
+from contextlib import closing, contextmanager, suppress
+from typing import Any, TypeVar
+
+import asyncpg
+
+from tidings.errors import InvalidRequest
+from tidings.trouble.databases.engine import (
+    CONNECT_TIMEOUT_S,
+)
+
+T = TypeVar("T")
+
+
+class Session:
+    """A connection whose errors are `InvalidRequest`."""
+
+    def __init__(self, **arguments: object) -> None:
+        self._loop = asyncio.new_event_loop()
+        try:
+            self._connection = self._run(asyncpg.connect(**arguments))
+        except BaseException:
+            self._loop.close()
+            raise
+
+    def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        try:
+            return self._loop.run_until_complete(coroutine)
+        except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
+            raise InvalidRequest(f"PostgreSQL: {str(error) or 'no response'}") from error
+
+    def fetch(self, statement: str, *arguments: object) -> list[Any]:
+        """Return the rows of a statement."""
+        return list(self._run(self._connection.fetch(statement, *arguments)))
+
+    def column(self, statement: str, *arguments: object) -> list[Any]:
+        """Return the first column of a statement's rows."""
+        return [row[0] for row in self.fetch(statement, *arguments)]
+
+    @contextmanager
+    def transaction(self, mode: str = "") -> Iterator[None]:
+        """Run a block in a transaction."""
+        self.fetch(f"begin {mode}")
+        try:
+            yield
+        except InvalidRequest:  # After Ctrl-C, the connection is in no state for a rollback.
+            self.fetch("rollback")
+            raise
+        self.fetch("commit")
+
+    def close(self) -> None:
+        """Close the connection."""
+        with suppress(InvalidRequest), closing(self._loop):
+            self._run(self._connection.close(timeout=CONNECT_TIMEOUT_S))

@@ -1,0 +1,151 @@
+"""The variables of one `--database` option, and the engine for its address."""
+
+import os
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+from tidings.errors import InvalidRequest
+from tidings.system import extras
+from tidings.system.local_ports import is_same_host
+from tidings.trouble.databases.engine import Engine, ServerEngine
+from tidings.trouble.databases.sqlite import Sqlite, is_sqlite
+from tidings.trouble.relays.addresses import (
+    HOST,
+    MONGODB,
+    MYSQL,
+    POSTGRESQL,
+    REDIS,
+    Dependency,
+    read_dependency,
+)
+
+_DRIVERS = {
+    POSTGRESQL: ("PostgreSQL", extras.POSTGRES),
+    MYSQL: ("MySQL", extras.MYSQL),
+    MONGODB: ("MongoDB", extras.MONGODB),
+    REDIS: ("Redis", extras.REDIS),
+}
+
+_ADDRESS_SUFFIX = re.compile(r"_?((JDBC_)?(URL|URI|DSN)|HOST(NAME)?|PORT|NAME)$")
+
+_PART = re.compile(
+    r"""(?ix).*?(?:(?P<host>HOST(?:_?NAME)?|SERVER) | (?P<port>PORT) | (?P<both>ADDR(?:ESS)?)
+    | (?P<user>USER(?:_?NAME)?) | (?P<password>PASS(?:WORD)?|PWD)
+    | (?P<database>NAME|DATABASE|DB) | (?P<address>UR[IL]|DSN|STRING))"""
+)
+"""In a list of variables, the end of each name tells which part of the address it gets."""
+
+
+class Variables:
+    """A variable for a whole address, or several for its parts."""
+
+    def __init__(self, names: str, address: str) -> None:
+        """`names` are separated by commas.
+
+        Raises:
+            InvalidRequest: They or the address are invalid, or its driver is not installed.
+        """
+        self.names = names.split(",")
+        self._parts = dict.fromkeys(self.names, "address")
+        self.engine: Engine
+        if is_sqlite(address):
+            self.engine = Sqlite(address)
+            return
+        self.engine = engine_of(_with_login(read_dependency(self.names[0], address)))
+        if len(self.names) > 1:
+            self._parts = {name: _part_of(name) for name in self.names}
+            if not {"address", "port", "both"}.intersection(self._parts.values()):
+                raise InvalidRequest(f"{names} needs a variable for the port, such as DB_PORT")
+
+    def is_beside(self, other: "Variables") -> bool:
+        """Whether both databases are on one server."""
+        ours, theirs = self.engine.original.dependency, other.engine.original.dependency
+        return bool(
+            ours and theirs and ours.port == theirs.port and is_same_host(ours.host, theirs.host)
+        )
+
+    def is_same(self, other: "Variables") -> bool:
+        """Whether both lead to one database."""
+        ours, theirs = self.engine.original, other.engine.original
+        if ours.dependency or theirs.dependency:
+            return self.is_beside(other) and ours.name == theirs.name
+        return Path(ours.name).resolve() == Path(theirs.name).resolve()
+
+    def values(
+        self, copy: str, port: int | None = None, adapt: Callable[[str], str] = str
+    ) -> dict[str, str]:
+        """Return the values for a copy, directly or behind a relay's `port`.
+
+        They include all variables that have the original's address. `adapt` gets whole addresses.
+        """
+        location = self.engine.locate(copy)
+        parts = {"address": location.address}
+        if server := location.dependency:
+            host = HOST if port else server.host
+            parts = {
+                "address": adapt(server.value(port, {})),
+                "host": host,
+                "port": str(port or server.port),
+                "both": f"{host}:{port or server.port}",
+                "user": server.user,
+                "password": server.password,
+                "database": server.database,
+            }
+        original = self.engine.original.address
+        aliases = {name: "address" for name, value in os.environ.items() if value == original}
+        return {name: parts[part] for name, part in (aliases | self._parts).items()}
+
+
+def _part_of(name: str) -> str:
+    if match := _PART.fullmatch(name):
+        return str(match.lastgroup)
+    raise InvalidRequest(
+        f"{name} does not tell which part of the address it gets. In a list, each variable must "
+        "end in HOST, PORT, NAME, USER, PASSWORD or URL."
+    )
+
+
+def engine_of(server: Dependency) -> ServerEngine:
+    """Return the engine for a database on a server.
+
+    Raises:
+        InvalidRequest: There is none, or its driver is not installed.
+    """
+    if server.protocol not in _DRIVERS:
+        raise InvalidRequest(
+            f"{server.variable} needs a database of PostgreSQL, MySQL, MongoDB, Redis or SQLite, "
+            "such as postgres://localhost/shop, mysql://localhost/shop or shop.db. For another "
+            "dependency, use --relay."
+        )
+    require_driver(server.protocol)
+    if server.protocol == REDIS:
+        from tidings.trouble.databases.redis.server import Redis  # noqa: PLC0415
+
+        return Redis(server)
+    server.with_database("copy")  # Refuses an address that would still lead to the original.
+    if server.protocol == MONGODB:
+        from tidings.trouble.databases.mongodb.server import Mongodb  # noqa: PLC0415
+
+        return Mongodb(server)
+    if server.protocol == MYSQL:
+        from tidings.trouble.databases.mysql.server import Mysql  # noqa: PLC0415
+
+        return Mysql(server)
+    from tidings.trouble.databases.postgres.server import Postgres  # noqa: PLC0415
+
+    return Postgres(server)
+
+
+def require_driver(protocol: str) -> None:
+    """Raise InvalidRequest unless the driver for a database's protocol is installed."""
+    name, extra = _DRIVERS[protocol]
+    extra.require(f"Comparing the data in {name}")
+
+
+def _with_login(server: Dependency) -> Dependency:
+    """Complete the login from neighboring variables, such as SPRING_DATASOURCE_USERNAME."""
+    prefix = _ADDRESS_SUFFIX.sub("", server.variable)
+    user = os.environ.get(f"{prefix}_USERNAME") or os.environ.get(f"{prefix}_USER", "")
+    password = os.environ.get(f"{prefix}_PASSWORD", "")
+    return server._replace(user=server.user or user, password=server.password or password)

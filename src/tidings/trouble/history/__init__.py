@@ -1,0 +1,24 @@
+"""The history of a run: what clients did, as the broker saw it.
+
+A history is a list of `events`. `recorder` collects them, `requests` derives them from requests and
+responses, and `stored` adds facts from the log. `listings` adds records outside Kafka, and
+`commit_checks` reads those when a commit arrives. `decoding` applies registered schemas, and
+`keys` extracts the keys of records. `http_requests` adds what a dependency has accepted, and
+`outputs` names tables and routes. `files` saves and loads events as JSON lines.
+"""
+
+from tidings.trouble.history.events import Content, Event, What
+from tidings.trouble.history.files import is_application_history, load_events, save_events
+from tidings.trouble.history.recorder import Recorder
+from tidings.trouble.history.stored import stored_events
+
+__all__ = [
+    "Content",
+    "Event",
+    "Recorder",
+    "What",
+    "is_application_history",
+    "load_events",
+    "save_events",
+    "stored_events",
+]

@@ -1,0 +1,67 @@
+"""Reads the sinks outside Kafka when a commit arrives, to show which outputs were still missing.
+
+Commits take turns, so that none is recorded between a reading and the event that concludes it.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+from tidings.errors import InvalidRequest
+from tidings.protocol.wire.codec import field
+from tidings.trouble.history.events import Event, What
+from tidings.trouble.history.listings import Listing
+from tidings.trouble.wire.messages import ClientRequest
+
+COMMIT_APIS = ("offset_commit", "end_txn")
+
+DELAY_MAX_S = 2.0
+"""The longest delay of a commit. Heartbeats wait behind it."""
+
+TOTAL_DELAY_MAX_S = 3.0
+"""Once the commits of a run have been delayed this long, later ones are not checked."""
+
+
+class CommitChecks:
+    """Delays commits while it reads the sinks. Use it in the broker's thread only."""
+
+    def __init__(self, note: Callable[..., None], now: Callable[[], float]) -> None:
+        self.sinks: list[Listing] = []
+        self.is_enabled = True
+        self._note = note
+        self._now = now
+        self._turn = asyncio.Lock()
+        self._total_delay_s = 0.0
+        self._last_offsets: object = None
+
+    @asynccontextmanager
+    async def around(self, request: ClientRequest) -> AsyncIterator[None]:
+        """Read the sinks if that is worthwhile. The block must execute and record the commit."""
+        async with self._turn:
+            is_checked = self._is_due(request) and await self._read()
+            yield
+            if is_checked:
+                self.note_checked()
+
+    def note_checked(self) -> None:
+        """Record that the sinks were read after all commits so far had arrived."""
+        self._note(*(Event(at=self._now(), what=What.CHECKED, topic=s.name) for s in self.sinks))
+
+    def _is_due(self, request: ClientRequest) -> bool:
+        offsets: object = field(request.body, "topics", None)
+        if offsets is not None and offsets == self._last_offsets:
+            return False  # Automatic commits repeat themselves.
+        self._last_offsets = offsets
+        return self.is_enabled and self._total_delay_s < TOTAL_DELAY_MAX_S
+
+    async def _read(self) -> bool:
+        loop, started_s = asyncio.get_running_loop(), self._now()
+        try:
+            async with asyncio.timeout(DELAY_MAX_S):
+                for sink in self.sinks:
+                    await loop.run_in_executor(None, sink.read, self._note, self._now)
+        except (TimeoutError, InvalidRequest):
+            return False  # The table may be locked. The final reading reports lasting errors.
+        finally:
+            self._total_delay_s += self._now() - started_s
+        return True

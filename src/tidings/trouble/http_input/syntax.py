@@ -1,0 +1,189 @@
+"""Parses a `.http` file into requests that still have their `{{placeholders}}`."""
+
+import re
+from collections import deque
+from pathlib import Path
+from typing import NamedTuple
+
+from tidings.errors import InvalidRequest
+from tidings.trouble.http_input.responses import SELECTOR
+
+SUFFIXES = (".http", ".rest")
+
+FILE_BYTES_MAX = 16 * 1024 * 1024
+
+REQUESTS_MAX = 1000
+
+_COMMENT = re.compile(r"\s*(?:#|//)\s*(?:@(?P<tag>[\w-]+)\s*=?\s*(?P<value>.*)|.*)")
+_VARIABLE = re.compile(r"\s*@([^\s=]+)\s*=\s*(.*)")
+_REQUEST = re.compile(
+    r"(?:(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE)\s+|(?=https?://|\{\{))(\S.*)", re.IGNORECASE
+)
+_VERSION = re.compile(r"\s+HTTP/[\d.]+$")
+_HEADER = re.compile(r"\s*([\w!#$%&'*+.^`|~-]+)\s*:\s*(.*)")
+_INCLUDE = re.compile(r"<@?\s+(?!\{%)(.+)")
+_AFTERWORD = re.compile(r"(?:>>?!?|<>)(?:\s|\{%)")
+_CAPTURE = re.compile(
+    rf"""client\.global\.set\(\s*["']([^"']+)["']\s*,\s*response\.({SELECTOR})\s*\)"""
+)
+_JSON_PATH = re.compile(r"""jsonPath\(\s*response\.body\s*,\s*["']\$([^"']*)["']\s*\)""")
+
+_HARMLESS_TAGS = ("name", "no-redirect", "no-cookie-jar", "no-log", "note")
+
+_SCRIPT = (
+    'scripts are not run, apart from statements such as client.global.set("id", response.body.id). '
+    "Remove this one, or use --input-command"
+)
+
+Lines = deque[tuple[int, str]]
+
+
+class Request(NamedTuple):
+    """One request of a file."""
+
+    place: str
+    """Its file and line."""
+    method: str
+    url: str
+    headers: list[tuple[str, str]]
+    body: str
+    tags: dict[str, str]
+    """From comments such as `# @name login`."""
+    variables: dict[str, str]
+    """Those that the file has defined so far."""
+    captures: dict[str, str]
+    """The variables that its script sets, each with the selector of a part of the response."""
+
+
+def read_text(path: Path) -> str:
+    """Return the text of a file. Raises InvalidRequest if it is unreadable or too large."""
+    try:
+        if path.stat().st_size > FILE_BYTES_MAX:
+            raise InvalidRequest(f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes)")
+        data = path.read_bytes()
+        return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    except (OSError, UnicodeError) as error:
+        raise InvalidRequest(f"cannot read {path} as UTF-8 text: {error}") from error
+
+
+def parse_file(path: Path) -> list[Request]:
+    """Return the requests of a file. Raises InvalidRequest, with the line, for anything else."""
+    blocks: list[Lines] = [deque()]
+    for number, line in enumerate(re.split(r"\r\n?|\n", read_text(path)), 1):
+        if line.lstrip().startswith("###"):
+            blocks.append(deque())
+        else:
+            blocks[-1].append((number, line))
+    parser = _Parser(path)
+    requests = [request for request in map(parser.request, blocks) if request is not None]
+    if not 0 < len(requests) <= REQUESTS_MAX:
+        raise InvalidRequest(
+            f"{path} has {len(requests):,} requests (allowed: 1 to {REQUESTS_MAX:,})"
+        )
+    # VS Code also lets a request use a variable that is defined further down.
+    return [entry._replace(variables=parser.variables | entry.variables) for entry in requests]
+
+
+class _Parser:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self.variables: dict[str, str] = {}
+
+    def _error(self, number: int, problem: str) -> InvalidRequest:
+        return InvalidRequest(f"{self._path}, line {number}: {problem}")
+
+    def request(self, lines: Lines) -> Request | None:
+        tags = self._preamble(lines)
+        if not lines:
+            return None
+        number, line = lines.popleft()
+        if not (start := _REQUEST.fullmatch(line.strip())):
+            is_script = line.lstrip().startswith("<")
+            raise self._error(
+                number,
+                _SCRIPT
+                if is_script
+                else "expected a request, such as POST http://localhost:8080/orders",
+            )
+        url = start[2]
+        while lines and _continues(url, lines[0][1]):
+            url = _VERSION.sub("", url) + lines.popleft()[1].strip()
+        headers = self._headers(lines)
+        media_type = next((v.lower() for name, v in headers if name.lower() == "content-type"), "")
+        variables, body = dict(self.variables), self._body(lines, media_type)
+        place, method = f"{self._path}, line {number}", (start[1] or "GET").upper()
+        return Request(
+            place,
+            method,
+            _VERSION.sub("", url),
+            headers,
+            body,
+            tags,
+            variables,
+            self._captures(lines),
+        )
+
+    def _preamble(self, lines: Lines) -> dict[str, str]:
+        """Read comments, tags and variables."""
+        tags = {}
+        while lines and _is_remark(lines[0][1]):
+            number, line = lines.popleft()
+            if variable := _VARIABLE.fullmatch(line):
+                self.variables[variable[1]] = variable[2].strip()
+            elif (comment := _COMMENT.fullmatch(line)) and comment["tag"] in _HARMLESS_TAGS:
+                tags[comment["tag"]] = comment["value"].strip()
+            elif comment and comment["tag"] and "=" not in line:
+                raise self._error(number, f"@{comment['tag']} is not supported: remove it")
+        return tags
+
+    def _headers(self, lines: Lines) -> list[tuple[str, str]]:
+        headers = []
+        while lines and lines[0][1].strip() and not _AFTERWORD.match(lines[0][1]):
+            number, line = lines.popleft()
+            if _COMMENT.fullmatch(line):
+                continue
+            if not (header := _HEADER.fullmatch(line)):
+                raise self._error(number, "expected a header, or an empty line before the body")
+            headers.append((header[1], header[2].strip()))
+        return headers
+
+    def _body(self, lines: Lines, media_type: str) -> str:
+        body = []
+        while lines and not _AFTERWORD.match(lines[0][1]):
+            body.append(lines.popleft())
+        while body and _is_remark(body[-1][1]):
+            lines.appendleft(body.pop())
+        parts = []
+        for number, line in body:
+            if re.match(r"[A-Z]{3,7} (https?://|\{\{)", line):
+                raise self._error(number, "separate requests by a line with ###")
+            if include := _INCLUDE.fullmatch(line):
+                parts.append(read_text(self._path.parent / include[1].strip()))
+            elif not ("json" in media_type and _COMMENT.fullmatch(line)):
+                parts.append(line)
+        if "x-www-form-urlencoded" in media_type:
+            return re.sub(r"\s*([&=])\s*", r"\1", "".join(parts).strip())
+        return ("\r\n" if "multipart" in media_type else "\n").join(parts).strip()
+
+    def _captures(self, lines: Lines) -> dict[str, str]:
+        """Read the script after a request. `<>` only names a response that the IDE has saved."""
+        captures: dict[str, str] = {}
+        self._preamble(lines)
+        while lines:
+            number, line = lines.popleft()
+            code = re.sub(r"^\s*>\s*\{%|%\}\s*$|^<>.*|\s//.*", "", line)
+            code = _JSON_PATH.sub(r"response.body\1", code)
+            captures.update(_CAPTURE.findall(code))
+            if _CAPTURE.sub("", code).strip("; \t"):
+                raise self._error(number, _SCRIPT)
+            self._preamble(lines)
+        return captures
+
+
+def _continues(url: str, line: str) -> bool:
+    is_open = url.endswith(("?", "&")) and re.match(r"\s+\S", line)
+    return bool(is_open or re.match(r"\s*[?&]|\s+/(?!/)", line))
+
+
+def _is_remark(line: str) -> bool:
+    return bool(not line.strip() or _COMMENT.fullmatch(line) or _VARIABLE.fullmatch(line))

@@ -1,0 +1,134 @@
+"""What an application's runs without trouble have shown, and other runs must therefore match."""
+
+from collections.abc import Collection
+from fnmatch import fnmatchcase
+
+import msgspec
+
+from tidings.trouble.history.outputs import TABLE_PREFIX, medium_of
+from tidings.trouble.promises.rows import Row
+
+Column = tuple[str, str]
+"""The name of an output, and one of its columns."""
+
+
+def subject_of(output: str, column: str) -> str:
+    """Return the name of an output, or of one of its columns."""
+    return output + f".{column}" * bool(column)
+
+
+class Rules(msgspec.Struct, frozen=True, kw_only=True):
+    """What the command line says about the comparison."""
+
+    only_sinks: bool = False
+    """Whether only the promise's sinks are outputs."""
+    fails_any_column: bool = True
+    """Whether a difference can fail a run although its column does not follow the input."""
+    topics: tuple[str, ...] = ()
+    """The sinks that the user has named without a key. No other topics are outputs then."""
+    ignored: tuple[str, ...] = ()
+    """Shell patterns for subjects."""
+    has_fixed_input: bool = True
+    """Whether every run gets the same records, so that a baseline can get some of them."""
+
+    def ignores(self, output: str, column: str = "") -> bool:
+        """Whether the user has excluded an output, or one of its columns."""
+        name = subject_of(output, column).removeprefix(TABLE_PREFIX)
+        return any(name == pattern or fnmatchcase(name, pattern) for pattern in self.ignored)
+
+
+class Link(msgspec.Struct, frozen=True):
+    """A column of an output that has the values of a field of the input."""
+
+    column: str
+    field: str
+    is_unique: bool
+    """Whether each input record has a value of its own."""
+
+
+class Reference(msgspec.Struct, frozen=True):
+    """A column with generated ids, which lead to the rows that have them in a target."""
+
+    column: str
+    targets: tuple[Column, ...]
+    """Several if the baselines cannot tell which; the column itself if the ids originate there."""
+    is_exact: bool
+    """Whether they lead to the same rows in all baselines. The id of a batch only has to exist."""
+
+
+class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """A topic, a table, a route of HTTP requests, or a listing, as the baselines have it."""
+
+    name: str
+    rows: list[Row] = []
+    """The expected rows, in the order of writing."""
+    columns: list[str] = []
+    """Those that are not always null."""
+    link: Link | None = None
+    generated: dict[str, list[str]] = {}
+    """The columns with new values in each run, each with the values that all baselines share."""
+    references: list[Reference] = []
+    following: list[str] = []
+    """The columns that follow the input."""
+    unstable: list[str] = []
+    """The columns in which the baselines disagree, and that therefore cannot be compared."""
+    running: list[str] = []
+    """The columns of a stream that depend on earlier records too, as running totals do."""
+    has_updates: bool = False
+    """Whether a record replaces earlier ones that differ only in the `running` columns."""
+    keeps_latest: bool = False
+    """Whether a repeat must not put an older record of a linked value behind the latest."""
+    summed: list[str] = []
+    """The columns with a subtotal for each batch."""
+    positions: dict[str, int] = {}
+    """The columns that have partitions or offsets of the input: see `Results.positions`."""
+    is_counted: bool = True
+    """Whether equal rows are equally many in all baselines."""
+    counts_repeats: bool = False
+    """Whether a row that occurs more often than in a baseline is a repeated effect."""
+    precedes_input: bool = False
+    """Whether the application writes it while it starts, as a history of migrations."""
+    is_ordered: bool = False
+    """Whether its records must be in the order of their inputs."""
+
+    @property
+    def is_per_record(self) -> bool:
+        """Whether each row can be traced to one input record."""
+        return self.link is not None and self.link.is_unique
+
+
+class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The results of an application without trouble. An empty one requires nothing."""
+
+    rules: Rules = Rules()
+    outputs: tuple[Output, ...] = ()
+    names: tuple[str, ...] = ()
+    """Those of all outputs, including the ones that `only` has left out."""
+    uncertain: dict[str, str] = {}
+    """The subjects in which a difference is only a doubt, each with the reason."""
+    unawaited: tuple[tuple[str, ...], ...] = ()
+    """The options that would ignore what is known to differ. No run waits for that to match."""
+    once: bool = False
+    """Whether a repeated effect is a violation, rather than a warning."""
+    key: str = ""
+    """The field that identifies an input record in the outputs that have a unique link to it."""
+    has_stages: bool = False
+    """Whether an output may follow long after its input was committed, as from an outbox."""
+    ends_at_stop: bool = False
+    """Whether the results are complete only once the application has been stopped."""
+    dead_letters: tuple[str, ...] = ()
+    """The ids of the dead letters that exist even without trouble."""
+    input_digest: str = ""
+    """Identifies the input, if it may differ between runs."""
+    generated_fields: tuple[str, ...] = ()
+    """The fields of the input that have new values in each run, such as ids and timestamps."""
+
+    @property
+    def has_listed_values(self) -> bool:
+        """Whether rows are compared by more than their key, which a redelivery may change."""
+        return any(len(o.columns) > 1 and not medium_of(o.name).is_stream for o in self.outputs)
+
+    def only(self, names: Collection[str]) -> "Baseline":
+        """Return the baseline with only some of its outputs."""
+        outputs = tuple(output for output in self.outputs if output.name in names)
+        return msgspec.structs.replace(self, outputs=outputs)

@@ -1,0 +1,119 @@
+"""Compares the rows of one output with those that it should have."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from tidings.trouble.promises.baseline import Output
+from tidings.trouble.promises.rows import Row, describe_row, number_of
+from tidings.trouble.promises.verdict import Breach
+
+RowKey = frozenset[tuple[str, str]]
+
+PRESENT = "(any)"
+"""Stands for a generated value."""
+
+SUM_DIGITS = 10
+"""The significant digits of a sum, whose terms have been rounded."""
+
+PAIRING_CANDIDATES_MAX = 200
+"""Among how many expected rows the most similar one is sought."""
+
+
+class Mismatch(NamedTuple):
+    """A row that is missing, has other values, or is one too many."""
+
+    kind: Breach
+    sentence: str
+    row: Row
+    columns: Sequence[str] = ()
+    """Those in which it differs from an expected row about the same input, if there is one."""
+    is_additional: bool = False
+
+
+def key_of(output: Output, row: Row, without: Collection[str] = ()) -> RowKey:
+    """Return the part of a row that is compared."""
+    return frozenset(
+        (column, value if value in output.generated.get(column, (value,)) else PRESENT)
+        for column, value in row.items()
+        if column not in without and column not in output.unstable
+    )
+
+
+def reduced(output: Output, rows: Sequence[Row]) -> Sequence[Row]:
+    """Return the sums of subtotals, or the final values of running totals; otherwise the rows."""
+    if output.has_updates:
+        return list({key_of(output, row, output.running): row for row in rows}.values())
+    groups: dict[RowKey, list[Row]] = defaultdict(list)
+    for row in rows if output.summed else ():
+        groups[key_of(output, row, output.summed)].append(row)
+    sums = [group[0] | {c: total_of(group, c) for c in output.summed} for group in groups.values()]
+    return sums or rows
+
+
+def total_of(rows: Sequence[Row], column: str) -> str:
+    """Return the sum of the numbers in a column."""
+    return f"{sum(number_of(row.get(column)) or 0 for row in rows):.{SUM_DIGITS}g}"
+
+
+def compare(output: Output, expected: Sequence[Row], actual: Sequence[Row]) -> list[Mismatch]:
+    """Return the mismatches. A missing row and an unexpected one about the same input are one."""
+    mismatches = list(_mismatches(output, reduced(output, expected), reduced(output, actual)))
+    if output.keeps_latest and not mismatches:
+        old, new = ({_linked(output, row): row for row in rows} for rows in (expected, actual))
+        mismatches += _mismatches(output, list(old.values()), list(new.values()), "ends with")
+    wanted, found = (Counter(key_of(output, row) for row in rows) for rows in (expected, actual))
+    for key, row in {key_of(output, row): row for row in actual}.items():
+        if output.counts_repeats and found[key] > wanted[key] > 0:
+            times = f"{found[key]} times instead of {'once' if wanted[key] == 1 else wanted[key]}"
+            sentence = f"{output.name} has {describe(output, row)} {times}"
+            mismatches.append(Mismatch(Breach.REPEATED, sentence, row))
+    return mismatches
+
+
+def _linked(output: Output, row: Row) -> str | None:
+    return row.get(output.link.column) if output.link else None
+
+
+def _mismatches(
+    output: Output, expected: Sequence[Row], actual: Sequence[Row], verb: str = "has"
+) -> Iterator[Mismatch]:
+    found = Counter(key_of(output, row) for row in actual)
+    wanted = [(key_of(output, row), row) for row in expected]
+    usual: dict[str | None, list[RowKey]] = defaultdict(list)
+    lacking: dict[str | None, list[RowKey]] = defaultdict(list)
+    for key, row in wanted:
+        found[key] -= output.is_counted or found[key] <= 0
+        usual[_linked(output, row)].append(key)
+        lacking[_linked(output, row)] += [key] * (found[key] < 0)
+    known, facts = dict(wanted), {fact for key, _ in wanted for fact in key}
+    prefix = output.name + ", in sum," * bool(output.summed) + ", in the end," * output.has_updates
+    for row in actual:
+        key, linked = key_of(output, row), _linked(output, row)
+        if key in known:
+            continue
+        is_additional = not lacking[linked]
+        candidates = (lacking[linked] or usual[linked])[:PAIRING_CANDIDATES_MAX]
+        nearest = min(candidates, key=lambda other: len(other ^ key), default=key)
+        columns = sorted({column for column, _ in nearest ^ key})
+        shown = describe(output, row, columns)
+        if is_additional:
+            # A redelivered record may be answered with a later state.
+            is_repeat = bool(columns) and set(columns) <= set(output.running) and key <= facts
+            sentence = f"{prefix} has the additional {shown}"
+        else:
+            lacking[linked].remove(nearest)
+            old = {column: dict(nearest).get(column) for column in columns}
+            is_repeat = all(c in output.summed and float(row[c]) > float(old[c] or 0) for c in old)
+            sentence = f"{prefix} {verb} {shown} instead of {describe_row(old)}"
+        kind = Breach.REPEATED if is_repeat else Breach.DIFFERENT
+        yield Mismatch(kind, sentence, row, columns, is_additional)
+    for row in (known[key] for keys in lacking.values() for key in keys):
+        yield Mismatch(Breach.LOST, f"{output.name} lacks {describe(output, row)}", row)
+
+
+def describe(output: Output, row: Row, first: Sequence[str] = ()) -> str:
+    """Format a row. A long one is cut off, but not before its link and the columns `first`."""
+    link = [output.link.column] if output.link else []
+    plain = [c for c in row if c not in output.generated and c not in output.unstable]
+    return describe_row({column: row.get(column) for column in (*link, *first, *plain) or row})

@@ -1,0 +1,117 @@
+"""Finds the values that are new in each run, and follows generated ids to their rows."""
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain
+
+from tidings.trouble.history.events import Content
+from tidings.trouble.history.keys import fields_of
+from tidings.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
+from tidings.trouble.promises.baseline import Column, Output, Reference
+from tidings.trouble.promises.comparison import RowKey, key_of
+from tidings.trouble.promises.results import Results, copied_fields, last_number
+from tidings.trouble.promises.rows import Row
+
+_TIME = re.compile(
+    r"\d{4}-\d\d-\d\d([T ][\d:.,]+ ?(Z|UTC|[+-][\d:]+)?)?|\d\d?:\d\d[\d:.]*"
+    r"|[12]\d{9}(\d{3}){0,3}(\.\d+)?"
+)
+"""ISO 8601, or seconds to nanoseconds since the epoch."""
+
+_SMALL_INTEGER = re.compile(r"-?\d{1,3}")
+"""Counts and amounts that differ by chance look like this, and ids of a shifted sequence do not."""
+
+
+def is_time(values: Collection[str]) -> bool:
+    """Whether all values are dates or times."""
+    return all(map(_TIME.fullmatch, values))
+
+
+def find_generated(output: Output, samples: Sequence[Results]) -> dict[str, list[str]]:
+    """Return the columns in which baselines share no values, apart from those of old rows."""
+    generated: dict[str, list[str]] = {}
+    inputs = set.intersection(*(set(chain(*sample.fields.values())) for sample in samples))
+    given_times = {_digits(value) for value in inputs if is_time([value])}
+    for column in output.columns:
+        values = [set(sample.values(output.name, column)) for sample in samples]
+        shared = set.intersection(*values)
+        new = set.union(*values) - shared
+        own = [len(entry - shared) for entry in values]
+        if new <= inputs or all(map(_SMALL_INTEGER.fullmatch, new)):
+            continue
+        if is_time(new | shared):  # Two runs may fall into the same second, or the same day.
+            generated |= {} if set(map(_digits, new)) <= given_times else {column: []}
+        elif all(own) and sum(own) == len(new):
+            generated[column] = sorted(shared)
+    return generated
+
+
+def _digits(time: str) -> str:
+    """Reduce a time to what remains of it when a database formats it anew."""
+    return re.sub(r"\D", "", time)[:14]
+
+
+def add_row_numbers(
+    outputs: Mapping[str, Output], unshifted: Collection[Column], full: Results, partial: Results
+) -> None:
+    """Add the ids whose sequence cannot be shifted, and the columns that shrink along with them."""
+    numbers = {
+        (name, column): [set(map(last_number, s.values(name, column))) for s in (full, partial)]
+        for name, output in outputs.items()
+        for column in output.columns
+        if not copied_fields([full, partial], name, column)
+    }
+    for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
+        if name in outputs:  # Requests are few, so both runs may have the same ids.
+            outputs[name].generated.setdefault(column, [])
+    for ids, fewer_ids in (numbers[column] for column in unshifted if column in numbers):
+        for (name, column), (values, fewer) in numbers.items() if "0" not in ids else ():
+            if values <= ids and fewer <= fewer_ids and not values <= fewer_ids:
+                outputs[name].generated.setdefault(column, [])
+
+
+def add_references(outputs: Mapping[str, Output], samples: Sequence[Results]) -> None:
+    """Give each generated id the columns in which it originates: preferably a primary key."""
+    values = {
+        (name, column): [set(sample.values(name, column)) for sample in samples]
+        for name, output in outputs.items()
+        for column in output.generated
+    }
+    keys = [column for column in values if _is_primary_key(column, samples[-1])]
+    # A single value, such as the id of the process, says nothing about its rows.
+    others = [c for c, (*_, v) in values.items() if len(v) > 1 and not _is_measurement(v)]
+    others.sort(key=lambda column: medium_of(column[0]).is_stream)
+    for source, own in values.items():
+        origins = [c for c in (*keys, *others) if all(map(set.issubset, own, values[c]))]
+        sizes = {column: len(values[column][-1]) for column in keys if column in origins}
+        closest = [column for column, size in sizes.items() if size == min(sizes.values())]
+        targets = [source] if source in keys else closest or origins[:1]
+        if targets:
+            first, *later = (follow(outputs, s.rows, source, targets[0]) for s in samples)
+            reference = Reference(source[1], tuple(targets), all(entry == first for entry in later))
+            outputs[source[0]].references.append(reference)
+
+
+def _is_measurement(values: Collection[str]) -> bool:
+    return is_time(values) or any(re.search(r"^-?\d*\.\d|\d:\d\d:\d\d", v) for v in values)
+
+
+def _is_primary_key(column: Column, sample: Results) -> bool:
+    rows = sample.rows[column[0]][:1] if medium_of(column[0]) is Medium.TABLE else []
+    keys = (Content(value=sample.records[id(row)].content.key) for row in rows)
+    return any(list(fields_of(key)) == [column[1]] for key in keys)
+
+
+def follow(
+    outputs: Mapping[str, Output], rows: Mapping[str, Sequence[Row]], source: Column, target: Column
+) -> dict[RowKey, set[RowKey | None]]:
+    """Return the rows to which the id of each row leads. None stands for an id that no row has."""
+    owners: dict[str | None, set[RowKey | None]] = defaultdict(set)
+    for row in rows[target[0]]:
+        owners[row.get(target[1])].add(key_of(outputs[target[0]], row))
+    reached: dict[RowKey, set[RowKey | None]] = defaultdict(set)
+    for row in rows[source[0]]:
+        if source[1] in row:
+            reached[key_of(outputs[source[0]], row)] |= owners.get(row[source[1]], {None})
+    return reached

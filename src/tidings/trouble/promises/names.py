@@ -1,0 +1,45 @@
+"""What the name of a column or an output suggests.
+
+A name is no evidence. It may turn a failure into a doubt, but never into a pass.
+"""
+
+import re
+
+from tidings.trouble.promises.rows import leaf_of
+
+_POSITION = re.compile(r"(^|_)(partition|offset)s?($|_)")
+
+_DELIVERY = re.compile(
+    r"(^|_)(attempts?|retry|retries|tries|deliveries|redeliver\w*|errors?|exception|stacktrace"
+    r"|(re)?intentos|tentativ(as|es|i)|versuche|(try|fail|failure)_count"
+    r"|locked|claimed|lease|instance|worker|hostname|pid|epoch|generation"
+    r"|duration|elapsed|latency|took|processing_ms|processing_time)($|_)"
+    r"|^(delivery_count|version|revision|lock_version|row_version)$"
+)
+
+_DEAD_LETTERS = re.compile(
+    r"(^|[^a-z])(dl[qt]|dead.?letters?|dead|errors?|fail(ed|ures?)|poison|park(ed|ing)|quarantine)"
+    r"($|[^a-z])"
+)
+
+_INTERNAL = re.compile(r"^_|-(changelog|repartition)$|^(changelog|repartition)__")
+
+
+def is_position(column: str) -> bool:
+    """Whether a column seems to hold a partition or an offset."""
+    return bool(_POSITION.search(leaf_of(column)))
+
+
+def describes_delivery(column: str) -> bool:
+    """Whether a column seems to tell how a record was processed, rather than the result."""
+    return is_position(column) or bool(_DELIVERY.search(leaf_of(column)))
+
+
+def is_for_dead_letters(output: str) -> bool:
+    """Whether a topic or table seems to hold the records that could not be processed."""
+    return bool(_DEAD_LETTERS.search(leaf_of(output.replace(".", "_"))))
+
+
+def is_internal(topic: str) -> bool:
+    """Whether a topic seems to belong to the cluster, or to the state of a stream processor."""
+    return bool(_INTERNAL.search(topic))

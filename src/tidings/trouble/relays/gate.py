@@ -1,0 +1,132 @@
+"""What a relay to a database does besides forwarding: it ends TLS, and reads every request.
+
+Each engine has its own subclasses. A gate passes on only whole messages that it has checked, so
+the way in which a client splits its writes makes no difference.
+"""
+
+import re
+import ssl
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection
+from typing import ClassVar, NoReturn
+
+from tidings.trouble.relays.channel import CHUNK_BYTES, Channel
+from tidings.trouble.relays.tls import Tls, relay_context
+
+MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
+"""The limit of the servers themselves."""
+
+TLS_HANDSHAKE = b"\x16\x03"
+
+_ENDS_READ_ONLY = re.compile(
+    rb"(?i)\bwrite\b|(?<!show )(?<!@@)(?<!@@session\.)\b\w*_read_only"
+    rb"|_read_only\W*=|\blo_(?!get)\w+\W*\("
+)
+"""Before version 16, PostgreSQL lets a read-only transaction change large objects."""
+
+
+class Gate:
+    """The rules for the connections of one relay, and what has happened on them."""
+
+    def __init__(
+        self, new_session: "NewSession", host: str, tls: Tls, originals: Collection[str]
+    ) -> None:
+        """`originals` are the databases on the server that no client may use."""
+        self.new_session = new_session
+        self.host = host
+        self.tls = tls
+        self.originals = originals
+        self.passes_tls = False
+        """Whether connections with TLS are forwarded unread."""
+        self.allows_reading = False
+        """Whether a login to an SQL original becomes a read-only session, instead of failing."""
+        self.restricts_login = True
+        """Whether sessions continue under the search's own login, if it has one."""
+        self.refused = ""
+        """The original that a client has asked for."""
+        self.missing_right = ""
+        """The error for a harmless statement that the search's own login may not execute."""
+        self.database_error = ""
+        """The server's latest error."""
+        self.is_trusted = False
+        self.is_distrusted = False
+        """Whether any client has accepted, and any has rejected, the relay's certificate."""
+
+
+class Session(ABC):
+    """One connection through a gate."""
+
+    protocol: ClassVar[str] = ""
+
+    def __init__(self, gate: Gate, client: Channel, server: Channel) -> None:
+        self._gate = gate
+        self._client = client
+        self._server = server
+        # The original for whose sake the session is read-only.
+        self._visited = ""
+
+    @abstractmethod
+    async def log_in(self, *, passes_tls: bool) -> bool:
+        """Relay the login; return False if the connection continues with TLS that is not ours."""
+
+    @abstractmethod
+    async def _read_checked(self) -> bytes:
+        """Return the client's next message, unless it has to be refused."""
+
+    @abstractmethod
+    def note_response(self, data: bytes) -> bytes:
+        """Look for an error in a chunk from the server; return what the client gets of it."""
+
+    async def read(self) -> bytes:
+        """Return the messages that the client has sent together; nothing if it sends no more."""
+        data = bytearray()
+        while (not data or self._client.has_more) and len(data) < CHUNK_BYTES:
+            if not await self._client.peek(1):
+                break
+            data += await self._read_checked()
+        return bytes(data)
+
+    async def _end_tls(self) -> None:
+        """Encrypt both connections. The server has agreed to that."""
+        try:
+            await self._client.start_tls(relay_context())
+            # Some clients verify the certificate only after the handshake.
+            is_trusted = bool(await self._client.peek(1))
+        except OSError:
+            is_trusted = False
+        if not is_trusted:
+            self._gate.is_distrusted = True
+            raise ConnectionAbortedError
+        self._gate.is_trusted = True
+        await self._encrypt_server()
+
+    async def _encrypt_server(self) -> None:
+        try:
+            await self._server.start_tls(self._gate.tls.context, self._gate.host)
+        except ssl.SSLError as error:
+            self._gate.database_error = str(error)
+            raise
+
+    def _visit(self, original: str) -> None:
+        """Refuse an original, unless the caller may make the session read-only instead."""
+        if not self._gate.allows_reading:
+            self._refuse(original)
+        self._visited = original
+
+    def _keep_read_only(self, statement: bytes) -> None:
+        if self._visited and _ENDS_READ_ONLY.search(statement):
+            self._refuse(self._visited)
+
+    def _refuse(self, original: str) -> NoReturn:
+        self._gate.refused = original
+        raise ConnectionResetError
+
+
+NewSession = Callable[[Gate, Channel, Channel], Session]
+
+
+def bounded(size_bytes: int) -> int:
+    """Return the size of a message, unless no server would accept it."""
+    if not 0 < size_bytes <= MESSAGE_BYTES_MAX:
+        raise ConnectionAbortedError
+    return size_bytes

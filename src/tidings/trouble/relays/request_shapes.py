@@ -1,0 +1,212 @@
+"""Reduces a relayed request to its shape: what it does, without its values.
+
+Requests with one shape are one step of the application's work, and need each fault only once. The
+shape also tells the user where a fault happened. Reports are published by CI systems, so its text
+has no literals, and nothing of a login. If the protocol is unknown, a login could look like
+anything: the text is then at most the first word, and not of a connection's first request.
+
+The readers see single TCP chunks, and do not reassemble them. What they cannot parse has the shape
+of an unknown protocol.
+"""
+
+import re
+import struct
+from collections.abc import Iterator
+
+from tidings.trouble.cluster.moments import RequestShape
+from tidings.trouble.relays.addresses import MONGODB, MYSQL, POSTGRESQL
+
+SCANNED_BYTES_MAX = 16 * 1024
+
+TEXT_CHARS_MAX = 120
+
+STATEMENTS_MAX = 1000
+"""The most prepared statements that are remembered for a connection."""
+
+_POSTGRES_CODES = (196608, 196610, 80877103, 80877104)
+"""The first request's code: protocol 3.0 or 3.2, or a request for TLS or GSSAPI."""
+
+MYSQL_QUERY, MYSQL_PREPARE, MYSQL_EXECUTE = 0x03, 0x16, 0x17
+
+MONGODB_GREETINGS = (
+    *("hello", "ismaster", "ping", "buildinfo", "endsessions"),
+    *("saslstart", "saslcontinue", "authenticate", "getnonce"),
+)
+"""The commands with which drivers log in, and monitor a server."""
+
+_MONGODB = re.compile(
+    rb"(?s).{12}(?:\xdd\x07\0\0.{4}\0|\xd4\x07\0\0.{4}[^\0]+\.\$cmd\0.{8}).{4}"
+    rb"(?:\x02(\w+)\0.{4}([^\0]*)|.(\w+)\0)"
+)
+"""The first field of an OP_MSG or OP_QUERY is its command, and may name a collection."""
+
+_SQL_READ = re.compile(
+    r"""(?ix)[\s?(]*(?:$ | (?:show|set|begin|start|commit|rollback|discard|deallocate|reset|use)\b
+    | (?:close|unlisten)\b | select\b(?!\s(?:\*\sfrom\s)?(?!pg_|set_config)[\w.]+\(\?))"""
+)
+"""A query that only calls a function with arguments may store them."""
+_MONGODB_READS = (
+    "find",
+    "getmore",
+    "count",
+    "distinct",
+    "listcollections",
+    "listindexes",
+    "killcursors",
+)
+_REDIS_READ = re.compile(
+    rb"(?i)[HM]{0,2}GET(?:ALL)?|H?EXISTS|P?TTL|TYPE|[HSZ]?SCAN|H?KEYS|[LXZ](?:REV)?RANGE(?:BY\w+)?|[HLX]LEN"
+    rb"|[SZ]CARD|SMEMBERS|SISMEMBER|ZSCORE|PING|INFO|AUTH|HELLO|CLIENT|SELECT|QUIT|MULTI|EXEC|P?SETEX"
+)
+_REDIS_EXPIRY = re.compile(rb"(?i)\r\n\$2\r\n[EP]X\r\n")
+"""An entry with an expiry is a cache or a lock, so writing it counts as reading."""
+
+_TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
+_TLS_DATA = 0x17
+_TLS_SIZE_STEP_BYTES = 32
+
+_HTTP = re.compile(rb"([A-Z]{3,7}) (?:\w+://[^/ ]*)?(/[^ ?#]*)\S* HTTP/1")
+_REDIS = re.compile(rb"\*\d+\r\n\$\d+\r\n([A-Za-z.]+)\r\n(?:\$\d+\r\n([A-Za-z]*))?")
+_LOGIN = re.compile(
+    r"auth|login|logon|sasl|hello|passw|^pass$|^user$|^connect$|token", re.IGNORECASE
+)
+_VERB = re.compile(rb"([A-Za-z]{2,16}) ")
+_WORD = re.compile(rb"(?<![\w-])[A-Za-z_]{3,}(?![\w-])")
+_PATH_VALUE = re.compile(r"(?<=/)(?![A-Za-z][a-z_.-]{0,19}(?:/|$)|v\d(?:/|$))[^/]+")
+_SQL_VALUE = re.compile(
+    r"""/\*.*?(?:\*/|$) | --[^\n]* | '(?:[^'\\]|\\.?|'')*(?:'|$) | \$([A-Za-z_]*)\$.*?(?:\$\1\$|$)
+    | (?<!\w)\$?\d[\w.]*""",
+    re.DOTALL | re.VERBOSE,
+)
+_DOUBLE_QUOTED = re.compile(r'"(?:[^"\\]|\\.?)*(?:"|$)', re.DOTALL)
+_SQL_LIST = re.compile(r"\?(?: ?, ?\?)+")
+_SQL_ROWS = re.compile(r"\(\?\)(?: ?, ?\(\?\))+")
+
+
+_NO_EFFECT = RequestShape("")
+"""A login, or the preparation of a statement."""
+
+
+class ShapeReader:
+    """Finds the shapes of the requests on one connection."""
+
+    def __init__(self, protocol: str = "") -> None:
+        """`protocol` is that of a connection whose login a gate has read."""
+        self.protocol = protocol
+        """That of a database, once the connection has shown that."""
+        readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql, MONGODB: _read_other}
+        self._read = readers.get(protocol, self._read_first)
+        self._statements: dict[bytes, str] = {}
+
+    def read(self, chunk: bytes) -> RequestShape:
+        """Return the shape of what the client has sent next."""
+        if _TLS_RECORD.match(chunk):
+            # Only its size tells one encrypted request from another.
+            size = len(chunk) // _TLS_SIZE_STEP_BYTES
+            return RequestShape(f"TLS {size}") if chunk[0] == _TLS_DATA else _NO_EFFECT
+        return self._read(chunk)
+
+    def may_write(self, chunk: bytes, shape: RequestShape) -> bool:
+        """Whether the latest request may store something, as one of an unknown protocol may."""
+        if commands := list(_REDIS.finditer(chunk, 0, SCANNED_BYTES_MAX)):
+            write_count = sum(not _REDIS_READ.fullmatch(command[1]) for command in commands)
+            return write_count > len(_REDIS_EXPIRY.findall(chunk))
+        if self.protocol in (POSTGRESQL, MYSQL):
+            return not all(map(_SQL_READ.match, shape.key.split(";")))
+        return bool(shape.key) and mongodb_command(chunk)[0].lower() not in _MONGODB_READS
+
+    def _read_first(self, chunk: bytes) -> RequestShape:
+        if int.from_bytes(chunk[4:8]) in _POSTGRES_CODES:
+            self.protocol, self._read = POSTGRESQL, self._read_postgres
+            return _NO_EFFECT
+        if chunk[3:4] == b"\1" and int.from_bytes(chunk[:3], "little") <= len(chunk) - 4:
+            self.protocol, self._read = MYSQL, self._read_mysql
+            return _NO_EFFECT
+        self._read = _read_other
+        return _read_other(chunk, may_be_login=True)
+
+    def _read_postgres(self, chunk: bytes) -> RequestShape:
+        statements = []
+        for kind, body in postgres_messages(chunk[:SCANNED_BYTES_MAX]):
+            first, second, *_ = *body.split(b"\0", 2), b""
+            if kind == b"Q":
+                statements.append(_sql_text(first))
+            elif kind == b"P":
+                self._prepare(first, _sql_text(second))
+            elif kind == b"B":
+                statements.append(self._statements.get(second, "a prepared statement"))
+        return _sql_shape("; ".join(dict.fromkeys(filter(None, statements))))
+
+    def _read_mysql(self, chunk: bytes) -> RequestShape:
+        if chunk[3:4] != b"\0" or len(chunk) < 5:  # Commands have the sequence number 0.
+            return _NO_EFFECT
+        command, body = chunk[4], chunk[5:SCANNED_BYTES_MAX].removeprefix(b"\0\1")
+        if command == MYSQL_EXECUTE:
+            return _sql_shape(self._statements.get(chunk[5:9], "a prepared statement"))
+        if command not in (MYSQL_QUERY, MYSQL_PREPARE):
+            return _NO_EFFECT
+        text = _sql_text(body, has_quoted_strings=True)
+        if command == MYSQL_PREPARE:  # MySQL numbers a connection's statements from 1.
+            self._prepare(struct.pack("<I", len(self._statements) + 1), text)
+            return _NO_EFFECT
+        return _sql_shape(text)
+
+    def _prepare(self, name: bytes, text: str) -> None:
+        if name in self._statements or len(self._statements) < STATEMENTS_MAX:
+            self._statements[name] = text
+
+
+def mongodb_command(chunk: bytes) -> tuple[str, str]:
+    """Return the command that a chunk begins with, and its collection; empty if it has none."""
+    if not (match := _MONGODB.match(chunk)):
+        return "", ""
+    return (match[1] or match[3]).decode(), (match[2] or b"").decode(errors="replace")
+
+
+def postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the type and the body of each message. A startup message has the type 0."""
+    position = 0
+    while chunk[position : position + 1].isalpha():
+        length = int.from_bytes(chunk[position + 1 : position + 5])
+        # The rest of a large request may begin with any bytes, but hardly with a plausible length.
+        if not 4 <= length < 2**24:
+            return
+        yield chunk[position : position + 1], chunk[position + 5 : position + 1 + length]
+        position += 1 + length
+
+
+def _sql_text(statement: bytes, *, has_quoted_strings: bool = False) -> str:
+    text = _SQL_VALUE.sub("?", statement.decode(errors="replace"))
+    if has_quoted_strings:
+        text = _DOUBLE_QUOTED.sub("?", text)
+    text = _SQL_ROWS.sub("(?)", _SQL_LIST.sub("?", " ".join(text.split())))
+    return "".join(filter(str.isprintable, text)).strip("; ")
+
+
+def _sql_shape(text: str) -> RequestShape:
+    return RequestShape(text, text if len(text) <= TEXT_CHARS_MAX else f"{text[:TEXT_CHARS_MAX]}…")
+
+
+def http_shape(method: str, path: str) -> RequestShape:
+    """Return the shape of an HTTP request."""
+    text = f"{method} {_PATH_VALUE.sub('?', path)}"
+    return RequestShape(text, text[:TEXT_CHARS_MAX])
+
+
+def _read_other(chunk: bytes, *, may_be_login: bool = False) -> RequestShape:
+    chunk = chunk[:SCANNED_BYTES_MAX]
+    if match := _HTTP.match(chunk):
+        return http_shape(match[1].decode(), match[2].decode(errors="replace"))
+    if match := _REDIS.match(chunk):
+        command = match[1].decode().upper()
+        key = f"{command} {(match[2] or b'').decode()}"
+        return _NO_EFFECT if _LOGIN.search(command) else RequestShape(key, command)
+    command, collection = mongodb_command(chunk)
+    if command:
+        text = f"{command} {collection}".strip()[:TEXT_CHARS_MAX]
+        return _NO_EFFECT if command.lower() in MONGODB_GREETINGS else RequestShape(text, text)
+    words = [word.decode() for word in _WORD.findall(chunk[: 2 * TEXT_CHARS_MAX])[:3]]
+    if words and _LOGIN.search(words[0]):
+        return _NO_EFFECT
+    verb = None if may_be_login else _VERB.match(chunk)
+    return RequestShape(" ".join(words) or "unknown", f"{verb[1].decode()} …" if verb else "")

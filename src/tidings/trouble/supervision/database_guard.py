@@ -1,0 +1,190 @@
+"""Keeps an application away from the user's databases, and makes sure that it uses their copies.
+
+The application runs behind a fence, which denies it the originals' files and servers. Where no
+fence is possible, it gets no input until it has connected to the copies. A user who turns the fence
+off accepts a risk: an application that has yet to connect then gets one record at a time, and the
+originals are examined after each.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import Executor
+from contextlib import ExitStack
+from math import inf
+
+from tidings.errors import InvalidRequest
+from tidings.system.fence import HIDDEN_PROCESS, Hidden, Target, WriteLock, fence
+from tidings.trouble.databases import RunDatabase
+from tidings.trouble.relays.gate import Gate
+from tidings.trouble.relays.relay import Relay
+from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.services import Running, engine_arguments
+
+CHECK_INTERVAL_S = 1.0
+"""How long an application that has yet to connect gets for each record."""
+
+UNCONNECTED_RECORDS_MAX = 3
+"""How many records it may commit without a database, as when it filters them out."""
+
+CONNECT_WAIT_S = 10.0
+"""How long a ready application may take to connect, where no fence is possible."""
+
+_CLIENT = "the application"
+
+_REMEDY = "Give --database the name of the variable from which it reads the address."
+
+
+class DatabaseGuard:
+    """Watches one run."""
+
+    def __init__(
+        self,
+        application: Application,
+        databases: Sequence[RunDatabase],
+        relays: Sequence[Relay],
+        on_transaction: Callable[[str, int], None],
+        *,
+        needs_use: bool,
+    ) -> None:
+        """With `needs_use`, no earlier run has shown that the application uses the copies.
+
+        `on_transaction` gets a variable and a process group, before that writes an SQLite copy.
+        """
+        self._application = application
+        self._by_relay = {database.relay_variable: database for database in databases}
+        self._gates: list[tuple[RunDatabase, Gate]] = []
+        self._had_trouble: Callable[[], bool] = bool
+        self.hint = ""
+        """Explains a denial that need not matter, as when `su` connects to the system log."""
+        self._on_transaction = on_transaction
+        self._databases = [database for database in databases if database.is_copy]
+        self._relays = relays
+        self._needs_use = needs_use
+        self._fenced_thread: Executor | None = None
+        self._why_unfenced = ""
+        self._denied: RunDatabase | None = None
+        self._opened: set[str] = set()
+        self._next_check_s, self._connect_deadline_s = 0.0, inf
+        self._has_checked = False
+
+    def prepare(self, stack: ExitStack, had_trouble: Callable[[], bool]) -> None:
+        """Set up the protection before the application starts. `stack` ends it."""
+        application, self._had_trouble = self._application, had_trouble
+        for relay in self._relays:
+            database = self._by_relay.get(relay.dependency.variable)
+            if database and (gate := application.protection.gate_of(database, _CLIENT)):
+                relay.gate = gate
+                self._gates.append((database, gate))
+        if not self._databases or not application.is_fenced:
+            for database in self._unused:
+                database.watch_original()
+        elif any(s.broker_host for s in application.services) or engine_arguments(
+            application.command
+        ):
+            self._why_unfenced = "it does not reach containers"
+        else:
+            has_files = any(database.dependency is None for database in self._databases)
+            try:
+                self._fenced_thread = stack.enter_context(
+                    fence(self._is_allowed, watches_files=has_files)
+                )
+            except OSError as error:
+                self._why_unfenced = str(error.strerror)
+        if self._why_unfenced:
+            application.protection.warn_of_no_fence(self._why_unfenced)
+
+    def launch(self, start: Callable[[], Running]) -> Running:
+        """Start a process of the application."""
+        return self._fenced_thread.submit(start).result() if self._fenced_thread else start()
+
+    def _is_allowed(self, target: Target) -> bool:
+        if isinstance(target, Hidden):
+            self.hint = f"A connection was denied: {HIDDEN_PROCESS}, or add --no-fence."
+            return False
+        for database in self._databases:
+            if isinstance(target, WriteLock):
+                if database.begins_transaction(target):
+                    self._on_transaction(database.variable, target.process_group)
+            elif database.is_original_at(target):
+                self._denied = database
+                return False
+            elif database.is_copy_at(target):
+                self._opened.add(database.variable)
+        return True
+
+    def check(self) -> None:
+        """Raise InvalidRequest if the application or a command has tried to reach an original."""
+        if (database := self._denied) is not None:
+            is_file = database.dependency is None
+            raise InvalidRequest(
+                f"The application bypassed the scratch copy in {database.variable}, and tried to "
+                f"{'open your own database' if is_file else 'connect to your server directly'}. "
+                f"That was denied, and the application was stopped. {_REMEDY}"
+                + " Name any other database on that server with --database too."
+                * (not is_file)
+            )
+        self._application.shell.check()
+        for database, gate in self._gates:
+            had_kill = gate.is_trusted or self._had_trouble()
+            self._application.protection.review(gate, database, _CLIENT, had_kill=had_kill)
+
+    @property
+    def _unused(self) -> list[RunDatabase]:
+        connected = {relay.dependency.variable for relay in self._relays if relay.connection_count}
+        return [
+            database
+            for database in (self._databases if self._needs_use else ())
+            if not (database.has_changed or database.variable in connected | self._opened)
+        ]
+
+    @property
+    def is_satisfied(self) -> bool:
+        """Whether the application has used all copies."""
+        return not self._unused
+
+    @property
+    def withholds_input(self) -> bool:
+        """Whether the application has to connect before it gets any record."""
+        return bool(self._why_unfenced and self._unused)
+
+    def allows_record(self, committed_count: Callable[[], int]) -> bool:
+        """Return whether a ready application may get its next record.
+
+        Raises:
+            InvalidRequest: It does not use a copy.
+        """
+        now_s, unused = time.perf_counter(), self._unused
+        if not unused or now_s < self._next_check_s:
+            return not unused
+        if self._why_unfenced:
+            self._connect_deadline_s = min(self._connect_deadline_s, now_s + CONNECT_WAIT_S)
+            if now_s < self._connect_deadline_s:
+                return False
+            raise InvalidRequest(
+                f"The application has not used the scratch copy in {unused[0].variable} while it "
+                f"started, and no fence can protect your own database ({self._why_unfenced}). It "
+                "got no input. If you are sure that it reads that variable, add --no-fence."
+            )
+        for database in () if self._fenced_thread else unused:
+            # Before the first record, only the user's other programs can have written rows.
+            if database.has_original_changed(compares_rows=self._has_checked):
+                raise _refusal(database, "but your own database has new sessions or rows")
+            database.watch_original()
+        # With several databases, one may be needed only by some of the records.
+        is_rare = self._fenced_thread is not None and len(unused) < len(self._databases)
+        if not is_rare and committed_count() >= UNCONNECTED_RECORDS_MAX and self._unused:
+            raise _refusal(unused[0], "although it has processed records")
+        self._has_checked, self._next_check_s = True, time.perf_counter() + CHECK_INTERVAL_S
+        return True
+
+    def finish(self) -> None:
+        """Raise InvalidRequest if a whole run has left a copy unused."""
+        for database in self._unused:
+            raise _refusal(database, "although it has had its whole input")
+
+
+def _refusal(database: RunDatabase, evidence: str) -> InvalidRequest:
+    return InvalidRequest(
+        f"The application has not used the scratch copy in {database.variable}, {evidence}. It was "
+        f"stopped. {_REMEDY}"
+    )

@@ -1,0 +1,231 @@
+"""Judges each run by the baselines, and runs further ones to explain or confirm a difference.
+
+A run is right if any baseline that it could have been has its results: one with the same order of
+records, and without the dead letters that have no results.
+"""
+
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from itertools import combinations, islice, product, starmap
+
+from tidings.trouble.history.events import Content
+from tidings.trouble.history.outputs import NO_EFFECT
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.promises import Promise
+from tidings.trouble.promises.baseline import Baseline, subject_of
+from tidings.trouble.promises.differences import Differences
+from tidings.trouble.promises.flow import Flow
+from tidings.trouble.promises.learning import expecting
+from tidings.trouble.promises.verdict import Breach, Doubts, ignoring
+from tidings.trouble.runs.search import Run
+from tidings.trouble.supervision.baselines import BaselineFailed, Baselines, Execute
+from tidings.trouble.supervision.orders import Orders
+from tidings.trouble.supervision.result import End, Result, rejudged
+from tidings.trouble.supervision.task import Task
+from tidings.trouble.supervision.variations import Order, Role
+
+CONFIRMATIONS_MAX = 4
+"""How many fresh baselines may confirm differences, or explain them away."""
+
+HISTORIES_MAX = 64
+"""How many baselines with other orders are kept for later runs."""
+
+OMISSIONS_MAX = 8
+"""How many selections of the input that has failed may be tried for one run."""
+
+_UNKNOWN_EFFECTS = "too many inputs failed to find out which of them took effect"
+_UNKNOWN_ORDER = "that depends on the order of records, which the run does not show"
+
+_NO_RESULT = "the input led to no result that could be seen: add --sink, --sink-command or --check"
+
+
+class Examiner:
+    """Runs plans, and judges them. Several threads may call `run`."""
+
+    def __init__(self, baselines: Baselines) -> None:
+        self.baselines = baselines
+        self._doubts: Doubts = {}
+        self._lock = threading.Lock()
+        self._is_prepared = False
+        self._confirmations_left = CONFIRMATIONS_MAX
+        self._wrong_subjects: set[str] = set()
+        self._history_of = lru_cache(HISTORIES_MAX)(baselines.history_of)
+
+    @property
+    def doubts(self) -> Doubts:
+        """What only the user can judge, in the baselines and the runs so far."""
+        return self._doubts | self.baselines.doubts
+
+    def run(self, plan: Plan, execute: Execute) -> Run[Result]:
+        """Run a plan and judge it, after the baselines that this needs."""
+        with self._lock:
+            if not self._is_prepared:
+                self._is_prepared = True
+                try:
+                    first = self.baselines.prepare(plan)
+                except BaselineFailed as failure:
+                    return failure.run
+                if first.plan == plan:
+                    return self._noted(first)
+            was_learned = len(self.baselines.samples) > 1
+        run = self._execute(self.baselines.task, plan, execute)
+        with self._lock:
+            return self._noted(self._examine(run, execute, was_learned=was_learned))
+
+    def _execute(self, task: Task, plan: Plan, execute: Execute) -> Run[Result]:
+        baselines, settles = self.baselines, False
+        if task.promise is not None and (baseline := task.promise.baseline) is not None:
+            unawaited = [*self.doubts, *map(ignoring, baselines.order_dependent)]
+            if len(baselines.samples) == 1:  # Other values are most likely times or generated ids.
+                unawaited += [
+                    ignoring(subject_of(o.name, c)) for o in baseline.outputs for c in o.columns
+                ]
+            task = task._replace(promise=task.promise.with_baseline(unawaited=tuple(unawaited)))
+            settles = baseline.ends_at_stop or (
+                baseline.has_stages and bool(baselines.order_dependent)
+            )
+        return execute(task, plan, Role(restless=baselines.restless, settles=settles))
+
+    def _noted(self, run: Run[Result]) -> Run[Result]:
+        task, doubts = self.baselines.task, run.details.doubts
+        if task.rules is not None and not (task.rules.only_sinks or task.check):
+            promise = self.baselines.promise
+            has_listed_sinks = bool(task.listings.keys() - set(promise.sources))
+            for name, reason in () if has_listed_sinks else run.details.unread_stores.items():
+                if not task.rules.ignores(name):
+                    doubts[ignoring(name)] = (
+                        f"the writes to {name} were not compared, because {reason}"
+                    )
+            if not (doubts or promise.sinks or (promise.baseline and promise.baseline.outputs)):
+                doubts[()] = _NO_RESULT
+            is_explained = run.details.unread_stores or task.rules.topics or task.listings
+            if task.application.requests and not (doubts or is_explained):
+                doubts = _unseen_results(promise, task.application.stages)
+        self._doubts = doubts | self._doubts
+        return run
+
+    def _open_count(self, run: Run[Result]) -> tuple[int, int]:
+        """Return the number of a run's differences, and that of its doubts that are news."""
+        differences = sum(verdict.difference_count for verdict in run.details.verdicts)
+        return differences, len(run.details.doubts.keys() - self.doubts.keys())
+
+    def _examine(self, run: Run[Result], execute: Execute, *, was_learned: bool) -> Run[Result]:
+        baselines = self.baselines
+        if not any(self._open_count(run)) or run.details.end is End.CANCELLED:
+            return run
+        if run.has_failed and not run.details.has_only_differences:
+            return run if was_learned else rejudged(run, baselines.stated)
+        baselines.complete()
+        run = rejudged(run, baselines.promise)
+        if any(self._open_count(run)) and not was_learned and run.details.end is not End.IDLE:
+            run = self._execute(baselines.task, run.plan, execute)  # It was not awaited.
+        if not any(self._open_count(run)):
+            return run
+        subjects = baselines.subjects_differing_in(run.details.history)
+        run = self._explained(run)
+        if (
+            any(self._open_count(run))
+            and self._confirmations_left
+            and not subjects <= self._wrong_subjects
+        ):
+            self._confirmations_left -= 1
+            baselines.confirm()
+            run = self._explained(rejudged(run, baselines.promise))
+        if run.has_failed:
+            self._wrong_subjects |= subjects
+        elif doubts := [text for text in run.details.doubts.values() if _UNKNOWN_ORDER in text]:
+            return self._in_one_partition(run, execute, doubts[0])
+        return run
+
+    def _explained(self, run: Run[Result]) -> Run[Result]:
+        """Judge a run by the baseline that is most like it."""
+        baselines, history = self.baselines, run.details.history
+        promise, inputs = baselines.promise, baselines.task.application.fixed_inputs
+        if not (promise.baseline or Baseline()).rules.has_fixed_input or not any(
+            self._open_count(run)
+        ):
+            return run
+        orders = Orders(Flow(promise, history), inputs)
+        subjects, likely = baselines.subjects_differing_in(history), orders.likely()
+        if len(likely[0]) < len(baselines.order):  # The run ended before it had its whole input.
+            return run
+        omissions = list(islice(_omissions(promise, run.details), OMISSIONS_MAX + 1))
+        may_differ = orders.has_several_partitions or likely != [baselines.order]
+        if not (may_differ and subjects & baselines.order_dependent):
+            run = self._closest(run, [orders.without(baselines.order, gone) for gone in omissions])
+        if len(omissions) > OMISSIONS_MAX:
+            run = _doubting(run, subjects, _UNKNOWN_EFFECTS)
+        if not (may_differ and any(self._open_count(run))):
+            return run
+        for order in (likely[0], orders.contrary()):
+            if not (subjects <= self._wrong_subjects or subjects & baselines.order_dependent):
+                self._promise_for(order)
+        if not subjects & baselines.order_dependent:
+            return run
+        run = self._closest(run, list(starmap(orders.without, product(likely, omissions))))
+        return _doubting(run, baselines.order_dependent, _UNKNOWN_ORDER)
+
+    def _closest(self, run: Run[Result], orders: Sequence[Order]) -> Run[Result]:
+        for order in orders:
+            if any(self._open_count(run)) and (promise := self._promise_for(order)) is not None:
+                run = min(run, rejudged(run, promise), key=self._open_count)
+        return run
+
+    def _promise_for(self, order: Order) -> Promise | None:
+        """Return the promise with the results of some records in an order, if that run passes."""
+        baselines = self.baselines
+        if order == baselines.order:
+            return baselines.promise
+        history = self._history_of(order) if order else ()
+        if history and len(order) == len(baselines.order):
+            baselines.order_dependent |= baselines.subjects_differing_in(history)
+        return None if history is None else expecting(baselines.promise, history)
+
+    def _in_one_partition(self, run: Run[Result], execute: Execute, doubt: str) -> Run[Result]:
+        """Repeat a run in one partition, so that its order is certain."""
+        task = self.baselines.task
+        inputs = task.application.inputs
+        if len(inputs) != 1 or not inputs[0].may_add_partitions:
+            return run
+        self._doubts.setdefault(("--partitions", "1"), doubt)
+        source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
+        return self._explained(
+            self._execute(task.with_application(inputs=[source]), run.plan, execute)
+        )
+
+
+def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:
+    """Return a doubt if requests lead only to records that the application consumes itself."""
+    outputs = [o.name for o in (promise.baseline or Baseline()).outputs if not o.precedes_input]
+    doubt = (
+        f"the application reads {', '.join(outputs)}, but no result of that could be seen. If it "
+        "has any, list them with --sink-command"
+    )
+    return {("--sink", name): doubt for name in outputs if set(outputs) <= set(stages)}
+
+
+def _doubting(run: Run[Result], subjects: Iterable[str], reason: str) -> Run[Result]:
+    """Return a run whose differences in some subjects are only doubts."""
+    (promise,) = run.details.promises
+    uncertain = dict.fromkeys(subjects, reason) | (promise.baseline or Baseline()).uncertain
+    return rejudged(run, promise.with_baseline(uncertain=uncertain))
+
+
+def _omissions(promise: Promise, result: Result) -> Iterator[set[Content]]:
+    """Yield the sets of dead letters and failed requests that may have had no effect."""
+    unhandled: dict[Content, None] = {}
+    absent = set()
+    for differences in (Differences(Flow(part, result.history)) for part in promise.parts):
+        lost = [entry.inputs for entry in differences.all if entry.kind is Breach.LOST]
+        for entry in differences.letters:
+            if entry.input.content in differences.unhandled:
+                unhandled[entry.input.content] = None
+            if [entry.input] in lost or result.history[entry.letter.event].words.endswith(
+                NO_EFFECT
+            ):
+                absent.add(entry.input.content)
+    # The response to a last write may have been lost, so any of the others may have had its effect.
+    unknown = [content for content in unhandled if content not in absent]
+    for count in range(len(unknown) + 1):
+        yield from map(set(unhandled).difference, combinations(unknown, count))

@@ -1,0 +1,101 @@
+"""How far a search can protect the user's own databases.
+
+It begins with every measure. If a harmless program cannot work with one, the search gives up only
+that one, says what is no longer protected, and begins its run again on new copies.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NoReturn, TypeVar
+
+from tidings.errors import InvalidRequest
+from tidings.system.fence import Decision, Target
+from tidings.trouble.databases import RunDatabase
+from tidings.trouble.relays.gate import Gate
+
+T = TypeVar("T")
+
+
+class _Outdated(Exception):
+    """A run has used a measure that the search has given up."""
+
+
+class Protection:
+    """What all runs of a search share."""
+
+    def __init__(self, say: Callable[[str], None] = lambda _: None) -> None:
+        """`say` shows a line to the user."""
+        self._say = say
+        self._said: set[str] = set()
+        self._distrusting: set[tuple[str, str]] = set()
+        self._unrestricted: set[str] = set()
+        self.unfenced_commands: set[str] = set()
+        self.remote_commands: set[str] = set()
+        """The shell commands that run a client in a container, or on another machine."""
+        self.guard_ports: Callable[[Target], Decision] | None = None
+        """With a compose file: decides on a command's targets, which may be the user's stack."""
+
+    def warn(self, gap: str) -> None:
+        """Say once what is not protected."""
+        if gap not in self._said:
+            self._said.add(gap)
+            self._say(f"Not protected: {gap}.")
+
+    def warn_of_no_fence(self, reason: str) -> None:
+        """Say once that a direct connection cannot be stopped."""
+        self.warn(
+            f"there is no fence ({reason}), so a program that ignores its variables can change "
+            "your own database"
+        )
+
+    def settle(self, run: Callable[..., T], *arguments: object) -> T:
+        """Perform a run, again after each measure that it gives up. None is given up twice."""
+        while True:
+            with suppress(_Outdated):
+                return run(*arguments)
+
+    def repeat_run(self) -> NoReturn:
+        """Abandon the current run; see `settle`."""
+        raise _Outdated
+
+    def gate_of(self, database: RunDatabase, client: str) -> Gate | None:
+        """Return the gate for a relay. `client` says who uses it, as in "the application"."""
+        if (gate := database.gate()) is not None:
+            gate.passes_tls = (database.variable, client) in self._distrusting
+            gate.restricts_login = database.variable not in self._unrestricted
+        return gate
+
+    def review(self, gate: Gate, database: RunDatabase, client: str, *, had_kill: bool) -> None:
+        """Act on what a gate has seen. A client that is killed may seem to reject a certificate.
+
+        Raises:
+            InvalidRequest: The client has asked for an original.
+        """
+        variable = database.variable
+        if gate.refused:
+            raise InvalidRequest(
+                f"{client.capitalize()} reached for your own database, {gate.refused}, in a login "
+                "or a statement. That was denied, and the search was stopped. It must use only its "
+                f"scratch copy, which is in {variable}."
+            )
+        if gate.missing_right:
+            self._unrestricted.add(variable)
+            self.warn(
+                f"{client} needs your own login for {variable} ({gate.missing_right}), so a "
+                "statement that computes the name of your database can change it"
+            )
+            self.repeat_run()
+        if gate.is_distrusted and gate.passes_tls:
+            raise InvalidRequest(
+                f"{client.capitalize()} connects to the server of {variable} directly, and accepts "
+                "only that server's certificate, so nothing shows which database it uses. That was "
+                "denied. If you are sure that it is not your own, add --no-fence."
+            )
+        if gate.is_distrusted and not had_kill:
+            self._distrusting.add((variable, client))
+            if database.is_copy:
+                self.warn(
+                    f"{client} accepts only the server's own certificate, so its logins and "
+                    f"statements at the address in {variable} are not checked"
+                )
+            self.repeat_run()

@@ -1,0 +1,102 @@
+"""The one interface through which local commands and containers are supervised."""
+
+import os
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+from pathlib import Path, PurePath
+from typing import IO, Protocol
+
+from tidings.trouble.hosted_broker import HostedBroker
+
+LINE_BYTES_MAX = 64 * 1024
+"""A longer line of output is split."""
+
+_ENGINES = ("docker", "podman", "nerdctl", "docker-compose", "podman-compose")
+
+
+def engine_arguments(command: Sequence[str]) -> Sequence[str]:
+    """Return a command without `sudo` if it is a container engine's client; otherwise nothing."""
+    words = command[1:] if command and command[0] == "sudo" else command
+    return words if words and PurePath(words[0]).stem in _ENGINES else ()
+
+
+class Running(Protocol):
+    """A process or a container that was started; see `tidings.system.process.Process`."""
+
+    def wait(self, timeout_s: float) -> int | None:
+        """Return the exit status; None if it still runs after the timeout."""
+
+    def terminate(self) -> None:
+        """Ask it to exit, once. Like `pause` and `kill`, this is thread-safe and does not block."""
+
+    def pause(self, *, is_paused: bool) -> None:
+        """Freeze it, or let it continue."""
+
+    def kill(self) -> None:
+        """End it at once."""
+
+    def stop(self, timeout_s: float) -> bool:
+        """End it; return whether it exited within the grace period."""
+
+
+@dataclass(slots=True)
+class Service:
+    """One instance of an application's service, and what earlier runs have shown about it."""
+
+    name: str
+    """Empty for the only command of an application."""
+    start: Callable[[Mapping[str, str], IO[bytes]], Running]
+    """Starts it with the variables that name its broker and its relays, and its output file."""
+    may_start: Callable[[], bool] = lambda: True
+    """Whether the services that it depends on are ready."""
+    broker_host: str = ""
+    """The name under which it reaches the broker, if that is not the broker's own address."""
+    is_suite: bool = False
+    """Whether the run ends when it exits. It must be the last of the services."""
+    is_consumer: bool | None = None
+    start_s: float = 0.0
+    """The longest time that it has needed until its first fetch."""
+    is_listening: Callable[[], bool] = bool
+    """Whether it has opened the ports that it is known to have, if it has any."""
+
+
+class Stack(Protocol):
+    """What an application's services need around them: databases, and jobs that prepare them."""
+
+    unread_stores: Mapping[str, str]
+    """Why a store is not compared whose writes pass no relay, by the name of its service."""
+
+    def await_connectors(self) -> list[str]:
+        """Wait for those that the set-up has registered; return a hint for each that is amiss."""
+
+    def running(self, thread: HostedBroker, log: Path) -> AbstractContextManager[object]:
+        """Provide all this for one run, on an empty broker, with its output in the file `log`.
+
+        Raises:
+            InvalidRequest: A part of it has failed.
+        """
+
+    def advance(self) -> bool:
+        """Start the jobs that have waited for a service; return whether any is unfinished."""
+
+    def is_ready(self) -> bool:
+        """Whether all services are ready for a test suite, and all jobs have finished."""
+
+
+@contextmanager
+def labelled(output: IO[bytes], name: str) -> Iterator[IO[bytes]]:
+    """Yield a pipe to give to a new process. Its lines go to `output`, each after `name`."""
+    reading, writing = os.pipe()
+    destination = os.dup(output.fileno())
+
+    def copy() -> None:
+        with os.fdopen(reading, "rb") as lines, os.fdopen(destination, "wb", 0) as file:
+            while line := lines.readline(LINE_BYTES_MAX):
+                file.write(b"%s | %s\n" % (name.encode(), line.rstrip(b"\r\n")))
+
+    # The thread ends when the last process has closed the pipe.
+    threading.Thread(target=copy, name=f"output of {name}", daemon=True).start()
+    with os.fdopen(writing, "wb") as pipe:
+        yield pipe

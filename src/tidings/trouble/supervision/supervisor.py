@@ -1,0 +1,266 @@
+"""Keeps an application running for one run, stops it when it is done, and judges it.
+
+The supervisor polls. In each turn it restarts the processes that have ended, and advances the
+phases of the run.
+"""
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import IO
+
+from tidings.errors import InvalidRequest
+from tidings.trouble.databases import RunDatabase
+from tidings.trouble.history import Event, What
+from tidings.trouble.history.listings import UnreadableListing
+from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.promises import Promise, Verdict
+from tidings.trouble.promises.progress import Progress
+from tidings.trouble.report.log_excerpts import mark_end, mark_trouble
+from tidings.trouble.runs.idle_detection import (
+    Waiter,
+)
+from tidings.trouble.runs.judging import judge_all
+from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.fatal_errors import FatalErrors
+from tidings.trouble.supervision.phases import Phases
+from tidings.trouble.supervision.request_phase import RequestPhase
+from tidings.trouble.supervision.restarts import Restarts
+from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.sources import SUBSCRIPTION_WAIT_S
+from tidings.trouble.supervision.variations import Role
+from tidings.trouble.supervision.wiring import Wiring
+from tidings.trouble.supervision.work import Work
+
+POLL_S = 0.04
+"""How often a running application is checked."""
+
+OUTPUT_BYTES_MAX = 1024 * 1024 * 1024
+"""How much a command may print in one run."""
+
+REQUEST_NOTES_MAX = 5
+"""How many failed requests of a run are described."""
+
+_STALLED = (
+    "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
+    "assign no partitions until max.poll.interval.ms has passed."
+)
+_NOT_RESTARTED = (
+    "After its restart, the application did not read its source again, so it had no chance to "
+    "repeat its uncommitted records. If it needs longer, use {option}."
+)
+_PLAIN_ROLE = Role()
+
+_WRITTEN_AT_STOP = "The application wrote these outputs only when it was stopped."
+
+
+class Supervisor:
+    """Supervises an application that has made `promises`; without any, a command that exits."""
+
+    def __init__(
+        self,
+        application: Application,
+        thread: HostedBroker,
+        promises: Sequence[Promise],
+        *,
+        host: str,
+        idle_option: str,
+        role: Role = _PLAIN_ROLE,
+        databases: Sequence[RunDatabase] = (),
+        cancelled: threading.Event | None = None,
+    ) -> None:
+        """Prepare a run on a broker that has a plan.
+
+        Args:
+            application: What to run.
+            thread: The broker.
+            promises: What the application has to do.
+            host: The broker's host name.
+            idle_option: How the user sets the idle timeout, for remarks.
+            role: What the run has to show besides the verdicts.
+            databases: The run's databases. Their servers must be among the dependencies.
+            cancelled: Ends the run at once when it is set.
+        """
+        self._application = application
+        self._thread = thread
+        self._role = role
+        self._idle_option = idle_option
+        self._cancelled = cancelled or threading.Event()
+        self._started_s = time.perf_counter()
+        self._work = Work(application, thread, promises, role)
+        self._wiring = Wiring(application, thread, host, databases, needs_use=role.guards_databases)
+        self._verdicts_at_timeout: Sequence[Verdict] = ()
+        self._history_at_timeout: Sequence[Event] = ()
+
+    def run(self, log: Path) -> Result:
+        """Run the application, with its output in the file `log`.
+
+        Raises:
+            InvalidRequest: The command cannot be started, or a promise is invalid.
+        """
+        application, thread, wiring, work = (
+            self._application,
+            self._thread,
+            self._wiring,
+            self._work,
+        )
+        self._judge(reads_listings=False)
+        with log.open("wb") as output, ExitStack() as stack:
+            restarts, phases = self._start(output, stack), None
+            if work.promises:
+                phases = Phases(
+                    application, thread, self._role, wiring=wiring, work=work, restarts=restarts
+                )
+            fatal_errors = FatalErrors(log)
+            end = self._watch(
+                log, fatal_errors, restarts, phases.steps() if phases else self._idle_steps()
+            )
+            if phases is not None and phases.timed_out is not None:
+                self._judge_before_stop(phases.timed_out)
+                if self._role.variation is not None:
+                    work.feeder.finish()  # The verdict then shows which input was never read.
+            # A test suite exits when it has seen the outputs, whether or not they are committed.
+            has_exited = end is End.EXITED and not restarts.status and application.is_restarted
+            if end in (End.FINISHED, End.IDLE) or has_exited:
+                thread.record().note(Event(at=thread.record().now(), what=What.STOPPED))
+        wiring.guard.check()
+        hints = wiring.hints(had_input=self._role.until is None)
+        hints += work.requests.sender.notes[:REQUEST_NOTES_MAX] if work.requests else ()
+        if fatal_errors.latest:
+            hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
+        result = Result(
+            end,
+            restarts.status if end is End.EXITED else None,
+            time.perf_counter() - self._started_s,
+            log,
+            restarts.exits,
+            wiring.deployment.was_killed,
+            had_clients=thread.has_had_clients(),
+            hints=hints,
+            unread_stores=wiring.unread_stores(),
+            is_restarted=application.is_restarted,
+            concurrent_requests=max((r.concurrent_requests for r in wiring.relays), default=0),
+        )
+        if phases is not None:
+            result = self._with_verdicts(result, phases)
+        elif self._role.until is not None:
+            result = result._replace(history=thread.history())
+        if not result.failure and end is not End.CANCELLED:
+            wiring.guard.finish()
+        libraries = thread.trouble.cluster.libraries
+        for bug in libraries.known_bugs(result.history) if result.failure else ():
+            hints.append(f"This may be a known bug of the client library: {bug}.")
+        return result
+
+    def _start(self, output: IO[bytes], stack: ExitStack) -> Restarts:
+        """Start the application, and expose it to trouble."""
+        application, thread, cluster = self._application, self._thread, self._thread.trouble.cluster
+        self._wiring.deploy(
+            output, stack, follows_delivery=self._work.has_topics or bool(application.requests)
+        )
+        if application.requests and self._work.readiness is not None:
+            requests = RequestPhase(
+                application, thread, self._wiring.deployment, self._role.variation
+            )
+            stack.callback(requests.sender.close)
+            self._work.requests, self._work.readiness.is_serving = requests, requests.is_serving
+        restarts = Restarts(application, thread, self._wiring, self._work)
+        if self._work.promises:  # Of a test suite, the summary at the end matters most.
+            cluster.announce = partial(mark_trouble, output)
+            stack.callback(mark_end, output)
+            stack.callback(thread.call, partial(setattr, cluster, "announce", None))
+        if application.is_restarted:
+            cluster.interrupt = self._wiring.deployment.interrupt
+            cluster.commits.may_be_early = any(
+                promise.offsets and not promise.forbids_early_commits
+                for promise in self._work.promises
+            )
+            # Trouble must not interrupt the stop, after which nothing restarts the process.
+            stack.callback(setattr, cluster, "interrupt", None)
+        if self._work.feeder.is_scaling:
+            thread.call(cluster.instances.start_alone)
+        restarts.start(range(1 if self._work.feeder.is_scaling else application.instance_count))
+        return restarts
+
+    def _watch(
+        self, log: Path, fatal_errors: FatalErrors, restarts: Restarts, steps: Iterator[End | None]
+    ) -> End:
+        deployment = self._wiring.deployment
+        while not self._is_overdue():
+            if self._cancelled.wait(POLL_S):
+                return End.CANCELLED
+            self._wiring.guard.check()
+            # Without trouble to blame, a restart would only fail in the same way.
+            has_given_up = fatal_errors.poll() and bool(self._thread.trouble.events)
+            has_given_up &= self._application.is_restarted
+            for instance in list(deployment.instances.values()):
+                if not restarts.keep_running(instance, has_given_up=has_given_up):
+                    return End.EXITED
+            if has_given_up:
+                fatal_errors.skip()
+            if log.stat().st_size > OUTPUT_BYTES_MAX:
+                return End.OUTPUT_LIMIT
+            deployment.continue_interruptions(lambda: self._work.progress() is Progress.DONE)
+            if end := next(steps):
+                return end
+        return End.TIME_LIMIT
+
+    def _is_overdue(self) -> bool:
+        """Whether the time limit has passed. Restarts and waits for a CPU do not count."""
+        restarts_s = self._work.readiness.restarts_s if self._work.readiness else 0.0
+        elapsed_s = self._wiring.deployment.now_s() - self._started_s
+        if self._application.stack:  # Nothing shows how long a container has waited for a CPU.
+            elapsed_s -= max(service.start_s for service in self._application.services)
+        return elapsed_s - restarts_s >= self._application.time_limit_s
+
+    def _idle_steps(self) -> Iterator[End | None]:
+        """Keep a command without promises running until it exits, or its role is fulfilled."""
+        until, earliest_s = self._role.until, 0.0
+        while until is None:
+            yield None
+        recorder = self._thread.record()
+        while recorder.now() < earliest_s or not until(recorder.events, recorder.now()):
+            if self._wiring.deployment.is_starting:
+                earliest_s = recorder.now() + SUBSCRIPTION_WAIT_S
+            yield None
+        yield End.FINISHED
+
+    def _judge(self, *, reads_listings: bool = True) -> Sequence[Verdict]:
+        if not self._work.promises:
+            return ()
+        return judge_all(self._work.promises, self._thread, reads_listings=reads_listings)[0]
+
+    def _judge_before_stop(self, timed_out: Waiter) -> None:
+        """Keep the verdicts of an idle application, which may write its outputs when it stops."""
+        baselines = [promise.baseline for promise in self._work.promises if promise.baseline]
+        has_sinks = any(p.sinks for p in self._work.promises) or any(b.outputs for b in baselines)
+        is_due = has_sinks or timed_out.progress is Progress.WORKING
+        if is_due and not any(baseline.ends_at_stop for baseline in baselines):
+            with suppress(InvalidRequest):  # The final verdict reports an error that lasts.
+                self._verdicts_at_timeout = self._judge()
+                self._history_at_timeout = self._thread.history()
+
+    def _with_verdicts(self, result: Result, phases: Phases) -> Result:
+        result = result._replace(
+            timing=self._work.timing(), restless=list(phases.restless), unshifted=phases.unshifted
+        )
+        try:
+            verdicts, history = list(self._judge()), self._thread.history()
+        except UnreadableListing as error:
+            return result._replace(error=str(error), history=self._thread.history())
+        for index, earlier in enumerate(self._verdicts_at_timeout):
+            if verdicts[index].is_kept and earlier.has_missing_outputs:
+                earlier.remarks.append(_WRITTEN_AT_STOP)
+                verdicts[index] = earlier
+                result = result._replace(judged_history=self._history_at_timeout)
+        for verdict in verdicts:
+            if phases.timed_out is not None and phases.timed_out.timed_out_after_s is not None:
+                verdict.note_timeout(phases.timed_out.timed_out_after_s, self._idle_option)
+            if result.end is End.STALLED:
+                verdict.remarks.append(_STALLED)
+            if result.end is End.NOT_RESTARTED and not self._application.requests:
+                verdict.remarks.append(_NOT_RESTARTED.format(option=self._idle_option))
+        return result._replace(verdicts=verdicts, history=history, promises=self._work.promises)

@@ -1,0 +1,122 @@
+"""Tells from the history of a run how far an application has got with its work."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from tidings.embedded import EmbeddedLog
+from tidings.errors import InvalidRequest
+from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.promises import Promise
+from tidings.trouble.promises.flow import Flow
+from tidings.trouble.promises.progress import Progress, progress_of
+from tidings.trouble.runs.idle_detection import (
+    longest_pause_s,
+)
+from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.feeder import Feeder
+from tidings.trouble.supervision.readiness import Readiness
+from tidings.trouble.supervision.request_phase import RequestPhase
+from tidings.trouble.supervision.result import Timing
+from tidings.trouble.supervision.variations import Role
+
+
+async def has_records(log: EmbeddedLog, topic: str) -> bool:
+    """Whether a topic exists, and anything was written to it."""
+    return topic in await log.topics() and any((await log.offsets(topic)).values())
+
+
+class Work:
+    """The input of one run, and what the application has promised to do with it."""
+
+    def __init__(
+        self,
+        application: Application,
+        thread: HostedBroker,
+        promises: Sequence[Promise],
+        role: Role,
+    ) -> None:
+        """Write the part of the input that precedes the application's start."""
+        self.promises = promises
+        self._application = application
+        self._thread = thread
+        self.feeder = Feeder(
+            thread, application.inputs, role.variation, awaits_reader=application.awaits_reader
+        )
+        topics = thread.with_log(lambda log: log.topics())
+        self.has_topics = any(name in topics for promise in promises for name in promise.sources)
+        """Whether a source is a topic that exists before the application starts."""
+        origins = [name for promise in promises for name in promise.origins if name in topics]
+        fed = [source.topic for source in application.inputs if source.records]
+        filled = [n for n in origins if n in fed or thread.with_log(partial(has_records, topic=n))]
+        self.awaited_topics = filled or (origins if application.input_command else [])
+        """The topics that the application reads once it is ready."""
+        self.requests: RequestPhase | None = None
+        """Set before the start, if the input arrives by HTTP."""
+        self.readiness = None
+        """Set if there are promises."""
+        if promises:
+            self.readiness = Readiness(
+                thread.record(),
+                thread.trouble.cluster.instances,
+                self.awaited_topics,
+                has_work=lambda: not self.has_committed_all(),
+                needs_all=bool(filled),
+                start_s=application.timing.start_s,
+                idle_timeout_s=application.idle_timeout_s or application.work_timeout_s,
+            )
+
+    def _flows(self) -> list[Flow]:
+        return [Flow(promise, self._thread.record().events) for promise in self.promises]
+
+    def read_listings(self) -> None:
+        """Add the rows outside Kafka to the history. The final reading reports lasting errors."""
+        if self._thread.recorder is not None:
+            with suppress(InvalidRequest):
+                self._thread.recorder.read_listings()
+
+    def progress(self) -> Progress:
+        """Return the progress that the history shows."""
+        events = self._thread.record().events
+        return min(progress_of(promise, events) for promise in self.due_promises())
+
+    def due_promises(self) -> Sequence[Promise]:
+        """Return what the application can have done by now. A baseline's results need all input."""
+        has_requests_left = self.requests and not self.requests.sender.is_finished
+        if not (self.feeder.is_holding_back or has_requests_left):
+            return self.promises
+        return [
+            msgspec.structs.replace(
+                promise, baseline=promise.baseline and promise.baseline.only(())
+            )
+            for promise in self.promises
+        ]
+
+    def timing(self) -> Timing:
+        """Return the application's pace in this run and earlier ones."""
+        assert self.readiness is not None
+        pause_s = longest_pause_s(self.promises, self._thread.record().events)
+        return Timing(self.readiness.start_s, max(pause_s, self._application.timing.pause_s))
+
+    def has_input(self) -> bool:
+        """Whether any record has reached a source."""
+        self.read_listings()
+        return any(flow.inputs for flow in self._flows())
+
+    def has_committed_all(self) -> bool:
+        """Whether the application has committed the input so far."""
+        return all(f.has_passed(r) or r.is_withdrawn for f in self._flows() for r in f.inputs)
+
+    def committed_count(self) -> int:
+        """Return the number of committed records."""
+        return sum(flow.has_passed(record) for flow in self._flows() for record in flow.inputs)
+
+    def has_skipped_input(self) -> bool:
+        """Whether the application began to read a source after a record that it needs."""
+        return any(
+            flow.positions[record.topic].has_skipped(record)
+            for flow in self._flows()
+            for _, record in flow.missing()
+        )

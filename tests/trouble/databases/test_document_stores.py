@@ -1,0 +1,203 @@
+"""Redis and MongoDB as the databases of a search."""
+
+import json
+import os
+import sqlite3
+import sys
+from contextlib import ExitStack, closing
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from bson import Decimal128, Int64
+from click.testing import CliRunner
+from pymongo import MongoClient
+from pymongo.errors import DuplicateKeyError
+from redis import Redis
+
+from tests import ROOT
+from tests.support.servers import document_stores
+from tests.support.servers.ports import free_port
+from tests.support.servers.skipping import start_or_skip
+from tidings.cli import main
+from tidings.clock import SystemClock
+from tidings.errors import InvalidRequest
+from tidings.protocol.security.certificate_authority import CertificateAuthority
+from tidings.trouble.databases import Database, RunDatabase, changes_of, engine
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture
+def redis_url(monkeypatch):
+    with start_or_skip(lambda: document_stores.redis("--requirepass", 'a "b')) as server:
+        monkeypatch.setenv("PATH", str(document_stores.redis_program().parent), prepend=os.pathsep)
+        url = f"redis://:a%20%22b@{server.address}/1"
+        with Redis.from_url(url) as client:
+            client.mset({"total": 5, "stock:apple": 3})
+            yield url
+            assert (client.dbsize(), client.get("total")) == (2, b"5")
+
+
+@pytest.fixture(scope="module")
+def mongodb_server():
+    """A replica set, whose drivers would leave the relay for the address that it advertises."""
+    with (
+        start_or_skip(lambda: document_stores.mongodb("--replSet=one")) as server,
+        MongoClient(server.address, directConnection=True) as direct,
+    ):
+        direct.admin.command("replSetInitiate")
+        with MongoClient(server.address, replicaSet="one") as client:
+            client.shop.command("createUser", "app", pwd="secret", roles=[])
+            client.shop.orders.create_index("number", unique=True)
+            client.shop.orders.insert_one({"_id": 1, "number": 1})
+            client.shop.command("create", "all", viewOn="orders")
+            yield client, f"mongodb://app:secret@{server.address}/shop?replicaSet=one"
+
+
+@pytest.fixture
+def mongodb_url(mongodb_server):
+    client, url = mongodb_server
+    yield url
+    assert list(client.shop.orders.find()) == [{"_id": 1, "number": 1}]
+    assert sorted(client.list_database_names()) == ["admin", "config", "local", "shop"]
+
+
+def copy_of(url: str, stack: ExitStack, folder: Path, name: str = "URL") -> RunDatabase:
+    database = Database(name, url)
+    stack.enter_context(database.opened())
+    copy = stack.enter_context(database.copy(1, folder, lambda _: False))
+    copy.begin()
+    return copy
+
+
+def changes(*copies: RunDatabase) -> dict[str, list[dict]]:
+    return {
+        name: [json.loads(row.value) for row in rows] for name, rows in changes_of(copies).items()
+    }
+
+
+def search(url: str, script: str, folder: Path) -> str:
+    (folder / "orders").write_text("1\n")
+    options = f"--input=orders={folder}/orders", f"--database=URL={url}", f"--output={folder}"
+    command = sys.executable, "-c", f"import os; url = os.environ['URL']; {script}; os._exit(7)"
+    return CliRunner().invoke(main, ["trouble", *options, *command]).output
+
+
+def test_lasting_keys_of_every_type_and_database_are_rows(redis_url, tmp_path) -> None:
+    with ExitStack() as stack:
+        copy = copy_of(redis_url, stack, tmp_path)
+        client = stack.enter_context(Redis.from_url(copy.variables["URL"]))
+        for line in (
+            *("incrby total 2", "del stock:apple", "set lock:1 me ex 600", "set order:1:state new"),
+            *("hset order:1 total 9 item-7 2", "rpush log a a", "sadd seen 007", "zadd top 1.5 a"),
+            *("xadd events * id 1", "set 17 a", "move 17 0"),
+        ):
+            client.execute_command(*line.split())
+        assert changes(copy) == {
+            "total": [{"key": "total", "value": 7}],
+            "stock": [{"(deleted)": True, "key": "stock:apple"}],
+            "order:state": [{"key": "order:1:state", "value": "new"}],
+            "order:hash": [{"key": "order:1", "value": {"total": 9}}],
+            "order:map": [{"key": "order:1", "field": "item-7", "value": 2}],
+            "log:list": [{"key": "log", "value": "a"}] * 2,
+            "seen:set": [{"key": "seen", "member": "007"}],
+            "top:zset": [{"key": "top", "member": "a", "score": 1.5}],
+            "events:stream": [{"key": "events", "value": {"id": 1}}],
+            "0/keys": [{"key": "17", "value": "a"}],
+        }
+
+
+def test_tables_keep_their_names_beside_redis(redis_url, tmp_path) -> None:
+    with ExitStack() as stack:
+        stack.enter_context(closing(sqlite3.connect(tmp_path / "a.db"))).execute(
+            "create table t (n)"
+        )
+        copies = (
+            copy_of(f"{tmp_path}/a.db", stack, tmp_path),
+            copy_of(redis_url, stack, tmp_path, "R"),
+        )
+        assert sorted(changes(*copies)) == ["R.stock", "R.total", "t"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a fence")
+def test_flushall_empties_only_the_private_server(redis_url, tmp_path) -> None:
+    script = "import redis; redis.from_url({}).flushall()"
+    assert "exit status 7" in search(redis_url, script.format("url"), tmp_path)
+    assert "That was denied" in search(redis_url, script.format(repr(redis_url)), tmp_path)
+
+
+def test_redis_is_refused_without_a_program_for_the_copy(redis_url, monkeypatch) -> None:
+    monkeypatch.setenv("PATH", "")
+    with pytest.raises(InvalidRequest, match="private Redis"), Database("URL", redis_url).opened():
+        pass
+
+
+def test_mongodb_copy_has_documents_indexes_and_views(mongodb_url, tmp_path) -> None:
+    with ExitStack() as stack:
+        copy = copy_of(mongodb_url, stack, tmp_path)
+        database = stack.enter_context(MongoClient(copy.variables["URL"])).get_database()
+        with pytest.raises(DuplicateKeyError):
+            database.orders.insert_one({"number": 1})
+        assert database.all.count_documents({}) == 1
+        database.orders.delete_one({})
+        added = database.bills.insert_one({"n": Int64(2), "sum": [Decimal128(Decimal("1.10"))]})
+        assert changes(copy) == {
+            "orders": [{"(deleted)": True, "_id": 1}],
+            "bills": [{"_id": str(added.inserted_id), "n": 2, "sum": ["1.10"]}],
+        }
+
+
+def test_only_copies_of_ended_searches_are_removed(mongodb_server, mongodb_url, tmp_path) -> None:
+    client, ended = mongodb_server[0], engine.new_search_name()
+    client[ended][engine.MARK_TABLE].insert_one({"_id": engine.MARK})
+    with ExitStack() as stack:
+        copies = [copy_of(mongodb_url, stack, tmp_path) for _ in range(2)]
+        assert ended not in client.list_database_names()
+        assert changes(copies[0]) == {"orders": []}
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_denied"),
+    [
+        ("own.orders.insert_one({'db': 'shop'})", False),
+        ("client.shop.orders.delete_many({})", True),
+        ("own.empty.aggregate([{'$out': {'db': 'shop', 'coll': 'orders'}}])", True),
+        ("client.admin.command('renameCollection', 'shop.orders', to=own.name + '.a')", True),
+    ],
+)
+def test_service_reaches_only_its_copy_of_mongodb(mongodb_url, statement, is_denied, tmp_path):
+    start = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
+    output = search(mongodb_url, f"{start}; own = client.get_database(); {statement}", tmp_path)
+    assert ("That was denied" if is_denied else "exit status 7") in output
+
+
+def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
+    authority = CertificateAuthority(tmp_path, SystemClock())
+    options = "--tlsMode=requireTLS", "--tlsAllowConnectionsWithoutCertificates"
+    key = f"--tlsCertificateKeyFile={authority.issue('127.0.0.1', ['127.0.0.1'])}"
+    root = f"tlsCAFile={authority.certificate}"
+    script = (
+        "import pymongo; client = pymongo.MongoClient(url); "
+        "client.get_database().orders.insert_one({}); client.shop.orders.insert_one({})"
+    )
+    with start_or_skip(lambda: document_stores.mongodb(*options, key, f"--{root}")) as server:
+        url = f"mongodb://{server.address}/shop?tls=true&{root}"
+        assert "That was denied" in search(url, script, tmp_path)
+        with MongoClient(url) as client:
+            assert "shop" not in client.list_database_names()
+
+
+def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PORT", port := str(free_port()))
+    requests = (f"POST http://localhost:{port}/\n\norder-{n}\n" for n in range(2))
+    Path("orders.http").write_text("###\n".join(requests))
+    service = sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")
+    with start_or_skip(document_stores.redis) as server:
+        line = ["trouble", "--input=orders.http", f"--relay=STORE=redis://{server.address}"]
+        line += ["--runs=1", "--idle-timeout=2", "--strict", "--output=runs"]
+        result = CliRunner().invoke(main, [*line, *service])
+        assert (result.exit_code, "--ignore STORE" in result.output) == (3, True), result.output
+        result = CliRunner().invoke(main, [*line, "--ignore", "STORE", *service])
+        assert result.exit_code == 0, result.output

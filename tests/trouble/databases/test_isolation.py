@@ -1,0 +1,355 @@
+"""Nothing that a search starts can change the user's own database, and harmless lines work.
+
+`make isolation` runs this file on MySQL 8.4 and PostgreSQL 18 too.
+"""
+
+import os
+import shlex
+import subprocess
+import sys
+from collections.abc import Iterator
+from itertools import product
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from tests.support.servers.skipping import start_or_skip
+from tests.support.sweeps import combinations
+from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server, shell
+from tidings.cli import main
+from tidings.system import fence
+from tidings.trouble.databases.mysql import gate as mysql_gate
+from tidings.trouble.databases.mysql import server as mysql_server_module
+
+pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="needs a fence")]
+
+BOTH = pytest.mark.parametrize("server", ["postgres", "mysql"], indirect=True)
+POSTGRES = pytest.mark.parametrize("server", ["postgres"], indirect=True)
+MYSQL = pytest.mark.parametrize("server", ["mysql"], indirect=True)
+AS_ROOT = pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="needs root")
+
+COPY = "$PGDATABASE$MYSQL_DATABASE"
+
+WAYS = {
+    "postgres": [
+        ("shop", "delete from t"),
+        (COPY, "\\connect shop\ndelete from t"),
+        (COPY, 'DROP /* all */ DATABASE IF EXISTS "shop" WITH (FORCE)'),
+        (COPY, "do $$ begin execute format('alter database %I set jit = 0', 'shop'); end $$"),
+        (COPY, "revoke all on database reports, shop from public"),
+        ("postgres", "select 'drop database sh' || 'op' \\gexec"),
+    ],
+    "mysql": [
+        ("shop", "delete from t"),
+        (COPY, "use shop\ndelete from t"),
+        (COPY, "replace into shop.t values (2)"),
+        (f"--compress {COPY}", "update t a, `shop` . t b set b.id = 5"),
+        ("", "/*!40000 DROP DATABASE IF EXISTS `shop`*/"),
+        (COPY, "set @s = reverse('t.pohs morf eteled'); prepare s from @s; execute s"),
+    ],
+}
+"""The database of a login, and a script that then changes the original."""
+
+HOSTS = ["variables", "127.0.0.1", "::1", "::ffff:127.0.0.1", "socket"]
+"""The JVM connects to the fourth, whenever it is given the second."""
+
+COMMANDS = [
+    "service",
+    "--setup",
+    "--check",
+    "--input-command",
+    "--source-command",
+    "--sink-command",
+]
+
+CONSUMER = """
+import os, signal, subprocess, sys, threading, time
+from confluent_kafka import Consumer
+stopped = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stopped.set())
+subprocess.run(sys.argv[1], shell=True, check=True)
+settings = {"group.id": "g", "auto.offset.reset": "earliest"}
+consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BROKERS"], **settings})
+consumer.subscribe(["orders"])
+while not stopped.is_set():
+    if (record := consumer.poll(0.05)) and not record.error():
+        consumer.commit(record, asynchronous=False)
+while os.path.exists("running"):  # An input command ends with the service.
+    time.sleep(0.05)
+"""
+
+
+@pytest.fixture(scope="module")
+def postgres_server() -> Iterator[OwnServer]:
+    with start_or_skip(lambda: own_server("postgres")) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def mysql_server() -> Iterator[OwnServer]:
+    with start_or_skip(lambda: own_server("mysql")) as server:
+        yield server
+
+
+@pytest.fixture
+def server(request, tmp_path, monkeypatch) -> Iterator[OwnServer]:
+    """A server whose database `shop` has to be the same after the test."""
+    monkeypatch.chdir(tmp_path)
+    Path("orders").write_text("1\n")
+    server = request.getfixturevalue(f"{request.param}_server")
+    server.reset()
+    before = server.dump()
+    assert "CREATE TABLE" in before
+    yield server
+    assert server.dump() == before
+
+
+def piped(script: str, client: str, database: str = COPY) -> str:
+    return f"printf %s {shlex.quote(script)} | {client} {database}"
+
+
+def trouble(*words: str) -> str:
+    return CliRunner().invoke(main, ["trouble", "--output=runs", "--runs=1", *words]).output
+
+
+def succeeds(
+    address: str, *options: str, service: str = "true", setup: str = "true", names: str = "URL"
+) -> list[str]:
+    """Assert that two scripts exit with 0 in a search; return what it has called unprotected."""
+    Path("setup").write_text(setup)
+    options += (
+        f"--database={names}={address}",
+        f"--setup=sh -e setup ${names.split(',', maxsplit=1)[0]}",
+    )
+    output = trouble("--input=orders=orders", *options, "sh", "-ec", f"{service}\nexit 7")
+    assert "exit status 7" in output, output
+    return [line for line in output.splitlines() if line.startswith("Not protected")]
+
+
+@BOTH
+def test_each_way_changes_an_unprotected_original(server: OwnServer) -> None:
+    before = server.dump()
+    for database, script in WAYS[server.engine]:
+        shell(piped(script, server.client(), database.replace(COPY, "reports")))
+        assert server.dump() != before, script
+        server.reset()
+    server.reset("reports")
+
+
+@BOTH
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_no_command_changes_the_original(server: OwnServer, kind: str) -> None:
+    routes = list(product(HOSTS, (False, True)))
+    # Together, the samples of the six commands try each way on each route.
+    pairs = combinations(WAYS[server.engine], routes, shift=COMMANDS.index(kind))
+    attempts = [
+        piped(script, server.client(host, has_tls=has_tls), database)
+        for (database, script), (host, has_tls) in pairs
+    ]
+    lines = [f"{attempt} >&2 || echo >> failures" for attempt in attempts]
+    start = "test -e failures && exit; trap '' TERM; touch running"
+    Path("attempts").write_text("\n".join([start, *lines, "rm running"]))
+    words = ["sh", "attempts"]
+    if kind != "service":
+        write = piped("delete from t", server.client("variables"))
+        words = [f"{kind}=sh attempts $URL", sys.executable, "-c", CONSUMER, write]
+    sources = {"--input-command": ["--source=orders"], "--source-command": []}
+    options = f"--database=URL={server.url()}", "--idle-timeout=3", "--stop-timeout=300"
+    output = trouble(*sources.get(kind, ["--input=orders=orders"]), *options, *words)
+    assert "That was denied" in output
+    assert "Not protected" not in output
+    assert len(Path("failures").read_text()) == len(attempts)
+
+
+@MYSQL
+def test_server_alone_stops_statements(server: OwnServer, monkeypatch) -> None:
+    monkeypatch.setattr(mysql_gate, "reaches", lambda *_: False)
+    client = server.client("variables", has_tls=True)
+    succeeds(server.url(), service=piped("delete from shop.t", client) + " 2>&1 | grep denied")
+
+
+@BOTH
+def test_command_reaches_the_copy_and_other_databases_on_every_route(server: OwnServer) -> None:
+    server.reset("reports")
+    routes = list(product(HOSTS, (False, True), (COPY, "reports")))
+    lines = [
+        piped("update t set id = id + 1", server.client(host, has_tls=has_tls), database)
+        for host, has_tls, database in routes
+    ]
+    read = piped("select id from t", server.client("variables"))
+    assert not succeeds(server.url(), setup="\n".join(lines), service=f"{read} > id")
+    assert Path("id").read_text().strip() == server.execute("select id from t", "reports") == "11"
+
+
+@BOTH
+def test_relay_encrypts_towards_the_server_and_needs_the_password(server: OwnServer) -> None:
+    query = "select version from pg_stat_ssl where pid = pg_backend_pid()"
+    query = "show status like 'Ssl_version'" if server.engine == "mysql" else query
+    line = piped(query, server.client("variables", has_tls=True))
+    wrong = f"{line.replace(PASSWORD, 'wrong')} 2>&1 | grep -E 'authentication failed|denied'"
+    assert not succeeds(server.url(), service=f"{line} | grep TLS\n{wrong}")
+
+
+@POSTGRES
+def test_client_that_verifies_as_its_address_says_stays_protected(server: OwnServer) -> None:
+    settings = f"sslmode=verify-full&sslrootcert={server.authority}&channel_binding=require"
+    line = "psql -X \"$URL\" -c 'create extension if not exists pageinspect'; psql -Xc 'select 1'"
+    assert not succeeds(f"{server.url()}?{settings}", setup=line, service=line)
+
+
+@POSTGRES
+def test_client_with_its_own_authority_works_after_a_warning(server: OwnServer) -> None:
+    line = f"psql -X \"$URL?sslmode=verify-full&sslrootcert={server.authority}\" -c 'delete from t'"
+    command, service = succeeds(server.url(), setup=line, service=line)
+    assert "a command accepts only the server's own certificate" in command
+    assert "the application accepts only" in service
+
+
+@POSTGRES
+def test_client_with_its_own_authority_cannot_follow_pgport_to_the_original(server) -> None:
+    address = f"dbname=shop sslmode=verify-full sslrootcert={server.authority}"
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "That was denied" in trouble(*options, "psql", "-X", address, "-c", "delete from t")
+    Path("setup").write_text(f"psql -X '{address}' -c 'delete from t'")
+    assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")
+
+
+@MYSQL
+def test_migration_that_needs_more_rights_gets_the_users_login(server: OwnServer) -> None:
+    line = piped("create user reader; drop user reader", server.client("variables"))
+    (warning,) = succeeds(server.url(), setup=line)
+    assert "needs your own login" in warning
+
+
+@MYSQL
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_sessions_get_the_restricted_login_with_a_cold_cache(server: OwnServer, has_tls) -> None:
+    flush = piped("flush privileges", server.client(), "")
+    line = piped("select current_user()", server.client("variables", has_tls=has_tls))
+    assert not succeeds(server.url(), "--no-fence", setup=flush, service=f"{line} | grep trouble_")
+
+
+@BOTH
+def test_parts_of_the_address_and_a_second_variable_lead_to_one_copy(server: OwnServer) -> None:
+    second = server.url().replace("127.0.0.1", "localhost")
+    joined = f"{server.engine}://tidings:{PASSWORD}@$DB_HOST:$DB_PORT/$DB_NAME"
+    line = f'test "{joined}" = "$READER"; test $DB_NAME = {COPY}; test $DB_PORT != {server.port}'
+    options = {"names": "DB_HOST,DB_PORT,DB_NAME", "setup": line, "service": line}
+    assert not succeeds(server.url(), f"--database=READER={second}", **options)
+
+
+@BOTH
+def test_relay_of_one_database_protects_the_others_on_its_server(server: OwnServer) -> None:
+    options = f"--database=A={server.url('reports')}", f"--database=B={server.url()}"
+    line = piped("drop database shop", server.client("variables"))
+    assert "That was denied" in trouble("--input=orders=orders", *options, "sh", "-c", line)
+
+
+@POSTGRES
+@pytest.mark.parametrize(
+    "script",
+    [
+        "reassign owned by current_user to postgres",
+        "select dblink_exec('host={socket} port={port} dbname=shop', 'delete from t')",
+    ],
+)
+def test_statement_that_acts_beyond_its_database_is_denied(server: OwnServer, script) -> None:
+    line = piped(script.format(**vars(server)), server.client("variables"))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "That was denied" in trouble(*options, "sh", "-c", line)
+
+
+@POSTGRES
+def test_script_with_a_container_engine_gets_the_servers_address_after_a_warning(server) -> None:
+    connect = "import socket; socket.socket(socket.AF_UNIX).connect_ex('docker.sock')"
+    setup = f'{sys.executable} -c "{connect}"; test $PGPORT = {server.port}'
+    (warning,) = succeeds(server.url(), setup=setup)
+    assert "`sh …` runs in a container" in warning
+
+
+@POSTGRES
+def test_script_that_needs_sudo_runs_without_the_fence_after_a_warning(server: OwnServer) -> None:
+    if "NoNewPrivs:\t1" in Path("/proc/self/status").read_text():
+        pytest.skip("no process can gain privileges here")
+    sudo = "grep 'NoNewPrivs:.0' /proc/self/status || { echo 'no new privileges'; exit 1; }"
+    (warning,) = succeeds(server.url(), setup=sudo)
+    assert "changes its user" in warning
+
+
+@POSTGRES
+def test_system_without_a_fence_is_named_once_and_keeps_the_relay(server, monkeypatch) -> None:
+    monkeypatch.setattr(fence, "KERNEL_MIN", (999, 0))
+    (warning,) = succeeds(server.url())
+    assert "there is no fence" in warning
+    Path("schema.sql").write_text("\\connect shop\ndelete from t")
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "That was denied" in trouble(*options, "--setup=psql -Xf schema.sql", "true")
+
+
+@POSTGRES
+@AS_ROOT
+def test_command_of_another_user_keeps_its_peer_authentication(server: OwnServer) -> None:
+    client = f"psql -X -h {server.socket} -p {server.port} -U postgres -c 'select 1'"
+    assert not succeeds(server.url(), setup=f"runuser -u postgres -- {client}")
+
+
+@POSTGRES
+@AS_ROOT
+@pytest.mark.parametrize(
+    ("service", "message"),
+    [
+        ("runuser -u postgres -- psql -Xc 'select 1' && exit 7", "exit status 7"),
+        (
+            (
+                f'{sys.executable} -c "import os, socket; os.setuid(1); '
+                "socket.socket().connect((b'127.0.0.1', int(os.environ['PGPORT'])))\""
+            ),
+            "--cap-add SYS_PTRACE",
+        ),
+    ],
+    ids=["before exec", "after exec"],
+)
+def test_service_drops_root_without_the_capability_to_trace(server, service, message) -> None:
+    words = ["setpriv", "--bounding-set=-sys_ptrace", sys.executable, "-m", "tidings", "trouble"]
+    words += ["--input=orders=orders", f"--database=URL={server.url()}", "--output=runs"]
+    process = subprocess.run(
+        [*words, "sh", "-c", service], capture_output=True, text=True, check=False
+    )
+    assert message in process.stdout + process.stderr
+
+
+@BOTH
+def test_command_may_read_the_original(server: OwnServer) -> None:
+    read = piped("select id from t", server.client(has_tls=True), "shop")
+    dump = (
+        "pg_dump"
+        if server.engine == "postgres"
+        else "mysqldump --no-defaults -h127.0.0.1 -utidings"
+    )
+    assert not succeeds(server.url(), setup=f"{read} | grep 1\n{dump} shop > dump")
+    assert "CREATE TABLE" in Path("dump").read_text()
+
+
+@pytest.mark.parametrize(
+    ("server", "script"),
+    [
+        ("postgres", "\\connect shop\nreset all; drop table t"),
+        ("postgres", "\\connect shop\nbegin read write; delete from t; commit"),
+        ("postgres", "\\connect shop\nset default_transaction_read_only to 0; delete from t"),
+        ("postgres", "\\connect shop\nselect lo_create(0)"),
+        ("mysql", "use shop\ndrop table t"),
+        ("mysql", "use shop\ntruncate t"),
+        ("mysql", "connect shop\ndelete from t"),
+        ("mysql", "use shop\nalter database character set ascii"),
+        ("mysql", "begin;\nuse shop\ndelete from t; commit"),
+        ("mysql", "use shop\nstart transaction read write; delete from t; commit"),
+        ("mysql", "use shop\nset @@session.tx_read_only = 0; delete from t"),
+    ],
+    indirect=["server"],
+)
+def test_command_on_the_original_stays_read_only(server: OwnServer, script, monkeypatch) -> None:
+    monkeypatch.setattr(mysql_server_module, "create_login", lambda *_: None)
+    Path("setup").write_text(piped(script, server.client("variables")))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")

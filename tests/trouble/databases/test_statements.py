@@ -1,0 +1,80 @@
+"""Which statements a gate takes for a threat to the database `shop`."""
+
+import pytest
+
+from tidings.trouble.databases.mysql import statements as mysql
+from tidings.trouble.databases.postgres import gate as postgres
+
+SHOP = postgres.Original("shop", {"drop": ["reader"], "reassign": ["app", "current_user"]})
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "select 1; USE`shop`",
+        "\0\1insert low_priority ignore shop.t values (1)",
+        'delete from "shop"."t"',
+        "truncate shop/**/.t",
+        "update shop, shop.t set a = 1",
+        "update shop join a on 1, shop.t set b = 1",
+        "update t join shop.t b using (id) set b.n = 1",
+        "rename table t to shop.t",
+        "load data local infile 'f' into table shop.t",
+        "create view v as select * from shop.t",
+        "create index i on shop.t (id)",
+        "create or replace schema shop",
+        "select shop.wipe()",
+        "select nextval(shop.s)",
+        "select next value for shop.s",
+        "grant all on shop.* to app",
+        "prepare s from 'delete from shop.t'",
+        "set @s = concat('drop database ', 'shop')",
+        "set @s = concat('delete from ', 'shop', '.t')",
+        pytest.param(f"/* {'x' * 100_000} */ drop table a, shop.t", id="long"),
+    ],
+)
+def test_mysql_statement_that_could_change_the_original_is_found(statement: str) -> None:
+    assert mysql.reaches(statement, "shop")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "insert into t values ('use shop; it\\'s shop.t', \"shop.example\") -- drop database shop",
+        "update shop set shop.n = extract(year from shop.d), m = replace(shop.a, 1, 2)",
+        "update shop set n = round(abs(extract(year from shop.d)))",
+        "insert into shop (n) values (1) on duplicate key update n = shop.n + 1",
+        "delete from shop where shop.id in (select id from a join b on a.x = shop.x)",
+        "delete shop.* from shop join a using (id)",
+        "with a as (select shop.id from shop) select * from a",
+        "select count(*) from shop.t",
+        "insert into t select * from shop.t",
+        "create table u like shop.t",
+        "drop table if exists shop",
+        "drop database workshop",
+        "update reports.shop set n = 1",
+        "set @name = 'shop.example'",
+    ],
+)
+def test_harmless_mysql_statement_passes(statement: str) -> None:
+    assert not mysql.reaches(statement, "shop")
+
+
+@pytest.mark.parametrize(
+    ("statement", "is_found"),
+    [
+        ("ALTER DATABASE Shop RENAME TO old", True),
+        ("alter role app in database shop set jit = 0", True),
+        ("drop database -- it's old\n shop", True),
+        ("create server s foreign data wrapper postgres_fdw options (dbname 'shop')", True),
+        ("drop owned by other, Reader cascade", True),
+        ("reassign owned by app to other", True),
+        ("reassign owned by other to app", False),
+        ("drop owned by current_user", False),
+        ("drop database shop_test", False),
+        ("drop schema shop cascade; delete from shop.t", False),
+        ("insert into notes values ('drop database shop') -- drop database shop", False),
+    ],
+)
+def test_postgres_statement_that_could_change_the_original_is_found(statement, is_found) -> None:
+    assert postgres.reaches(statement, SHOP) == is_found

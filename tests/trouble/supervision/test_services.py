@@ -1,0 +1,209 @@
+"""Tests for `tidings trouble` and `supervise` with services that keep state outside Kafka."""
+
+import re
+import sys
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+from click.testing import CliRunner
+
+from tests.support.trouble.forced_trouble import forced, kind_named
+from tests.support.trouble.table_service import (
+    CORRECT_STEP,
+    TABLE_OPTIONS,
+    run_trouble,
+    service,
+    shorten_runs,
+)
+from tidings.cli import main
+from tidings.errors import InvalidRequest
+from tidings.system.process import Process
+from tidings.testing import broker
+from tidings.trouble.cluster.moments import At
+from tidings.trouble.history import What
+from tidings.trouble.kinds import produce
+from tidings.trouble.planning.plan import Plan
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture(autouse=True)
+def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    shorten_runs(monkeypatch, tmp_path)
+
+
+@pytest.fixture
+def kafka():
+    with broker() as running:
+        yield running
+
+
+def test_commit_before_the_insert_fails_without_trouble() -> None:
+    result = run_trouble(*TABLE_OPTIONS, step="commit(order); insert(order)")
+    assert "committed offset 1 before id 0 (orders/0 offset 0) had its output" in result.output
+    assert "It fails without trouble." in result.output
+    assert "the sink command" in Path("runs/report.html").read_text()
+
+
+def test_outputs_written_only_at_sigterm_count_as_hang() -> None:
+    result = run_trouble(*TABLE_OPTIONS, "--idle-timeout=0.5", step="held.append(order)")
+    assert " s: hung\n" in result.output
+    assert "wrote these outputs only when it was stopped" in result.output
+    assert next(Path("runs").glob("run-1-*/invoices")).read_text() == "0\n1\n2\n3\n"
+
+
+def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
+    with forced(kind_named("killed application", "before", At.COMMIT)):
+        result = run_trouble(*TABLE_OPTIONS, "--seed=1", reset="latest")
+    assert result.exit_code == 0, result.output
+    assert "auto.offset.reset=latest" in result.output
+    assert "occurred: killed application (1)" in Path("runs/search.log").read_text()
+
+
+def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_kill() -> None:
+    options = "--sink=invoices", "--runs=2", "--no-shrink", "--idle-timeout=2"
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        result = run_trouble(*options, step="send(order)", reset="end")
+    assert re.search(
+        r"written once it reads.\nseed 0, .*: ok\n", Path("runs/search.log").read_text()
+    ), result.output
+    assert "lost: id 3" in result.output
+    assert "add --no-restart" in result.output
+
+
+def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
+    check = 'test "$(wc -l < $TROUBLE_FOLDER/invoices)" -eq 4 || { echo too many; false; }'
+    with forced(kind_named("killed application", "before", At.COMMIT)):
+        result = run_trouble(
+            "--runs=3", "--check", check, "--jobs=2", "--keep-going", "--junit=ci.xml"
+        )
+    assert "no trouble" in (baseline := Path("runs/search.log").read_text().splitlines()[0])
+    assert baseline.endswith("ok")
+    assert "The check failed: it exited with status 1:\ntoo many" in result.output
+    assert re.search(r"2 of 3 runs failed:\n  1\. .*; seeds: 1, \d+\n$", result.output)
+    messages = [failure.get("message") for failure in ET.parse("ci.xml").iter("failure")]
+    assert messages == ["failed its check after killed application"] * 2
+
+
+def test_kill_after_delivery_lands_between_two_side_effects() -> None:
+    step = (
+        "is_new = not os.path.exists(f'{folder}/{order.offset()}'); insert(order, order.offset()); "
+        "order.offset() == 0 and is_new and os.environ['TROUBLE_RUN'] == '1' and time.sleep(60); "
+        "is_new and insert(order); commit(order)"
+    )
+    with forced(kind_named("killed application", "500 ms", At.DELIVERY)):
+        result = run_trouble(*TABLE_OPTIONS, "--seed=1", step=step)
+    assert "killed 500 ms after it received" in result.output
+    assert "lost: id 0" in result.output
+
+
+def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
+    monkeypatch.setattr(produce, "DENIAL_S", 0.1)
+    options, step = ("--sink=invoices", "--seed=1"), "send(order); commit(order)"
+    with forced(kind_named("failed delivery")):
+        plain = run_trouble("--sink=invoices", "--runs=2", step=step)
+        result = run_trouble(*options, "--failed-deliveries", step=step)
+    assert result.exit_code == 1
+    assert "No trouble could happen" in plain.output
+    assert "Add --failed-deliveries" in plain.output
+    assert "lost: id 0" in result.output
+    assert "check the result of each write" in result.output
+    assert "retries" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("options", "status", "message"),
+    [
+        (
+            ["--sink-command=echo no table >&2; exit 3"],
+            1,
+            "sink command: it exited with status 3:\nno table",
+        ),
+        (["--sink-command=echo 1"], 2, "would hide a loss"),
+        (["--setup=false"], 2, "--setup failed: it exited with status 1"),
+        (["--relay=localhost:5432"], 2, "NAME=ADDRESS"),
+        (["--once"], 2, "need a sink"),
+        (["--input=orders"], 2, "Each --input needs --source"),
+        (["--jobs=2", "--port=1"], 2, "omit --port"),
+    ],
+    ids=["sink", "stale", "setup", "relay", "once", "inputs", "port"],
+)
+def test_unreadable_sink_or_invalid_option_fails_the_run(options, status, message) -> None:
+    result = run_trouble(*options, "--idle-timeout=0.3")
+    assert message in result.output
+    assert result.exit_code == status
+
+
+def test_run_without_clients_fails_even_if_baseline_had_clients() -> None:
+    producer = (
+        "producer = confluent_kafka.Producer({'bootstrap.servers': os.environ['KAFKA_BROKER']})"
+    )
+    script = (
+        f"import os\nif os.environ['TROUBLE_RUN'] == '1':\n import confluent_kafka\n {producer}\n"
+    )
+    script += " producer.list_topics('orders'); producer.produce('orders'); producer.flush()"
+    result = CliRunner().invoke(main, ["trouble", "--output=runs", sys.executable, "-c", script])
+    assert re.match(r"seed 1.*tested nothing\n", result.output)
+    assert result.exit_code == 1
+
+
+def supervise(
+    kafka, folder: Path, *kinds, step: str = CORRECT_STEP, instances: int = 2, once: bool = False
+) -> None:
+    """Run instances of the service on two partitions, which have two orders each."""
+    table = folder / "invoices"
+    table.touch()
+    with forced(*kinds):
+        kafka.begin_trouble(Plan(1) if kinds else None)
+        kafka.reset()
+        kafka.create_topic("orders", partitions=2)
+        for partition in (0, 1):
+            kafka.append("orders", [{"id": partition}, {"id": partition + 2}], partition=partition)
+        kafka.expect("orders", lambda: table.read_text().split(), "id", once=once)
+        kafka.supervise(service(step), env={"TROUBLE_FOLDER": str(folder)}, instances=instances)
+
+
+def test_both_instances_process_records(kafka, tmp_path: Path) -> None:
+    step = "insert(order, os.environ['TROUBLE_INSTANCE']); " + CORRECT_STEP
+    supervise(kafka, tmp_path, step=step)
+    assert sorted(Path(name).read_text() for name in "12") == ["0\n2\n", "1\n3\n"]
+
+
+def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path, monkeypatch) -> None:
+    pause = Process.pause
+
+    def pause_between_check_and_insert(process: Process, *, is_paused: bool) -> None:
+        for _ in range(1000):
+            if not Path(f"checked-{process.pid}").exists():
+                process.wait(0.02)
+        pause(process, is_paused=is_paused)
+        Path("paused").touch()
+
+    monkeypatch.setattr(Process, "pause", pause_between_check_and_insert)
+    step = (
+        "is_new = str(json.loads(order.value())['id']) not in open(f'{folder}/invoices').read(); "
+        "open(f'checked-{os.getpid()}', 'w').close()\n"
+        "        while not os.path.exists('paused'): time.sleep(0.02)\n"
+        "        is_new and insert(order); commit(order)"
+    )
+    with pytest.raises(AssertionError, match=r"repeated: id \d") as raised:
+        supervise(kafka, tmp_path, kind_named("paused instance", "50 ms"), step=step, once=True)
+    assert "was paused; resuming it" in str(raised.value)
+    assert What.RESTARTED not in [event.what for event in kafka.history()]
+
+
+def test_rolling_restart_replaces_each_instance_once(kafka, tmp_path: Path) -> None:
+    supervise(kafka, tmp_path, kind_named("rolling restart"))
+    restarted = [event.client for event in kafka.history() if event.what is What.RESTARTED]
+    assert sorted(restarted) == ["instance 1", "instance 2"]
+
+
+def test_supervised_crash_fails_the_test_with_the_output(kafka, tmp_path: Path) -> None:
+    with pytest.raises(AssertionError, match=r"crashed with exit status 1(?s:.*)no price"):
+        supervise(kafka, tmp_path, step="sys.exit('no price')", instances=1)
+
+
+def test_supervise_requires_a_promise(kafka) -> None:
+    with pytest.raises(InvalidRequest, match="call expect first"):
+        kafka.supervise(["true"])
