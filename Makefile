@@ -24,8 +24,6 @@ CHALLENGE := --node-count 5 --concurrency 2n --rate 100 --time-limit 20 --latenc
 challenge: install  ## Run the kafka workload on real node processes.
 	$(BIN)/tidings challenge $(CHALLENGE) $(OPTIONS)
 
-PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check
-
 install: $(if $(wildcard $(VENV)/.done),setup,$(VENV)/.installed)  ## Install Tidings with its extras, pytest and a Kafka client.
 
 setup: $(VENV)/.done  ## Also install the development tools.
@@ -42,17 +40,10 @@ $(VENV)/.done: requirements/dev.lock pyproject.toml $(COMPILED)
 	@echo "Installing Tidings and the development tools into $(VENV): about 870 MB, once"
 	$(call install_checkout,all requirements/dev.lock)
 
-# A broker may be running from the environment, so it is recreated only if the Python version changes.
-VERSION := import sys; print(sys.version)
-
 define install_checkout
 @$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and sys.version.split()[0] \
   + " is too old: Tidings needs Python 3.11 or newer. Name one: make PYTHON=python3.13 …")'
-@$(BIN)/python -c 'import pip; $(VERSION)' 2>&1 | grep -qxF "$$($(PYTHON) -c '$(VERSION)')" \
-  || rm -rf $(VENV)
-@$(PYTHON) -m venv $(VENV)
-@$(BIN)/python requirements/install.py $(1)
-@$(PIP) --no-deps --no-build-isolation --editable .
+@$(PYTHON) requirements/install.py $(VENV) $(1)
 @touch $@
 endef
 
@@ -172,21 +163,20 @@ kubernetes: setup  ## Roll out the example manifests under Java clients, on a pr
 
 EXTRAS := etcd oauth postgres registry s3 # the extras in the image without tables
 
-lock:  ## Update requirements/*.lock (needs uv).
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet --group dev pyproject.toml --output-file requirements/dev.lock
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet $(EXTRAS:%=--extra %) --group build --constraint requirements/dev.lock pyproject.toml \
-	  --output-file requirements/run.lock
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet $(EXTRAS:%=--extra %) --extra sql --extra tables --group build \
-	  --constraint requirements/dev.lock pyproject.toml --output-file requirements/tables.lock
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet --group examples --constraint requirements/dev.lock --output-file requirements/examples.lock
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet --group docs --constraint requirements/dev.lock --output-file requirements/docs.lock
-	uv pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header \
-	  --quiet --group release --output-file requirements/release.lock
+UV ?= $(BIN)/uv
+LOCK = $(UV) pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header --quiet
+LIKE_DEV := --constraint requirements/dev.lock
+
+lock:  ## Update requirements/*.lock.
+	@test -x $(UV) || $(MAKE) --no-print-directory setup
+	$(LOCK) --group dev pyproject.toml --output-file requirements/dev.lock
+	$(LOCK) $(EXTRAS:%=--extra %) --group build $(LIKE_DEV) pyproject.toml --output-file requirements/run.lock
+	$(LOCK) $(EXTRAS:%=--extra %) --extra sql --extra tables --group build $(LIKE_DEV) pyproject.toml \
+	  --output-file requirements/tables.lock
+	$(LOCK) --group examples $(LIKE_DEV) --output-file requirements/examples.lock
+	$(LOCK) --group docs $(LIKE_DEV) --output-file requirements/docs.lock
+	$(LOCK) --group release --output-file requirements/release.lock
+	$(LOCK) --group installer --constraint requirements/release.lock --output-file requirements/installer.lock
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
