@@ -42,6 +42,7 @@ Kubernetes sets for a Service named `tidings-serve` are ignored.
 | size | bytes, or a unit: `67108864`, `64MiB`, `64MB` |
 | duration | a unit (`500ms`, `30s`, `12h`, `7d`), or that in the option's name, or seconds |
 | address | `HOST:PORT`, `[::1]:9092`, `PLAINTEXT://HOST:PORT` |
+| list | a repeated option; in a variable, values with spaces between them; in TOML, an array |
 | path | relative to the working directory; `~` is the home folder |
 
 | option | default | meaning |

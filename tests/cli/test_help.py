@@ -79,10 +79,10 @@ def test_outline_completions_match_real_completions(outlined_main):
         ), arguments
 
 
-def run_process(tmp_path, *arguments, **variables):
+def run_process(tmp_path, *arguments, prelude="", **variables):
     """Run `tidings`, and return its output and the modules that it imported."""
     script = tmp_path / "tidings"
-    script.write_text(LIST_MODULES_AT_EXIT)
+    script.write_text(prelude + LIST_MODULES_AT_EXIT)
     result = subprocess.run(
         [sys.executable, script, *arguments],
         env=os.environ | variables,
@@ -120,7 +120,9 @@ def test_topic_name_completion_falls_back_to_real_command(tmp_path, fresh_kafka)
     variables = completion_variables("tidings consume n") | {
         "TIDINGS_BROKER": fresh_kafka.bootstrap_servers
     }
-    assert run_process(tmp_path, **variables)[0] == "plain,news\n"
+    # On a busy machine, completion would give up before the client is imported.
+    prelude = "from tidings.cli import completion; completion.TIMEOUT_S = 600"
+    assert run_process(tmp_path, prelude=prelude, **variables)[0] == "plain,news\n"
 
 
 @pytest.mark.parametrize(

@@ -352,6 +352,34 @@ def test_startup_log_gives_the_version_and_the_format_levels() -> None:
     assert line["format_level"] == FIRST_LEVEL  # A new journal has no entry that raises it.
 
 
+def log_of_short_run(*options, prelude: str = "") -> list[str]:
+    """Start a broker, stop it as soon as it listens, and return its text log."""
+    program = f"{prelude}\nfrom tidings.cli import main; main()"
+    command = [sys.executable, "-c", program, "serve", "--port=0", *map(str, options)]
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+    ) as process:
+        assert "listens on" in process.stdout.readline()
+        process.terminate()
+        return process.communicate()[1].splitlines()
+
+
+def test_first_start_logs_neither_format_levels_nor_a_high_file_limit(tmp_path: Path) -> None:
+    prelude = "import tidings.kafka.serve as serve; serve.open_files_max = lambda: 20_000"
+    lines = log_of_short_run("--data", tmp_path, "--topic=news", prelude=prelude)
+    assert [line for line in lines if "created the topic news" in line]
+    assert not [line for line in lines if "format level" in line or "open files" in line]
+    lines = log_of_short_run("--memory", "--connections-max=20000", prelude=prelude)
+    assert [line for line in lines if "allows fewer than 19744 connections" in line]
+
+
+def test_declared_topic_that_exists_is_kept_with_a_warning(tmp_path: Path) -> None:
+    log_of_short_run("--data", tmp_path, "--topic=orders:3")
+    changed, same = (log_of_short_run("--data", tmp_path, f"--topic=orders:{n}") for n in (5, 3))
+    assert [line for line in changed if "WARNING" in line and "orders already exists" in line]
+    assert not [line for line in same if "orders" in line]
+
+
 def test_sigterm_lets_requests_in_progress_finish() -> None:
     size, log_lines = stop_during_fetch(wait_ms=500, shutdown_timeout=WAIT_TIMEOUT_S)
     assert size > 4

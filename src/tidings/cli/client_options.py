@@ -11,6 +11,7 @@ import click
 from click.core import ParameterSource
 from kio.schema.errors import ErrorCode
 
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.security_options import bootstrap_addresses, connection_options, security_settings
 from tidings.cli.settings.values import BROKERS, EnvironmentOption
 from tidings.client import admin
@@ -66,6 +67,15 @@ def json_option(command: _Command) -> _Command:
         "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON."
     )
     return option(command)
+
+
+def warn_of_unused_json() -> None:
+    """Warn if a command group has `--json`, and the chosen command prints no JSON."""
+    context = click.get_current_context()
+    assert isinstance(context.command, click.Group), "only groups call this"
+    command = context.command.commands[str(context.invoked_subcommand)]
+    if all(parameter.name != "as_json" for parameter in command.params):
+        warn_if_given("--json", f"on `{context.info_name} {command.name}`")
 
 
 def run_with_cluster(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]) -> None:

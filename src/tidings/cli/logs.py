@@ -70,11 +70,11 @@ def say_line(message: str, fields: Mapping[str, Json]) -> None:
 def logs(form: str, level: str) -> Iterator[None]:
     """Log to stderr within the block: from `level` for Tidings, from WARNING for other packages.
 
-    A terminal shows text lines with `extra={"is_detail": True}` only at the level `debug`.
+    The text format shows lines with `extra={"is_detail": True}` only at the level `debug`.
     """
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(FORMATS[form]())
-    if form == "text" and level != "debug" and sys.stderr and sys.stderr.isatty():
+    if form == "text" and level != "debug":
         handler.addFilter(lambda record: not getattr(record, "is_detail", False))
     root, tidings_logger = logging.getLogger(), logging.getLogger("tidings")
     before = tidings_logger.level

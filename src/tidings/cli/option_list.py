@@ -10,7 +10,7 @@ _SECURITY = "tls ca-file certificate user mechanism token-file command-config"
 
 SECTIONS = {
     "serve": {
-        COMMON: "port host data memory store partitions retention-ms config help",
+        COMMON: "port host data memory store topic partitions retention-ms config help",
         "Listeners": "listen* advertise",
         "TLS": "ssl-*",
         "Authentication and ACLs": "sasl-* *-reauth-ms users-file super-users allow-everyone-*",

@@ -12,6 +12,7 @@ from typing import TypeVar
 import click
 from click.core import ParameterSource
 
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.settings.values import EnvironmentOption, FilePath, Word
 from tidings.client.security import (
     OAUTHBEARER,
@@ -32,6 +33,10 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 PASSWORD_VARIABLE = "TIDINGS_PASSWORD"  # noqa: S105 -- its name
 """The environment variable for the password. An option would be visible in the process list."""
+
+CONNECTION_OPTIONS = (
+    "--tls --ca-file --certificate --user --mechanism --token-file --command-config"
+)
 
 _FILE = FilePath(exists=True, dir_okay=False)
 
@@ -132,6 +137,12 @@ def security_settings() -> ClientSecurity:
         raise click.UsageError(str(error)) from error
 
 
+def http_security_settings() -> ClientSecurity:
+    """Like `security_settings`, for a command that sends only HTTP requests."""
+    warn_if_given("--mechanism", "on HTTP requests")
+    return security_settings()
+
+
 def is_password_missing() -> bool:
     """Return whether a password prompt would be needed."""
     options = click.get_current_context().meta.get(_KEPT, {})
@@ -181,6 +192,7 @@ def _login(options: dict[str, object]) -> ClientLogin | None:
     if isinstance(token, Path):
         if user is not None:
             raise click.UsageError("--user and --token-file cannot be combined.")
+        warn_if_given("--mechanism", "with --token-file")
         try:
             return ClientLogin(
                 secret=decode_text(token.read_bytes()).strip(), mechanism=OAUTHBEARER

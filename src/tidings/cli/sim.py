@@ -5,6 +5,7 @@ import sys
 import click
 
 from tidings.challenge.node.designs import MODULES
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say_text, show_progress
 from tidings.cli.settings.values import Word
@@ -70,6 +71,7 @@ def sim(
     if (seed is None) == (seeds is None):
         raise click.UsageError("Add --seed N to replay one run, or --seeds N to run many.")
     if seed is not None:
+        warn_if_given("--from --jobs", "with --seed")
         plan = command.change(
             draw_plan(design, seed),
             spared=spared,
@@ -79,5 +81,6 @@ def sim(
         )
         sys.exit(command.replay(plan, shrinks=shrink, traces=not quiet, say=say_text))
     assert seeds is not None, "either --seed or --seeds is set"
+    warn_if_given("--shrink --quiet --without --node-count --clients --time-limit", "with --seeds")
     drawn = range(first, first + seeds)
     sys.exit(command.run_many(design, drawn, jobs=jobs, say=say_text, progress=show_progress))

@@ -52,6 +52,9 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+_USUAL_CONNECTIONS_MAX = 5_000
+"""Few brokers get more connections, so a higher limit is logged only when a client meets it."""
+
 _OTHER_FILES = 1000 + GUESTS_MAX + 3 * PAGE_CONNECTIONS_MAX
 """The file descriptors reserved for uses other than client connections.
 
@@ -138,7 +141,9 @@ def _log_limitations(settings: BrokerSettings) -> None:
     if walk_records is walk_in_python:
         logger.info("this installation has no compiled code, and validates records in Python")
     limit = open_files_max()
-    if limit is not None and (clients := limit - reserve_of(limit)) < settings.connections_max:
+    is_chosen = "connections_max" in settings.explicit_fields
+    expected = settings.connections_max if is_chosen else _USUAL_CONNECTIONS_MAX
+    if limit is not None and (clients := limit - reserve_of(limit)) < expected:
         logger.info("the limit of %d open files allows fewer than %d connections", limit, clients)
 
 
@@ -445,10 +450,11 @@ async def _check_recovery(log: Log, settings: BrokerSettings) -> None:
         "format_level_max": NEWEST_LEVEL,
         "format_level": state.level,
     }
+    is_older_data = state.next_slot > 0 and state.level < NEWEST_LEVEL
     logger.info(
         "Tidings %s supports format levels up to %d; the journal has level %d",
         *versions.values(),
-        extra={"fields": versions, "is_detail": True},
+        extra={"fields": versions, "is_detail": not is_older_data},
     )
 
 

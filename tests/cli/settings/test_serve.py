@@ -451,3 +451,20 @@ def test_memory_and_data_folder_are_mutually_exclusive(command: Command) -> None
     started = command.startup_config("--data", "there", "--no-memory", file="memory = true")
     assert started.data == Path("there")
     assert command.startup_config("--memory").data is None
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        {"options": ["--topic", "orders:3", "--topic", "news"]},
+        {"variables": {"TIDINGS_SERVE_TOPIC": "orders:3 news"}},
+        {"file": 'topic = ["orders:3", "news"]'},
+    ],
+)
+def test_topics_are_declared_by_option_variable_or_file(command: Command, source) -> None:
+    settings, _ = command.startup_config(*source.pop("options", ()), **source)
+    assert [topic[:2] for topic in settings.declared_topics] == [("orders", 3), ("news", None)]
+
+
+def test_topics_in_a_file_must_be_a_list(command: Command) -> None:
+    assert "is not a list" in command.usage_error(file='topic = "orders"')

@@ -6,7 +6,14 @@ from typing import TypeVar
 
 import click
 
-from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.client_options import (
+    Brokers,
+    broker_option,
+    json_option,
+    run_with_cluster,
+    warn_of_unused_json,
+)
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.output import say_json, say_table
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import acls as client
@@ -95,6 +102,7 @@ def _resources(
 @json_option
 def acls(**_of_commands: object) -> None:
     """List, add and remove access control lists (ACLs)."""
+    warn_of_unused_json()
 
 
 @acls.command(name="list")
@@ -162,6 +170,7 @@ def add(
     if not rules:
         raise click.UsageError("Specify operations with --allow or --deny.")
     _check_operations([kind for kind, _ in resources], [operation for _, operation in rules])
+    _warn_of_unused_prefix(resources)
     added = [
         Acl(kind, name, _pattern(kind, prefixed=prefixed), principal, host, operation, permission)
         for (kind, name), (permission, operation) in itertools.product(resources, rules)
@@ -184,6 +193,11 @@ def _check_operations(kinds: Sequence[ResourceType], operations: Iterable[Operat
                 f"The operation {word(operation)} does not apply to a {kind_names}. Use "
                 f"{', '.join(map(word, applicable))}."
             )
+
+
+def _warn_of_unused_prefix(resources: Iterable[tuple[ResourceType, str]]) -> None:
+    if all(kind == ResourceType.CLUSTER for kind, _ in resources):
+        warn_if_given("--prefixed", "without --topic, --group or --transactional-id")
 
 
 def _pattern(kind: ResourceType, *, prefixed: bool) -> PatternType:
@@ -212,6 +226,7 @@ def remove(
     resources = _resources(topic, group, transactional_id, cluster=cluster)
     if every == bool(resources or principal):
         raise click.UsageError("Specify a resource, --principal or --all.")
+    _warn_of_unused_prefix(resources)
     filters = [
         AclFilter(kind, name, _pattern(kind, prefixed=prefixed), principal)
         for kind, name in resources

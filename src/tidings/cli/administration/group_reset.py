@@ -13,6 +13,7 @@ import click
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
 from tidings.cli.completion import group_argument
 from tidings.cli.confirmation import confirm
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.cli.positions import Position, position
 from tidings.client import admin
@@ -139,6 +140,8 @@ def reset(
         raise click.UsageError("Specify either --topic or --all-topics.")
     if numbers and len(topics) != 1:
         raise click.UsageError("--partition requires a single --topic.")
+    if export:
+        warn_if_given("--json", "with --export, which prints CSV")
     requested = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
 
     async def act(cluster: Cluster) -> None:

@@ -3,7 +3,13 @@
 import click
 
 from tidings.cli.administration.group_reset import reset
-from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.client_options import (
+    Brokers,
+    broker_option,
+    json_option,
+    run_with_cluster,
+    warn_of_unused_json,
+)
 from tidings.cli.completion import group_argument
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.client import admin
@@ -16,6 +22,7 @@ from tidings.client.group_details import GroupOffset, group_offsets
 @json_option
 def groups(**_of_commands: object) -> None:
     """List, describe, reset and delete consumer, streams and share groups."""
+    warn_of_unused_json()
 
 
 @groups.command(name="list")

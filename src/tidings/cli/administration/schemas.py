@@ -11,7 +11,7 @@ from tidings.cli.administration.proto_imports import ProtoImports
 from tidings.cli.client_options import json_option, or_of_group
 from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say, say_json, say_table, say_text, warn
-from tidings.cli.security_options import connection_options, security_settings
+from tidings.cli.security_options import connection_options, http_security_settings
 from tidings.cli.settings.values import EnvironmentOption, InputFile, ParsedValue, Word
 from tidings.errors import Unavailable
 from tidings.inputs.text import decode_text
@@ -211,7 +211,7 @@ def delete(
 
 class _Registry:
     def __init__(self, url: str) -> None:
-        self._registry = UrlRegistry(url, security_settings())
+        self._registry = UrlRegistry(url, http_security_settings())
 
     def register_import(self, subject: str, body: Json) -> int:
         """Register an imported file, and return its version."""

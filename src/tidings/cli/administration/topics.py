@@ -6,7 +6,13 @@ import click
 from kio.schema.errors import ErrorCode
 
 from tidings.cli.administration.topic_changes import alter, configs_with_units, purge
-from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.client_options import (
+    Brokers,
+    broker_option,
+    json_option,
+    run_with_cluster,
+    warn_of_unused_json,
+)
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm, is_typed
 from tidings.cli.output import counted, say, say_json, say_table, warn
@@ -23,6 +29,7 @@ from tidings.client.topics import summary
 @json_option
 def topics(**_of_commands: object) -> None:
     """List, describe, create, change and delete topics."""
+    warn_of_unused_json()
 
 
 @topics.command(name="list")

@@ -2,7 +2,13 @@
 
 import click
 
-from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.client_options import (
+    Brokers,
+    broker_option,
+    json_option,
+    run_with_cluster,
+    warn_of_unused_json,
+)
 from tidings.cli.output import say, say_json, say_table
 from tidings.client import transactions as client
 from tidings.client.cluster import Cluster
@@ -13,6 +19,7 @@ from tidings.client.cluster import Cluster
 @json_option
 def transactions(**_of_commands: object) -> None:
     """List, describe and abort the transactions of any Kafka cluster."""
+    warn_of_unused_json()
 
 
 @transactions.command(name="list")

@@ -4,7 +4,13 @@ from pathlib import Path
 
 import click
 
-from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
+from tidings.cli.client_options import (
+    Brokers,
+    broker_option,
+    json_option,
+    run_with_cluster,
+    warn_of_unused_json,
+)
 from tidings.cli.output import say, say_json, say_table
 from tidings.cli.settings.values import FilePath
 from tidings.client import users as client
@@ -21,6 +27,7 @@ from tidings.protocol.security.principal import user
 @json_option
 def users(**_of_commands: object) -> None:
     """List, add and delete users who log in with a password."""
+    warn_of_unused_json()
 
 
 @users.command(name="list")

@@ -5,38 +5,7 @@ from functools import partial
 
 import click
 
-from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
-from tidings.topics.names import colliding_name, name_refusal
-
-TopicCounts = Mapping[str, int | None]
-"""The partition count of each topic; None for the default."""
-
-
-def _read_topics(
-    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
-) -> TopicCounts:
-    del context, parameter
-    topics: dict[str, int | None] = {}
-    for text in texts:
-        name, colon, digits = text.partition(":")
-        if reason := name_refusal(name):
-            raise click.BadParameter(f"{reason}. Repeat the option for several topics.")
-        count = _read_count(text, digits) if colon else None
-        if other := colliding_name(name, topics):
-            raise click.BadParameter(f"{name} and {other} differ only in '.' and '_'.")
-        if topics.setdefault(name, count) != count:
-            raise click.BadParameter(f"{name} is given twice, with different partition counts.")
-    return topics
-
-
-def _read_count(text: str, digits: str) -> int:
-    is_number = digits.isdecimal() and len(digits) <= len(str(PARTITION_COUNT_MAX))
-    if not (is_number and 1 <= int(digits) <= PARTITION_COUNT_MAX):
-        raise click.BadParameter(
-            f"Expected NAME or NAME:PARTITIONS, with 1 to {PARTITION_COUNT_MAX:,} partitions, "
-            f"not {text!r}."
-        )
-    return int(digits)
+from tidings.cli.settings.topics import TOPIC_METAVAR, read_topics
 
 
 def _read_variables(
@@ -53,8 +22,8 @@ topic_option = click.option(
     "--topic",
     "topics",
     multiple=True,
-    metavar="NAME[:PARTITIONS]",
-    callback=_read_topics,
+    metavar=TOPIC_METAVAR,
+    callback=read_topics,
     allow_from_autoenv=False,
     help="Create this topic before the command starts. Can be repeated.",
 )

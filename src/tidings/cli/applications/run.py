@@ -13,11 +13,9 @@ from typing import NoReturn
 import click
 
 from tidings.cli.applications.command_options import (
-    TopicCounts,
     check_registry_variables,
     registry_variable_option,
     three_nodes_option,
-    topic_option,
     variable_option,
 )
 from tidings.cli.applications.launcher import (
@@ -44,7 +42,6 @@ from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.kafka.serve import Ready, tune_process
-from tidings.kafka.settings import DeclaredTopic
 from tidings.kafka.web.parts import WebPart
 from tidings.system.foreground import Job, Launch
 from tidings.system.process import CannotStart
@@ -78,7 +75,6 @@ class _Run(Serving):
         "allow_interspersed_args": False,
     },
 )
-@topic_option
 @variable_option
 @registry_variable_option
 @three_nodes_option()
@@ -89,7 +85,6 @@ def run(
     context: click.Context,
     /,
     *,
-    topics: TopicCounts,
     variables: Sequence[str],
     registry_variables: Sequence[str],
     three_nodes: bool,
@@ -115,11 +110,11 @@ def run(
     check_registry_variables(registry_variables, values)
     suite = _Suite(command, variables, registry_variables)
     if not (lasting := lasting_option(context, values)):
-        _with_temporary_broker(context, values, topics, suite, has_three_nodes=three_nodes)
+        _with_temporary_broker(context, values, suite, has_three_nodes=three_nodes)
     elif option := chosen_system(context).option or "--three-nodes" * three_nodes:
         raise click.UsageError(f"{option} needs a temporary broker: omit {lasting}.")
     else:
-        _with_lasting_broker(context, values, topics, suite)
+        _with_lasting_broker(context, values, suite)
     suite.exit(context.meta[_ARGUMENTS])
 
 
@@ -187,7 +182,6 @@ class _Suite:
 def _with_temporary_broker(
     context: click.Context,
     values: dict[str, object],
-    topics: TopicCounts,
     suite: _Suite,
     *,
     has_three_nodes: bool,
@@ -195,7 +189,6 @@ def _with_temporary_broker(
     try:
         with broker_logs(values):
             broker = TemporaryBroker(context, values)
-            broker.declare(topics)
             broker.has_three_nodes = has_three_nodes
             tune_process(broker.settings)
             with launched(broker, chosen_system(context)) as ((thread,), system):
@@ -249,9 +242,7 @@ async def _until_exit(suite: _Suite, thread: BrokerThread, variables: Mapping[st
     await is_over.wait()
 
 
-def _with_lasting_broker(
-    context: click.Context, values: dict[str, object], topics: TopicCounts, suite: _Suite
-) -> None:
+def _with_lasting_broker(context: click.Context, values: dict[str, object], suite: _Suite) -> None:
     """Run the broker as `serve` does, on stored data or with metrics. It cannot be reset."""
 
     def start(ready: Ready) -> None:
@@ -260,14 +251,13 @@ def _with_lasting_broker(
         variables[RESET_VARIABLE] = ""
         suite.start(variables, ready.listening[0].address.port, ready.stop)
 
-    declared = [DeclaredTopic(name, count, 1, ()) for name, count in topics.items()]
     counter, http_usage = ClientCounter(), HttpUsage()
 
     def adapt_parts(parts: list[WebPart]) -> list[WebPart]:
         return http_usage.observe(parts + registry_stand_ins(values))
 
     try:
-        run_broker(context, values, start, declared, adapt_parts, intercept=counter.wrap)
+        run_broker(context, values, start, adapt_parts, intercept=counter.wrap)
     finally:
         suite.stop()
     suite.had_clients = bool(counter.connections and counter.connections.arrivals)

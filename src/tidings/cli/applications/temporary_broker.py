@@ -17,13 +17,13 @@ from tidings.cli.broker.serve_output import prepare_files
 from tidings.cli.settings.resolution import is_given, settings_of, variable_of
 from tidings.cli.settings.security_builder import secret_files
 from tidings.cli.settings.serve import FIELDS
+from tidings.cli.settings.topics import declared_topics
 from tidings.inputs.addresses import write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.kafka.serve import Ready
 from tidings.kafka.server.listeners import Listening
-from tidings.kafka.settings import DeclaredTopic
 from tidings.kafka.web.exposure import warn_of_open_listeners
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import WebPart
@@ -54,7 +54,7 @@ DEFAULTS = {
 
 STORAGE = ("data", "store", "order", "blobs")
 
-_SHOWN = ("config", "port", "schema_registry_port", "partitions", "log_level")
+_SHOWN = ("topic", "config", "port", "schema_registry_port", "partitions", "log_level")
 """The settings that the help lists."""
 
 
@@ -157,7 +157,7 @@ class TemporaryBroker:
 
     def declare(self, topics: Mapping[str, int | None]) -> None:
         """Create topics with these partition counts at the start, and after each reset."""
-        declared = [DeclaredTopic(name, count, 1, ()) for name, count in topics.items()]
+        declared = declared_topics(topics)
         self.settings = replace(
             self.settings, declared_topics=(*declared, *self.settings.declared_topics)
         )

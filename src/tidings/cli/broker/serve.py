@@ -1,6 +1,6 @@
 """`tidings serve`: the broker."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,7 @@ from tidings.cli.logs import logs
 from tidings.cli.settings.cluster import cluster_location
 from tidings.cli.settings.console import console_part
 from tidings.cli.settings.http_addresses import http_defaults
+from tidings.cli.settings.ignored_settings import warn_of_ignored_settings
 from tidings.cli.settings.listener_overrides import Serving, own_settings
 from tidings.cli.settings.listeners import UNNAMED, ListenerAddresses, Protocols, named_listeners
 from tidings.cli.settings.memory import fit_into_memory
@@ -32,6 +33,7 @@ from tidings.cli.settings.security_builder import (
 from tidings.cli.settings.serve import FIELDS, SERVE_SETTINGS
 from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
 from tidings.cli.settings.tables import tables_parts
+from tidings.cli.settings.topics import TopicCounts, declared_topics
 from tidings.errors import Corrupt, InvalidRequest, TidingsError
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.file_permissions import warn_of_readable
@@ -40,7 +42,7 @@ from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
 from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups, field_of
 from tidings.kafka.configs.held_format import check_held
-from tidings.kafka.settings import BrokerSettings, DeclaredTopic
+from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
 
@@ -70,7 +72,6 @@ def run_broker(
     context: click.Context,
     values: dict[str, object],
     on_ready: Callable[[broker.Ready], None],
-    more_topics: Sequence[DeclaredTopic] = (),
     adapt_parts: Callable[[list[WebPart]], list[WebPart]] = list,
     *,
     intercept: Callable[[broker.Interceptor | None], broker.Interceptor] | None = None,
@@ -93,7 +94,6 @@ def run_broker(
         with logs(str(values["log_format"]), str(values["log_level"])):
             location = location or _data(context, values)
             settings = validated_settings(context, values, location)
-            settings = replace(settings, declared_topics=(*more_topics, *settings.declared_topics))
             parts = adapt_parts(web_parts(context, values, settings))
             warn_of_readable(secret_files(values, settings))
             between = _trouble(values, location)
@@ -173,12 +173,15 @@ def validated_settings(
             is_container=bool(values["kafka_environment"]),
             is_alone=location is None or isinstance(location, Path),
         )
+    topics = declared_topics(cast("TopicCounts", values["topic"]))
+    settings = replace(settings, declared_topics=(*topics, *settings.declared_topics))
     check_first_users(settings)
     check_super_users(settings)
     try:
         check_held(settings, dict(settings.topic_defaults))
     except InvalidConfig as error:
         raise click.UsageError(f"{error}.") from error
+    warn_of_ignored_settings(context, values, settings)
     return fit_into_memory(context, settings, is_in_memory=location is None)
 
 

@@ -22,8 +22,13 @@ from tidings.challenge.workbench.settings import (
     PartitionKind,
     Settings,
 )
-from tidings.cli.challenge.maelstrom_options import name_nodes, without_effect
+from tidings.cli.challenge.maelstrom_options import (
+    name_nodes,
+    warn_of_maelstrom_options,
+    without_effect,
+)
 from tidings.cli.challenge.run_folders import make_run_folder
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.options import (
     NOT_NEGATIVE,
@@ -340,6 +345,19 @@ def challenge(
             raise click.UsageError(f"{name} does not support transactions. Remove --txn.")
     if compared and test_count > 1:
         raise click.UsageError("--compare and --test-count are mutually exclusive.")
+    warn_of_maelstrom_options()
+    if binary is not None or compared:
+        warn_if_given("--design", "with --bin or --compare")
+    if node_count is not None:
+        warn_if_given("--node --nodes --nodes-file", "with --node-count")
+    if not (latency or Fault.SLOW.value in nemesis):
+        warn_if_given("--latency-dist", "without --latency")
+    if not nemesis:
+        warn_if_given("--nemesis-interval", "without --nemesis")
+    if Fault.PARTITION.value not in nemesis:
+        warn_if_given("--partition", "without --nemesis partition")
+    if not txn:
+        warn_if_given("--max-txn-length", "without --txn")
     node_names = name_nodes(node_count, node, nodes, nodes_file)
     settings = Settings(
         command=_own_node(design) if binary is None else (str(binary), *node_arguments),

@@ -12,6 +12,7 @@ from typing import Final, TypeVar
 import click
 
 from tidings.challenge.workbench.network import default_services
+from tidings.cli.ignored_options import warn_if_given
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -43,6 +44,11 @@ def without_effect(command: _Command) -> _Command:
     for name in _VALUE_OPTIONS:
         command = click.option(name, expose_value=False, hidden=True)(command)
     return command
+
+
+def warn_of_maelstrom_options() -> None:
+    """Warn of each option on the command line that `without_effect` has added."""
+    warn_if_given(" ".join((*_FLAGS, *_VALUE_OPTIONS)), "on the kafka workload")
 
 
 def name_nodes(

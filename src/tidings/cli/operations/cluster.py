@@ -4,7 +4,7 @@ import click
 
 from tidings.cli.client_options import json_option
 from tidings.cli.output import say, say_json, say_table
-from tidings.cli.security_options import connection_options, security_settings
+from tidings.cli.security_options import connection_options, http_security_settings
 from tidings.client.brokers import BrokerState, ClusterState, cluster_state
 from tidings.clock import SystemClock
 from tidings.errors import TidingsError
@@ -35,7 +35,7 @@ def cluster(*, url: str, as_json: bool) -> None:
     URL is the metrics URL or HOST:PORT of a Tidings broker that was started with --metrics-port.
     """
     try:
-        state = cluster_state(url, security_settings())
+        state = cluster_state(url, http_security_settings())
     except TidingsError as error:
         raise click.ClickException(str(error)) from error
     if as_json:

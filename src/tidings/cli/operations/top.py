@@ -12,7 +12,7 @@ from rich.text import Text
 
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.output import say
-from tidings.cli.security_options import connection_options, security_settings
+from tidings.cli.security_options import connection_options, http_security_settings
 from tidings.cli.settings.values import Duration
 from tidings.client.metrics_client import read_page
 from tidings.client.overview import CallFigures, Overview, overview
@@ -42,7 +42,7 @@ def top(*, url: str, interval_s: float, count: int | None) -> None:
     """
     console = Console()
     try:
-        looks = itertools.islice(_looks(url, interval_s, security_settings()), count)
+        looks = itertools.islice(_looks(url, interval_s, http_security_settings()), count)
         if not console.is_terminal:
             for seen in looks:
                 for line in [*screen(url, seen), ""]:

@@ -12,6 +12,7 @@ from click.core import ParameterSource
 
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
 from tidings.cli.completion import topics_argument
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, say_bytes, warn
 from tidings.cli.positions import Position, offsets_of_position, position
@@ -134,6 +135,8 @@ def consume(
     """
     if formatter is not None and (as_json or keys):
         raise click.UsageError("--format cannot be combined with --json or --keys.")
+    if as_json:
+        warn_if_given("--keys", "with --json, which always prints the key")
     if follow and any("%" in topic for topic in topics):
         raise click.ClickException("-f means --follow. For a format string, use --format.")
     has_start = click.get_current_context().get_parameter_source("start") != ParameterSource.DEFAULT

@@ -15,8 +15,10 @@ from tidings.cli.client_options import (
     json_option,
     run_with_cluster,
 )
+from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_terminal
+from tidings.cli.security_options import CONNECTION_OPTIONS
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster
 from tidings.client.topic_source import ClusterSource
@@ -86,6 +88,12 @@ def sql(
         raise click.UsageError("--exact-csv requires CSV output.")
     if file is not None and file.exists() and not overwrite:
         raise click.ClickException(f"{file} exists. Add --overwrite to replace it.")
+    if as_json and form != "jsonl":
+        warn_if_given("--format", "with --json")
+    if file is None:
+        warn_if_given("--overwrite", "without --to")
+    if folder is not None:
+        warn_if_given(f"--broker {CONNECTION_OPTIONS}", "with --data")
     if query is None and file is not None:
         raise click.UsageError("--to requires a QUERY.")
     if query is None and not sys.stdin.isatty():

@@ -136,6 +136,12 @@ def check_kind(description: str, setting: Setting, value: object) -> None:
 
     Strings are always accepted, as they are in environment variables.
     """
+    if setting.multiple:
+        if not (isinstance(value, list) and all(isinstance(item, str) for item in value)):
+            raise click.UsageError(
+                f'Invalid value for {description}: {value!r} is not a list, such as ["a", "b"].'
+            )
+        return
     kinds: tuple[type, ...]
     match setting.type:
         case click.types.BoolParamType():

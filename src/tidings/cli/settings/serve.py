@@ -19,6 +19,7 @@ from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.rest_proxy import REST_PROXY_SETTINGS
 from tidings.cli.settings.security import SECURITY_SETTINGS
 from tidings.cli.settings.tables import TABLES_SETTINGS
+from tidings.cli.settings.topics import TOPIC_SETTING
 from tidings.cli.settings.values import (
     DATA_FOLDER,
     HOST,
@@ -316,6 +317,7 @@ SERVE_SETTINGS = [
         "Default: the address that the client connected to.",
     ),
     *SECURITY_SETTINGS,
+    TOPIC_SETTING,
     *(setting for _, setting in _FIELDS),
     *CONSOLE_SETTINGS,
     *REGISTRY_SETTINGS,

@@ -5,9 +5,9 @@ for durations, None for the zero id. Tagged fields that the schema does not know
 (KIP-482).
 
 kio's native readers are faster, but unsafe for a server. They refuse unknown tagged fields, and
-allocate arrays by their count before reading an item: a request of thirty bytes makes them allocate
-250 GB, which ends the process. Here every array must fit into the rest of its request, and a
-request may have at most `ITEMS_MAX` array items in total.
+allocate arrays by their count before reading an item, so a few malformed bytes end the process
+(docs/decisions/0008-kafka-schemas.md). Here every array must fit into the rest of its request, and
+a request may have at most `ITEMS_MAX` array items in total.
 """
 
 import asyncio

@@ -11,7 +11,6 @@ from typing import Any
 import click
 
 from tidings.cli.applications.command_options import (
-    TopicCounts,
     registry_variable_option,
     three_nodes_option,
     topic_option,
@@ -38,6 +37,7 @@ from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions, promise_options
+from tidings.cli.settings.topics import TopicCounts
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras

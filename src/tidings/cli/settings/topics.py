@@ -1,0 +1,59 @@
+"""The settings for topics: those that are created at startup, and the defaults of their configs."""
+
+from collections.abc import Mapping
+
+import click
+
+from tidings.cli.settings.resolution import Setting
+from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
+from tidings.kafka.settings import DeclaredTopic
+from tidings.topics.names import colliding_name, name_refusal
+
+TOPIC_METAVAR = "NAME[:PARTITIONS]"
+
+TopicCounts = Mapping[str, int | None]
+"""The partition count of each topic; None for the default."""
+
+
+def read_topics(
+    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
+) -> TopicCounts:
+    """Parse the values of `--topic`; a click callback."""
+    del context, parameter
+    topics: dict[str, int | None] = {}
+    for text in texts:
+        name, colon, digits = text.partition(":")
+        if reason := name_refusal(name):
+            raise click.BadParameter(f"{reason}. Repeat the option for several topics.")
+        count = _read_count(text, digits) if colon else None
+        if other := colliding_name(name, topics):
+            raise click.BadParameter(f"{name} and {other} differ only in '.' and '_'.")
+        if topics.setdefault(name, count) != count:
+            raise click.BadParameter(f"{name} is given twice, with different partition counts.")
+    return topics
+
+
+def _read_count(text: str, digits: str) -> int:
+    is_number = digits.isdecimal() and len(digits) <= len(str(PARTITION_COUNT_MAX))
+    if not (is_number and 1 <= int(digits) <= PARTITION_COUNT_MAX):
+        raise click.BadParameter(
+            f"Expected NAME or NAME:PARTITIONS, with 1 to {PARTITION_COUNT_MAX:,} partitions, "
+            f"not {text!r}."
+        )
+    return int(digits)
+
+
+def declared_topics(topics: TopicCounts) -> tuple[DeclaredTopic, ...]:
+    """Return the value of `--topic` in the form that the broker's settings have."""
+    return tuple(DeclaredTopic(name, count, 1, ()) for name, count in topics.items())
+
+
+TOPIC_SETTING = Setting(
+    ["--topic"],
+    multiple=True,
+    default=(),
+    show_default=False,
+    metavar=TOPIC_METAVAR,
+    callback=read_topics,
+    help="Create this topic at startup, unless it exists. Can be repeated.",
+)

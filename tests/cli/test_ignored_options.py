@@ -1,0 +1,262 @@
+"""An option that has no effect says so, in every command."""
+
+import shlex
+from types import SimpleNamespace
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from tests.support.cli.commands import all_commands
+from tidings.challenge.workbench import challenge as workbench
+from tidings.cli import client_options, main
+from tidings.cli.administration import schemas
+from tidings.cli.ignored_options import matching_options
+from tidings.cli.operations import cluster, top
+from tidings.cli.records import sql
+from tidings.kafka import serve
+from tidings.simulator import command as simulator
+
+COMMANDS = all_commands()
+
+SERVE = {
+    "--rest-proxy-port 1": ("", "--rest-proxy"),
+    "--rest-proxy-host ::1": ("", "--rest-proxy"),
+    "--console-port 1": ("--no-console", ""),
+    "--console-host ::1": ("--no-console", ""),
+    "--console-name a": ("--no-console --no-schema-registry --no-tables", "--no-console"),
+    "--schema-registry-port 1": ("--no-schema-registry", ""),
+    "--schema-registry-host ::1": ("--no-schema-registry", ""),
+    "--tables-port 1": ("--no-tables", ""),
+    "--tables-host ::1": ("--no-tables", ""),
+    "--no-tables-direct": ("--no-tables", ""),
+    "--metrics-host ::1": ("", "--metrics-port 0"),
+    "--blob-delete-delay-ms 1": ("", "--store postgres://localhost/a"),
+    "--client-zones a=10.0.0.0/8": ("", "--store postgres://localhost/a"),
+    "--listener-security-protocol-map A:PLAINTEXT": ("", "--listen A=localhost:1"),
+    "--sasl-enabled-mechanisms PLAIN": ("", "--listen SASL_PLAINTEXT://localhost:1"),
+    "--connections-max-reauth-ms 1": ("", "--listen SASL_PLAINTEXT://localhost:1"),
+    "--ssl-keystore-location file": ("", "--listen SSL://localhost:1"),
+    "--ssl-key-location file": ("--host ::1", "--host ::1 --ssl-keystore-location file"),
+    "--ssl-client-auth required": (
+        "--host ::1 --ssl-keystore-location file",
+        "--listen SSL://localhost:1 --ssl-keystore-location file",
+    ),
+}
+
+CASES = {
+    "serve": SERVE,
+    "sql": {
+        "--overwrite": ("query", "query --to out.csv"),
+        "--format csv": ("query --json", "query"),
+        "--broker localhost:1": ("query --data .", "query"),
+        "--tls": ("query --data .", "query"),
+    },
+    "consume": {
+        "--keys": ("a --json", "a"),
+        "--mechanism PLAIN": ("a --token-file file", "a --user user"),
+    },
+    "groups reset": {"--json": ("g --all-topics --to 0 --export", "g --all-topics --to 0")},
+    "acls add": {
+        "--prefixed": (
+            "--principal a --allow alter --cluster",
+            "--principal a --allow read --topic a",
+        )
+    },
+    "acls remove": {"--prefixed": ("--all", "--topic a")},
+    "topics": {"--json": ("create a", "list")},
+    "groups": {"--json": ("delete a", "list")},
+    "users": {"--json": ("delete a", "list")},
+    "acls": {"--json": ("remove --all", "list")},
+    "transactions": {"--json": ("abort a", "list")},
+    "cluster": {"--mechanism PLAIN": ("--user user", None)},
+    "top": {"--mechanism PLAIN": ("--user user", None)},
+    "schemas list": {"--mechanism PLAIN": ("--user user", None)},
+    "sim": {
+        "--from 1": ("--seed 1", "--seeds 1"),
+        "--jobs 1": ("--seed 1", "--seeds 1"),
+        "--shrink": ("--seeds 1", "--seed 1"),
+        "--quiet": ("--seeds 1", "--seed 1"),
+        "--without ''": ("--seeds 1", "--seed 1"),
+        "--node-count 2": ("--seeds 1", "--seed 1"),
+        "--clients 2": ("--seeds 1", "--seed 1"),
+        "--time-limit 2": ("--seeds 1", "--seed 1"),
+    },
+    "challenge": {
+        "--design naive": ("--bin /bin/sh", ""),
+        "--node n1": ("--node-count 1", ""),
+        "--nodes n1": ("--node-count 1", ""),
+        "--nodes-file file": ("--node-count 1", ""),
+        "--latency-dist uniform": ("", "--latency 1"),
+        "--nemesis-interval 1": ("", "--nemesis kill"),
+        "--partition ring": ("--nemesis kill", "--nemesis partition"),
+        "--max-txn-length 2": ("", "--txn"),
+        "--no-ssh": ("", None),
+        "--topology grid": ("", None),
+    },
+}
+"""For each option, arguments with which it has no effect, and arguments with which it has one."""
+
+EVERYWHERE = """
+    --broker --tls --ca-file --certificate --user --mechanism --token-file --command-config --json
+    --yes
+"""
+
+BROKER = """
+    --config --kafka-environment --data --memory --listen --advertise --ssl-* --sasl-oauthbearer-*
+    --users-file --topic --host --port --metrics-port --auto-create --partitions --retention-*
+    --topic-defaults --compaction-interval-ms --offsets-* --hold-format-level --super-users
+    --allow-everyone-if-no-acl-found --transaction* --producer-id-expiration-ms --*-timeout
+    --connections-max --connections-per-ip-* --connection-creation-rate-max --stall-bytes-per-s
+    --*-bytes-max --pipelined-requests-max --group-* --node-id --rack --console --schema-registry
+    --rest-proxy --tables --http-follows-listeners --order --blobs --store --gossip-*
+    --cluster-secret-file --trouble --ready-file --log-*
+"""
+
+PROMISE = """
+    --source --sink --each-sink --key --sink-key --once --duplicate-inputs --any-order
+    --listed-in-order --group --any-offsets
+"""
+
+LAUNCH = "--variable --registry-variable --three-nodes --compose --role --no-build --procfile"
+RESOURCES = "--topic --group --transactional-id --cluster --principal"
+STORES = "--order --blobs --store"
+SCHEMA_FILE = "--schema-registry --type --reference --proto-path"
+
+REVIEWED = {
+    "acls add": f"{RESOURCES} --allow --deny --host",
+    "acls list": RESOURCES,
+    "acls remove": f"{RESOURCES} --all",
+    "adopt": f"{STORES} --force",
+    "challenge": """
+        --workload --bin --compare --node-count --concurrency --time-limit --rate --latency
+        --nemesis --max-writes-per-key --key-count --txn --availability --strict-commits
+        --test-count --recovery-time --seed --store --log* --username --password --ssh-private-key
+        --consistency-models --leave-db-running --strict-host-key-checking
+    """,
+    "check": f"{PROMISE} --report --ww-deps --strict-commits",
+    "console": "--host --port --name --metrics --schema-registry",
+    "consume": """
+        --partition --from --last --count --follow --group --key --grep --where --uncommitted
+        --format --decode
+    """,
+    "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic",
+    "cost": """
+        --rate --batch-bytes --behind --brokers --store --retention-hours --append-ms --put-ms
+        --blob-linger-ms --prices --price
+    """,
+    "export": "--to --from --until --partition --overwrite",
+    "groups reset": "--topic --all-topics --partition --to --from-file --create --export --dry-run",
+    "health": "--timeout --wait",
+    "maelstrom": "--design --gossip",
+    "produce": """
+        --file --format --key-field --constant-key --key --key-separator --header --partition
+        --any-partition --schema --message --key-schema --key-message --encoding --delimiter
+        --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
+        --compression --retry-timeout --resume-at
+    """,
+    "run": " ".join([BROKER, LAUNCH, *(option.split()[0] for option in SERVE), "--tables-direct"]),
+    "schemas": "--schema-registry",
+    "schemas check": SCHEMA_FILE,
+    "schemas delete": "--schema-registry --version --permanent",
+    "schemas list": "--schema-registry",
+    "schemas register": SCHEMA_FILE,
+    "schemas show": "--schema-registry --version",
+    "serve": f"{BROKER} --tables-direct",
+    "sim": "--design --seed --seeds",
+    "sql": "--data --to --exact-csv",
+    "tables rebuild": "--types --no-wait",
+    "top": "--interval --count",
+    "topics alter": "--partitions --config --default",
+    "topics create": "--partitions --replicas --config --if-not-exists",
+    "topics delete": "--if-exists",
+    "topics purge": "--before --partition",
+    "trouble": f"""
+        {PROMISE} {LAUNCH} --runs --seed --time-limit --jobs --keep-going --no-shrink --strict
+        --junit --database --ignore --no-fence --any-sink --sink-command --source-command --setup
+        --check --relay --instances --input --input-* --key-separator --idle-timeout --stop-timeout
+        --no-restart --exempt-* --exclude --only --all-faults --bad-records --known-bugs
+        --failed-deliveries --outage --topic --partitions --port --output
+    """,
+    "users add": "--password-file",
+    "users password": "--password-file",
+    "verify": STORES,
+}
+"""The options that always have an effect, are refused without one, or warn as a case does."""
+
+
+@pytest.fixture
+def run(monkeypatch, tmp_path):
+    """Return a function that runs a command line up to the point where its work would begin."""
+
+    def stop(*arguments, **_):
+        for argument in arguments:
+            getattr(argument, "close", lambda: None)()  # a coroutine that never runs
+        raise SystemExit(0)
+
+    for module, name in (
+        (serve, "run"),
+        (client_options, "carry_out"),
+        (sql, "carry_out"),
+        (simulator, "replay"),
+        (simulator, "run_many"),
+        (workbench, "challenge"),
+        (cluster, "cluster_state"),
+        (top, "_looks"),
+        (schemas, "UrlRegistry"),
+    ):
+        monkeypatch.setattr(module, name, stop)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("TIDINGS_PASSWORD", "secret")
+    (tmp_path / "file").write_text("n1")
+
+    def run_line(line, **variables):
+        result = CliRunner().invoke(main, shlex.split(line), env=variables, catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        warnings = [line for line in result.stderr.splitlines() if "has no effect" in line]
+        return SimpleNamespace(warnings=warnings, stdout=result.stdout)
+
+    return run_line
+
+
+@pytest.mark.parametrize(
+    ("command", "option"), [(command, option) for command in CASES for option in CASES[command]]
+)
+def test_option_without_effect_warns_and_keeps_the_exit_status(run, command, option):
+    without_effect, with_effect = CASES[command][option]
+    name = option.split()[0].replace("--no-tables-", "--tables-")
+    result = run(f"{command} {option} {without_effect}")
+    assert [line for line in result.warnings if line.startswith(f"Warning: {name} has no effect")]
+    assert "has no effect" not in result.stdout
+    if with_effect is not None:
+        assert run(f"{command} {option} {with_effect}").warnings == []
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_option_has_been_reviewed(command):
+    """A new option needs a case above if some command line leaves it without effect."""
+    cases = [option.split()[0] for option in CASES.get(command, ())]
+    patterns = " ".join([EVERYWHERE, REVIEWED.get(command, ""), *cases])
+    context = click.Context(COMMANDS[command])
+    options = set(matching_options(context, "*")) - set(matching_options(context, patterns))
+    assert [option.opts for option in options] == []
+
+
+def test_warning_names_the_variable_or_file_of_a_setting(run, tmp_path):
+    (tmp_path / "tidings.toml").write_text('rest_proxy_host = "::1"')
+    result = run("serve --config tidings.toml", TIDINGS_SERVE_REST_PROXY_PORT="1")
+    variable = "TIDINGS_SERVE_REST_PROXY_PORT in the environment"
+    assert result.warnings == [
+        f"Warning: {source} has no effect without --rest-proxy."
+        for source in ("rest_proxy_host in tidings.toml", variable)
+    ]
+
+
+def test_warning_is_json_in_a_json_log(run):
+    (line,) = run("serve --log-format json --rest-proxy-port 1").warnings
+    assert line.startswith("{")
+    assert '"level":"warning"' in line
+
+
+def test_ambient_broker_variable_causes_no_warning(run):
+    assert run("sql query --data .", TIDINGS_BROKER="localhost:1").warnings == []
