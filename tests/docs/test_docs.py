@@ -386,6 +386,12 @@ def test_decisions_are_numbered_indexed_and_follow_template() -> None:
         assert headings == ["Context", "Decision", "Rejected", "Consequences"], path.name
 
 
+@pytest.mark.parametrize("section", ["guides", "reference", "explanation"])
+def test_index_of_section_links_all_its_pages(section: str) -> None:
+    pages = {path.name for path in (ROOT / "docs" / section).glob("*.md")} - {"README.md"}
+    assert set(_LINK.findall(read_text(f"docs/{section}/README.md"))) == pages
+
+
 def test_every_page_is_in_site_navigation() -> None:
     """`make docs` checks more, but is not part of the test suite."""
     lines = read_text("docs/index.md").splitlines()

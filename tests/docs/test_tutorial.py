@@ -69,8 +69,6 @@ def follow_page(page, folder, environment, programs):
             case "python":
                 program = folder / next(names)
                 program.write_text(text)
-                if "asyncio.run" in text:
-                    run(f"python {program.name}")
             case "diff":
                 apply_diff(program, text)
     return results
@@ -80,23 +78,13 @@ def follow_page(page, folder, environment, programs):
 def test_readme_and_tutorial_work_in_order(tmp_path):
     folder, environment = create_checkout(tmp_path)
     with private_network(), running_broker(folder, environment):
-        readme = follow_page("README.md", folder, environment, ["test_orders.py", "news.py"])
+        readme = follow_page("README.md", folder, environment, ["test_orders.py"])
         steps = follow_page("docs/guides/tutorial.md", folder, environment, ["billing.py"])
     *tutorial, buggy, fixed, transactional = steps
-    query, search, suite, pytest_example, library_example, challenge = readme
-    for step in (
-        query,
-        suite,
-        pytest_example,
-        library_example,
-        challenge,
-        *tutorial,
-        fixed,
-        transactional,
-    ):
+    first_record, suite, pytest_example, search, challenge = readme
+    for step in (first_record, suite, pytest_example, challenge, *tutorial, fixed, transactional):
         assert step.returncode == 0, (step.args, step.stdout, step.stderr)
     assert all("1 passed" in step.stdout for step in (suite, pytest_example))
-    assert library_example.stdout == "[b'hello']\n"
     assert challenge.stdout.count("\nVALID\n") == 2
     assert (search.returncode, buggy.returncode) == (1, 1)
     assert re.search(r"lost: invoices(?s:.*)\[failed delivery\]", buggy.stdout), buggy.stdout

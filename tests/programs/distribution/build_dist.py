@@ -71,6 +71,8 @@ def try_distribution(file, scratch):
     is_compiled = "none-any" not in file.name and os.name != "nt"
     run(programs / "python", "-c", HAS_EXTENSIONS, is_compiled, cwd=scratch)
     commands, expected = readme_example()
+    commands += "\ntidings sql --format csv 'select value.status from payments'"
+    expected += "status\npaid\n"
     serve = [programs / "tidings", "serve", "--port=0", "--console-port=0", "--data", file.name]
     with subprocess.Popen(serve, cwd=scratch, stdout=subprocess.PIPE, text=True) as broker:
         try:
