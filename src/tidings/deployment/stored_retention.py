@@ -14,18 +14,25 @@ import msgspec
 
 from tidings.errors import Corrupt
 from tidings.inputs.config_type import split_list
-from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED
+from tidings.inputs.topic_configs import TOPIC_CONFIGS
 
 RETENTION_CELL = "retention"
 
 TIME, SIZE, POLICY = TOPIC_RETENTION = "retention.ms", "retention.bytes", "cleanup.policy"
 OFFSETS = "offsets.retention.minutes"
 
-BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_RETENTION} | {OFFSETS: "10080"}
+TOPIC_DEFAULTS = {
+    name: config.keeps_all
+    for name, config in TOPIC_CONFIGS.items()
+    if config.keeps_all is not None and config.broker_name
+}
+"""The topic configs whose defaults are stored, each with the value that deletes the least."""
+
+BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_DEFAULTS} | {OFFSETS: "10080"}
 """Kafka's defaults."""
 
-KEEP_ALL = {TIME: str(UNLIMITED), SIZE: str(UNLIMITED), POLICY: "", OFFSETS: str(2**31 - 1)}
-"""The values that delete nothing."""
+KEEP_ALL = TOPIC_DEFAULTS | {OFFSETS: str(2**31 - 1)}
+"""The values that together delete nothing."""
 
 
 class BrokerOptions(msgspec.Struct, frozen=True, array_like=True):
@@ -70,7 +77,7 @@ def most_retaining(name: str, values: Sequence[str]) -> str:
     if name == POLICY:
         first, *others = map(split_list, values)
         return ",".join(item for item in first if all(item in other for other in others))
-    return max(values, key=lambda value: (int(value) < 0, int(value)))
+    return max(values, key=lambda value: (float(value) < 0, float(value)))
 
 
 def encode_retention(retention: StoredRetention) -> bytes:

@@ -13,8 +13,10 @@ from tidings.deployment.standalone import ENGINE, NoPeers, Storage, in_folder, i
 from tidings.deployment.stored_configs import CONFIGS_CELL, decode_configs, topic_defaults_of
 from tidings.deployment.stored_retention import (
     BUILT_IN,
-    POLICY,
     RETENTION_CELL,
+    SIZE,
+    TIME,
+    TOPIC_DEFAULTS,
     decode_retention,
     most_retaining,
 )
@@ -32,13 +34,7 @@ from tidings.topics.transactions.transaction_coordinator import TransactionCoord
 _NODE = "n1"
 """The node id. A broker that serves the same folder uses the same id."""
 
-_PROTECTING_CONFIGS = (
-    "cleanup.policy",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "segment.bytes",
-    "segment.ms",
-)
+_PROTECTING_CONFIGS = [name for name in TOPIC_DEFAULTS if name not in (TIME, SIZE)]
 """The topic defaults that the library takes over from a broker that has served the folder.
 
 Without them, it could remove records that the broker keeps.
@@ -102,8 +98,9 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
     defaults = topic_defaults_of(configs.effective)
     stored = decode_retention(await storage.order.read_cell(RETENTION_CELL)).values
-    if POLICY in stored:
-        defaults.setdefault(POLICY, most_retaining(POLICY, [stored[POLICY], BUILT_IN[POLICY]]))
+    for name in _PROTECTING_CONFIGS:
+        if name in stored:
+            defaults.setdefault(name, most_retaining(name, [stored[name], BUILT_IN[name]]))
     log.set_topic_defaults(
         {name: defaults[name] for name in _PROTECTING_CONFIGS if name in defaults}
     )

@@ -60,6 +60,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     excluded: int | None = None
     """An integer that is invalid even though it is within the limits."""
     choices: tuple[str, ...] = ()
+    keeps_all: str | None = None
+    """For a config that decides when records are removed: the value that removes the fewest.
+
+    The cluster-wide default of such a config is stored with the data. A higher number removes less.
+    """
     is_duration: bool = False
     """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None

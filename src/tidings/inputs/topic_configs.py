@@ -28,6 +28,8 @@ TABLE_REBUILD = "table.rebuild"
 RESOLVED_MAX = 1024
 """The maximum number of distinct topic configs that `TopicDefaults` caches."""
 
+_FOREVER = str(2**63 - 1)
+
 _ROWS = (
     Config(
         name="cleanup.policy",
@@ -40,6 +42,7 @@ _ROWS = (
             " each key is kept, and records without a key are rejected. They can be combined."
         ),
         choices=("compact", "delete"),
+        keeps_all="",
     ),
     Config(
         name="compression.gzip.level",
@@ -95,6 +98,7 @@ _ROWS = (
             " next compaction after that removes it."
         ),
         minimum=0,
+        keeps_all=_FOREVER,
     ),
     Config(
         name="errors.deadletterqueue.group.enable",
@@ -182,6 +186,7 @@ _ROWS = (
         broker_name="log.cleaner.max.compaction.lag.ms",
         meaning="A partition is compacted when its oldest uncompacted record reaches this age.",
         minimum=1,
+        keeps_all=_FOREVER,
     ),
     Config(
         name="max.decompressed.message.bytes",
@@ -239,6 +244,7 @@ _ROWS = (
         "uncompacted.",
         minimum=0,
         maximum=1,
+        keeps_all="1.0",
     ),
     Config(
         name="min.compaction.lag.ms",
@@ -248,6 +254,7 @@ _ROWS = (
         broker_name="log.cleaner.min.compaction.lag.ms",
         meaning="Compaction stops at the first record that is younger than this.",
         minimum=0,
+        keeps_all=_FOREVER,
     ),
     Config(
         name="min.insync.replicas",
@@ -315,6 +322,7 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="log.retention.bytes",
         meaning="The maximum size to retain per partition; -1 for no limit.",
+        keeps_all=str(UNLIMITED),
     ),
     Config(
         name="retention.ms",
@@ -324,6 +332,7 @@ _ROWS = (
         broker_name="log.retention.ms",
         meaning="How long records are kept; -1 keeps them forever.",
         minimum=-1,
+        keeps_all=str(UNLIMITED),
     ),
     Config(
         name="segment.bytes",
@@ -336,6 +345,7 @@ _ROWS = (
             " files."
         ),
         minimum=1048576,
+        keeps_all=str(2**31 - 1),
     ),
     Config(
         name="segment.index.bytes",
@@ -363,6 +373,7 @@ _ROWS = (
         broker_name="log.roll.ms",
         meaning="Records can be compacted once they reach this age.",
         minimum=1,
+        keeps_all=_FOREVER,
     ),
     Config(
         name="unclean.leader.election.enable",

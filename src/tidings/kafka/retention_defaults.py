@@ -23,7 +23,7 @@ from tidings.deployment.stored_retention import (
     RETENTION_CELL,
     SIZE,
     TIME,
-    TOPIC_RETENTION,
+    TOPIC_DEFAULTS,
     BrokerOptions,
     StoredRetention,
     decode_retention,
@@ -56,7 +56,10 @@ INFERENCE_WAIT_S = 5.0
 """How long the first start on data without stored values may be delayed."""
 
 _FIELDS = {TIME: "retention_ms", SIZE: "retention_bytes", OFFSETS: "offsets_retention_minutes"}
-"""The `BrokerSettings` field of each default, except for the one in `topic_defaults`."""
+"""The `BrokerSettings` field of each default, except for those in `topic_defaults`."""
+
+_INFERRED = (TIME, POLICY, OFFSETS)
+"""The defaults for which data without stored values can show that it was kept for longer."""
 
 
 class RetentionDefaults:
@@ -67,7 +70,7 @@ class RetentionDefaults:
         self._broker = broker
         self._explicit = _explicit_options(broker.settings)
         # The values for data that has none. The others depend on its contents.
-        self._initial = {SIZE: BUILT_IN[SIZE]}
+        self._initial = {name: value for name, value in BUILT_IN.items() if name not in _INFERRED}
         self._is_complete = asyncio.Event()
         self._stored = StoredRetention()
         self._is_saved = False
@@ -174,9 +177,7 @@ class RetentionDefaults:
         broker, stored = self._broker, self._stored
         own = BUILT_IN | self._explicit
         overruled = {
-            name: value
-            for name in TOPIC_RETENTION
-            if (value := stored.effective(name)) != own[name]
+            name: value for name in TOPIC_DEFAULTS if (value := stored.effective(name)) != own[name]
         }
         if overruled or stored.effective(OFFSETS) != own[OFFSETS]:
             settings = replace(
@@ -204,7 +205,7 @@ class RetentionDefaults:
         effective = stored.effective(name)
         applied = f"the default {name} is {effective or 'empty'}"
         option = (
-            f"--topic-defaults {name}=" if name == POLICY else f"--{name.replace('.', '-')} "
+            f"--{name.replace('.', '-')} " if name in _FIELDS else f"--topic-defaults {name}="
         ) + "VALUE"
         if any(broker.explicit.get(name, effective) != effective for broker in stored.brokers):
             options = ", ".join(
@@ -274,7 +275,11 @@ class RetentionDefaults:
 
 
 def _explicit_options(settings: BrokerSettings) -> dict[str, str]:
-    options = {name: value for name, value in settings.topic_defaults if name == POLICY}
+    options = {
+        name: value
+        for name, value in settings.topic_defaults
+        if name in TOPIC_DEFAULTS and name not in _FIELDS
+    }
     for name, field in _FIELDS.items():
         value = str(getattr(settings, field))
         if value != BUILT_IN[name] or field in settings.explicit_fields:

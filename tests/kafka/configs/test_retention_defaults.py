@@ -1,7 +1,9 @@
 """The defaults that delete something are stored with the data."""
 
 import asyncio
+import inspect
 import random
+import re
 from contextlib import closing
 from functools import wraps
 
@@ -11,9 +13,23 @@ from tests.support.cluster.started_brokers import Cluster
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker, working_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.cells import update_cell
 from tidings.deployment.standalone import new_memory
+from tidings.deployment.stored_retention import (
+    BUILT_IN,
+    OFFSETS,
+    RETENTION_CELL,
+    TIME,
+    TOPIC_DEFAULTS,
+    TOPIC_RETENTION,
+    StoredRetention,
+    decode_retention,
+    encode_retention,
+)
 from tidings.embedded.opening import running
+from tidings.engine.upkeep import compactor, retention
 from tidings.errors import Unavailable
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, field_of
 from tidings.kafka import retention_defaults
 from tidings.kafka.groups import offset_retention
 from tidings.protocol.batches.record_batch import Compression
@@ -168,6 +184,86 @@ async def test_library_deletes_nothing_by_stored_defaults(options, configs):
     async with running(stores, broker.clock, random.Random(2)) as log:
         await asyncio.sleep(30)
         assert len([record async for record in log.read(LEDGER.topic)]) == len(AGES)
+
+
+def test_every_config_that_retention_or_compaction_reads_has_a_stored_default():
+    source = inspect.getsource(retention) + inspect.getsource(compactor)
+    fields = set(re.findall(r"\bconfig\.(\w+)", source)) - {"compacts", "deletes"}
+    assert {name.replace(".", "_") for name in TOPIC_DEFAULTS} == fields | {"cleanup_policy"}
+
+
+@pytest.mark.parametrize(
+    "name", sorted(TOPIC_DEFAULTS.keys() - {"retention.ms", "retention.bytes"})
+)
+@on_virtual_time
+async def test_forgotten_topic_default_still_applies(name, caplog):
+    stores, config = new_memory(), TOPIC_CONFIGS[name]
+    value = config.parse(config.keeps_all)
+    async with working_broker(stores, topic_defaults=((name, value),)) as broker:
+        await fill(broker)
+    async with working_broker(stores) as broker:
+        applied = broker.log.config_of(broker.log.state.topics[LEDGER.topic])
+        assert getattr(applied, field_of(config)) == config.value_of(value)
+    assert (f"--topic-defaults {name}=" in caplog.text) is (value != config.default)
+
+
+@pytest.mark.parametrize("successor", ["broker", "library", "explicit"])
+@pytest.mark.parametrize(
+    ("name", "value", "kept_count"),
+    [
+        ("delete.retention.ms", 90 * DAY_MS, 1),
+        ("min.compaction.lag.ms", 90 * DAY_MS, 2),
+        ("min.cleanable.dirty.ratio", 1.0, 2),
+        ("segment.ms", 90 * DAY_MS, 2),
+    ],
+)
+@on_virtual_time
+async def test_forgotten_compaction_option_removes_no_record(name, value, kept_count, successor):
+    stores = new_memory()
+    configs = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+    configs.pop(name, None)
+
+    async def append(broker, key, content):
+        record = RecordFields(broker.clock.now_ms(), key, content, ())
+        await broker.log.append(LEDGER, encode_batch([record], Compression.NONE))
+
+    async with working_broker(stores, topic_defaults=((name, str(value)),)) as broker:
+        await broker.log.create_topic(LEDGER.topic, configs=configs)
+        await append(broker, b"deleted", b"1")
+        await append(broker, b"deleted", None)
+    options = {"topic_defaults": ((name, BUILT_IN[name]),)} if successor == "explicit" else {}
+    # The first compaction gives the tombstone its horizon, and the second may remove it.
+    for days in (10, 20):
+        if successor == "library":
+            broker.clock.ahead_ms = days * DAY_MS
+            async with running(stores, broker.clock, random.Random(days)) as log:
+                await log.append(LEDGER.topic, bytes(1000), key=b"other")
+                await asyncio.sleep(20)
+        else:
+            async with working_broker(stores, **options) as broker:
+                broker.clock.ahead_ms = days * DAY_MS
+                await append(broker, b"other", bytes(1000))
+                await asyncio.sleep(20)
+    async with running(stores, broker.clock, random.Random(0)) as log:
+        keys = [record.key async for record in log.read(LEDGER.topic)]
+    assert (keys.count(b"deleted") >= kept_count) is (successor != "explicit")
+
+
+@on_virtual_time
+async def test_cell_with_only_the_retention_defaults_gains_the_others(caplog):
+    stores = new_memory()
+    async with working_broker(stores) as broker:
+        await fill(broker)
+    values = {name: BUILT_IN[name] for name in (*TOPIC_RETENTION, OFFSETS)} | {TIME: "-1"}
+    await update_cell(
+        stores.order, RETENTION_CELL, lambda _: encode_retention(StoredRetention(values))
+    )
+    async with working_broker(stores, **FOREVER):
+        assert (
+            decode_retention(await stores.order.read_cell(RETENTION_CELL)).values
+            == BUILT_IN | values
+        )
+    assert not caplog.text
 
 
 def in_processes(test):

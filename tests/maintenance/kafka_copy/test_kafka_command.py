@@ -133,4 +133,11 @@ def test_configs_of_other_versions_are_translated_or_listed():
 )
 def test_finest_unit_of_the_default_retention_applies(units, expected):
     configs = {f"log.retention.{unit}": value for unit, value in units.items()}
-    assert retention_defaults(configs) == {"retention.ms": expected}
+    assert retention_defaults(configs)["retention.ms"] == expected
+
+
+def test_compaction_defaults_of_the_source_are_stored():
+    configs = {"log.roll.hours": "1000", "log.cleaner.delete.retention.ms": "999999999"}
+    defaults = retention_defaults(configs)
+    assert (defaults["segment.ms"], defaults["delete.retention.ms"]) == ("3600000000", "999999999")
+    assert (defaults["retention.ms"], defaults["min.compaction.lag.ms"]) == ("-1", "0")

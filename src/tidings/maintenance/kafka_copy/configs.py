@@ -1,9 +1,19 @@
 """Translates the configs that a Kafka cluster reports into those that its copy stores."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from itertools import product
 
 from tidings.client.configs import Config
-from tidings.deployment.stored_retention import OFFSETS, POLICY, SIZE, TIME, TOPIC_RETENTION
+from tidings.deployment.stored_retention import (
+    BUILT_IN,
+    KEEP_ALL,
+    OFFSETS,
+    SIZE,
+    TIME,
+    TOPIC_DEFAULTS,
+    TOPIC_RETENTION,
+)
 from tidings.inputs.config_type import InvalidConfig, Treatment
 from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED
 
@@ -11,8 +21,8 @@ _FORMER_LIMIT = "message.timestamp.difference.max.ms"
 _SPLIT_LIMITS = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 """The configs that have replaced `_FORMER_LIMIT` since Kafka 3.6."""
 
-_RETENTION_UNITS_MS = {"ms": 1, "minutes": 60_000, "hours": 3_600_000}
-"""The suffixes of `log.retention.`, in order of precedence."""
+_UNITS_MS = {"ms": 1, "minutes": 60_000, "hours": 3_600_000}
+"""The suffixes of `log.retention` and `log.roll`, in order of precedence."""
 
 
 def topic_configs(effective: Sequence[Config], warn: Callable[[str], None]) -> dict[str, str]:
@@ -47,10 +57,20 @@ def topic_configs(effective: Sequence[Config], warn: Callable[[str], None]) -> d
 
 
 def retention_defaults(broker: Mapping[str, str]) -> dict[str, str]:
-    """Return the defaults among a broker's configs that are stored with the data."""
-    names = {SIZE: f"log.{SIZE}", POLICY: f"log.{POLICY}", OFFSETS: OFFSETS}
-    defaults = {name: broker[source] for name, source in names.items() if source in broker}
-    for suffix, unit_ms in _RETENTION_UNITS_MS.items():
-        if value := broker.get(f"log.retention.{suffix}"):
-            defaults.setdefault(TIME, str(max(int(value) * unit_ms, UNLIMITED)))
+    """Return the defaults to store with the data, given a broker's configs.
+
+    A retention that the broker does not report is unlimited.
+    """
+    values = dict(broker)
+    for prefix, suffix in product(("log.retention", "log.roll"), _UNITS_MS):
+        with suppress(KeyError, ValueError):
+            time_ms = max(int(broker[f"{prefix}.{suffix}"]) * _UNITS_MS[suffix], UNLIMITED)
+            values.setdefault(f"{prefix}.ms", str(time_ms))
+    defaults = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, SIZE, OFFSETS)}
+    for name in TOPIC_DEFAULTS:
+        row = TOPIC_CONFIGS[name]
+        with suppress(KeyError, InvalidConfig):
+            defaults[name] = row.parse(values[str(row.broker_name)])
+    if broker.get(OFFSETS, "").isdecimal():
+        defaults[OFFSETS] = broker[OFFSETS]
     return defaults

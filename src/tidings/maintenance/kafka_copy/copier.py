@@ -19,9 +19,6 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client.errors import BrokerRefused
 from tidings.deployment.stored_retention import (
-    BUILT_IN,
-    KEEP_ALL,
-    POLICY,
     RETENTION_CELL,
     StoredRetention,
     encode_retention,
@@ -191,8 +188,7 @@ class KafkaCopier:
         """Store the source's retention defaults, and list what the copy will lack."""
         source = self._source
         configs = await source.broker_configs()
-        unknown = KEEP_ALL | {POLICY: BUILT_IN[POLICY]}
-        retention = StoredRetention(unknown | retention_defaults(configs))
+        retention = StoredRetention(retention_defaults(configs))
         await set_cell(self._destination.order, RETENTION_CELL, encode_retention(retention))
         await warn_of_leftovers(source, await source.snapshot(), configs)
 
