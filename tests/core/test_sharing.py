@@ -371,3 +371,13 @@ def test_drop_below_keeps_the_state_of_the_remaining_records() -> None:
     assert partition.document == SharePartitionDocument(3, [(2, RecordState.AVAILABLE, 2), done])
     partition.drop_below(5)
     assert partition.document == SharePartitionDocument(7)
+
+
+def test_gaps_do_not_count_as_records_in_flight() -> None:
+    partition = new_partition()
+    batches = [(offset, offset) for offset in range(0, 40_000, 1000)]
+    acquired = partition.acquire("m", batches, 99, 0, RULES, looked_from=0, looked_to=39_000)
+    assert [run.first for run in acquired] == [first for first, _ in batches[: RULES.records_max]]
+    assert partition.first_available(RULES) is None
+    assert partition.acknowledge("m", [Acknowledgement(0, 0, [AcknowledgeType.ACCEPT])], 0, RULES)
+    assert partition.first_available(RULES) == 30_000

@@ -65,7 +65,10 @@ class SharingRules(NamedTuple):
     deliveries_max: int
     """The maximum number of deliveries of a record."""
     records_max: int
-    """The maximum number of in-flight records, from the start offset to the last one delivered."""
+    """The maximum number of in-flight records, from the start offset to the last one delivered.
+
+    Offsets without a record do not count.
+    """
 
 
 class Acquired(NamedTuple):
@@ -129,6 +132,11 @@ class _Run(msgspec.Struct):
     def size(self) -> int:
         return self.last - self.first + 1
 
+    @property
+    def is_gap(self) -> bool:
+        """Whether these offsets were skipped, because they have no records to deliver."""
+        return not self.count and self.state is RecordState.ARCHIVED
+
     def is_like(self, other: "_Run") -> bool:
         return (self.state, self.count, self.owner, self.until_ms) == (
             other.state,
@@ -175,8 +183,11 @@ class SharePartition:
         for run in self._runs:
             if run.state is RecordState.AVAILABLE:
                 return run.first
-        is_full = self.end_offset - self.start_offset >= rules.records_max
-        return None if is_full else self.end_offset
+        return self.end_offset if self._room(rules) > 0 else None
+
+    def _room(self, rules: SharingRules) -> int:
+        """Return how many more records may be in flight."""
+        return rules.records_max - sum(run.size for run in self._runs if not run.is_gap)
 
     # Acquiring ----------------------------------------------------------------------------------
 
@@ -206,21 +217,23 @@ class SharePartition:
             return []
         found: list[Acquired] = []
         expected, is_over = looked_from, False
-        room_end = self.start_offset + rules.records_max - 1
+        room, left = self._room(rules), count_max
         for first, last in batches:
-            if is_over:
-                break
             # Offsets between batches no longer have records.
             self._extend(first - 1, RecordState.ARCHIVED)
             self._archive_available(expected, first - 1)
-            self._extend(min(last, room_end), RecordState.AVAILABLE)
+            new_count = max(min(last + 1 - self.end_offset, room), 0)
+            self._extend(self.end_offset + new_count - 1, RecordState.AVAILABLE)
+            room -= new_count
             expected = last + 1
             for run in self._between(first, last):
                 if run.state is RecordState.AVAILABLE and not is_over:
-                    left = count_max - sum(each.last - each.first + 1 for each in found)
                     is_over = not self._choose(run, left if is_strict else run.size, found, rules)
-            is_over |= self.end_offset <= last
-            is_over |= sum(each.last - each.first + 1 for each in found) >= count_max
+                    if found and found[-1].first == run.first:
+                        left -= run.size
+            is_over |= self.end_offset <= last or left <= 0
+            if is_over:
+                break
         if not is_over:
             self._extend(looked_to, RecordState.ARCHIVED)
             self._archive_available(expected, looked_to)

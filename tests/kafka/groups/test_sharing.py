@@ -17,6 +17,8 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.groups import share_partitions
 from tidings.kafka.groups.share_partitions import DOCUMENTS, ShareKey, SharePartitions
 from tidings.kafka.groups.sharing import CLEANUP_INTERVAL_S, SESSION_SWEEP_INTERVAL_MS
+from tidings.protocol.batches.fetched import batches_of
+from tidings.protocol.batches.gaps import rebased
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.protocol.security.principal import Client
@@ -643,3 +645,19 @@ async def test_group_or_topic_deletion_removes_share_partition_state(broker: Bro
     await broker.log.delete_topic("a")
     await asyncio.sleep(CLEANUP_INTERVAL_S)
     assert stored_count() == 0
+
+
+@with_share_group()
+async def test_gaps_within_batches_are_skipped_in_one_fetch(broker: Broker) -> None:
+    gap, records = 2_000_000, [RecordFields(0, None, b"job", [])] * 4
+    await append(broker, b"first")
+    sparse = rebased(encode_batch(records, Compression.GZIP), gap, omitted_deltas=[1])
+    await broker.log.append(A, sparse, record_count=gap + 4)
+    await append(broker, b"last")
+    member = Member(broker)
+    ranges = [(0, 0), (gap + 1, gap + 1), (gap + 3, gap + 5)]
+    partition = await member.fetch()
+    assert acquired_ranges(partition) == [(*span, 1) for span in ranges]
+    assert len(list(batches_of(bytes(partition.records)))) == 3
+    released = [(*span, RELEASE if span == ranges[2] else ACCEPT) for span in ranges]
+    assert await member.acquire(*released) == [(gap + 3, gap + 5, 2)]

@@ -6,7 +6,10 @@ progress in those partitions.
 
 import asyncio
 import logging
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from itertools import chain
+from operator import attrgetter
 from typing import NamedTuple
 
 import msgspec
@@ -17,7 +20,7 @@ from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
-from tidings.errors import Conflict, OffsetOutOfRange, TidingsError
+from tidings.errors import Conflict, InvalidRequest, OffsetOutOfRange, TidingsError
 from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.errors import code_of
 from tidings.kafka.groups.live_group import loop_now_ms
@@ -32,6 +35,7 @@ from tidings.kafka.groups.share_sessions import SessionKey, ShareSessions
 from tidings.pacing import slices
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
+from tidings.protocol.batches.record_times import record_times
 from tidings.protocol.security.principal import Client
 from tidings.topics.aborted import is_aborted
 from tidings.topics.offsets_by_time import NOTHING, first_at
@@ -40,6 +44,9 @@ from tidings.types import Offset, TopicPartition
 
 CLEANUP_INTERVAL_S = 600.0
 """The interval between sweeps for deleted partitions."""
+
+GAP_OFFSETS_MAX = 100
+"""A batch is acquired without decoding it if at most this many of its offsets have no record."""
 
 SAVED_AT_ONCE = 500
 """The maximum number of documents saved per operation, so that it fits in one journal entry."""
@@ -407,7 +414,7 @@ class Sharing:
             if batches and self._is_usable(live, topic_partition) and session_key in self.sessions:
                 acquired = partition.acquire(
                     session_key.member_id,
-                    [(batch.base_offset, batch.last_offset) for batch in readable],
+                    chain.from_iterable(_record_ranges(batch, offset) for batch in readable),
                     limits.records_max,
                     loop_now_ms(),
                     rules,
@@ -447,15 +454,33 @@ async def _save(live: LiveSharePartition) -> ErrorCode:
     return ErrorCode.none
 
 
+def _record_ranges(batch: RecordBatch, from_offset: int) -> list[tuple[int, int]]:
+    """Return the first and last offset of each range of a batch that may have records.
+
+    A client acknowledges every offset that it acquires, so large gaps within a batch are left out.
+    """
+    base, whole = batch.base_offset, [(int(batch.base_offset), int(batch.last_offset))]
+    if batch.last_offset + 1 - base - read_header(batch.data).record_count <= GAP_OFFSETS_MAX:
+        return whole
+    ranges: list[tuple[int, int]] = []
+    try:
+        for offset in (base + record.offset_delta for record in record_times(batch.data)):
+            if ranges and ranges[-1][1] + 1 == offset:
+                ranges[-1] = ranges[-1][0], offset
+            elif offset >= from_offset:
+                ranges.append((offset, offset))
+    except InvalidRequest:
+        return whole
+    return ranges
+
+
 def _batches_containing(
     batches: Sequence[RecordBatch], acquired: Sequence[Acquired]
 ) -> list[RecordBatch]:
     """Return the batches that contain any of these records."""
-    return [
-        batch
-        for batch in batches
-        if any(run.first <= batch.last_offset and batch.base_offset <= run.last for run in acquired)
-    ]
+    last_offset_of = attrgetter("last_offset")
+    indexes = (bisect_left(batches, run.first, key=last_offset_of) for run in acquired)
+    return [batches[index] for index in dict.fromkeys(indexes)]
 
 
 def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:

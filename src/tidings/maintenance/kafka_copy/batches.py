@@ -14,18 +14,15 @@ from tidings.core.limits import RECORD_COUNT_MAX
 from tidings.engine.log import NewBatch
 from tidings.errors import Corrupt, InvalidRequest
 from tidings.maintenance.kafka_copy.snapshot import describe
-from tidings.protocol.batches.compression import compress, decompress
 from tidings.protocol.batches.fetched import batches_of, naming_partition
+from tidings.protocol.batches.gaps import empty_batch, rebased
 from tidings.protocol.batches.record_batch import (
-    HEADER_BYTES,
     BatchHeader,
     has_valid_crc,
     read_header,
-    rewritten,
     stamped,
 )
-from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, with_header
-from tidings.protocol.batches.varints import read_varint, varint
+from tidings.protocol.batches.records import RecordFields, decode_batch
 from tidings.types import Offset, TopicPartition
 
 
@@ -59,9 +56,9 @@ def placed(name: TopicPartition, batch: SourceBatch, end_offset: int) -> Iterato
     if end_offset < base and batch.end_offset - end_offset <= RECORD_COUNT_MAX:
         # Records that cannot be decoded stay as they are.
         with suppress(InvalidRequest):
-            rebased = _rebased(batch, base - end_offset)
-            if records_by_offset(rebased, end_offset) == records_by_offset(data, base):
-                data, base = rebased, end_offset
+            moved = rebased(data, base - end_offset)
+            if records_by_offset(moved, end_offset) == records_by_offset(data, base):
+                data, base = moved, end_offset
     yield from fillers(name, end_offset, base)
     time_ms = max(header.max_timestamp_ms, -1)
     yield NewBatch(name, data, batch.end_offset - base, None, time_ms, expected_offset=base)
@@ -71,35 +68,10 @@ def fillers(name: TopicPartition, from_offset: int, to_offset: int) -> Iterator[
     """Yield empty batches that cover a range of offsets. Some clients are slow to skip these."""
     for base in range(from_offset, to_offset, RECORD_COUNT_MAX):
         count = min(to_offset - base, RECORD_COUNT_MAX)
-        empty = with_header(b"", 0, 0, (-1, -1), NO_PRODUCER)
-        header = read_header(empty)._replace(last_offset_delta=count - 1)
-        data = rewritten(empty, header, attributes=0, max_timestamp_ms=-1)
         # With -1 the index would take the current time, and retention would stop here.
-        yield NewBatch(name, data, count, max_timestamp_ms=0, expected_offset=base)
+        yield NewBatch(name, empty_batch(count), count, max_timestamp_ms=0, expected_offset=base)
 
 
 def records_by_offset(data: bytes, base_offset: int) -> dict[int, RecordFields]:
     """Decode a batch. Raises `InvalidRequest` if it is malformed or too large."""
     return {base_offset + delta: fields for delta, fields in decode_batch(data)}
-
-
-def _rebased(batch: SourceBatch, gap: int) -> bytes:
-    """Return a batch with all its offset deltas raised by `gap`."""
-    header, codec = batch.header, batch.header.compression_code
-    plain = bytes(decompress(codec, memoryview(batch.data)[HEADER_BYTES:]))
-    parts: list[bytes] = []
-    end = 0
-    for _ in range(header.record_count):
-        length, start = read_varint(plain, end)
-        _, before_delta = read_varint(plain, start + 1)
-        delta, after_delta = read_varint(plain, before_delta)
-        end = start + length
-        body = plain[start:before_delta] + varint(delta + gap) + plain[after_delta:end]
-        parts += (varint(len(body)), body)
-    return rewritten(
-        batch.data,
-        header._replace(last_offset_delta=header.last_offset_delta + gap),
-        attributes=header.attributes,
-        max_timestamp_ms=header.max_timestamp_ms,
-        records=compress(codec, b"".join(parts)),
-    )
