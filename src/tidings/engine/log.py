@@ -5,8 +5,8 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 
 from tidings.core.entry import SaveDocuments
-from tidings.core.levels import NEWEST_LEVEL, SHARED_LEVEL
-from tidings.core.pages import IN_PLACE, IN_SEGMENTS, PageFormat
+from tidings.core.levels import EXACT_LEVEL, NEWEST_LEVEL, SHARED_LEVEL
+from tidings.core.pages import IN_PLACE, IN_SEGMENTS, PageFormat, covers
 from tidings.core.results import DocumentsSaved
 from tidings.core.topics import Topic
 from tidings.engine.calls.deprecated import DeprecatedCalls
@@ -149,6 +149,29 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls, Depr
         `hold` returns the lowest offset that must be retained in a partition, or None for no limit.
         """
         self._parts.retention.hold = self._parts.compactor.hold = hold
+
+    async def first_retained_offset(self, name: TopicPartition) -> Offset:
+        """Return the offset to which retention would move a partition's start now, without holds.
+
+        Raises:
+            Unavailable, Corrupt: The index cannot be read.
+        """
+        deletion = await self._parts.retention.find_expired(name)
+        return deletion.before_offset if deletion else self.state.log_start_offset(name)
+
+    async def remove_empty_batches(
+        self, name: TopicPartition, offset: Offset, batch_format: BatchFormat
+    ) -> None:
+        """Turn the empty batches before the batch at `offset` into gaps.
+
+        This copies all earlier records that are not compacted. They must be stable.
+
+        Raises:
+            OffsetOutOfRange, Corrupt: The records were deleted meanwhile, or cannot be read.
+        """
+        await self._raise_level(EXACT_LEVEL)
+        (last,) = await self._reader.find(name, covers(offset))
+        await self._parts.gatherer.gather(name, last, batch_format)
 
     async def check_space(self, size_bytes: int) -> None:
         """Check that storing `size_bytes` more in blobs leaves enough disk space for deletions.

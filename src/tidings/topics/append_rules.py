@@ -291,12 +291,15 @@ def find_malformed(data: bytes) -> str:
     """Return why the records of a stored batch are malformed, or "" if they are not.
 
     Limits that apply only to new batches are not checked.
+
+    Raises:
+        TooManyBytes: The records are too large to be checked.
     """
     header = read_header(data)
     try:
         records = decompress_strictly(header.compression_code, memoryview(data)[HEADER_BYTES:])
     except TooManyBytes:
-        return ""
+        raise
     except InvalidRequest as error:
         return str(error)
     base_ms = header.base_timestamp_ms

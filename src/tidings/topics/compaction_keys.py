@@ -134,6 +134,10 @@ class KeyedBatches:
         """See `BatchFormat`."""
         return has_valid_crc(data)
 
+    def is_empty(self, data: bytes) -> bool:
+        """See `BatchFormat`."""
+        return read_header(data).record_count == 0
+
     def transaction_of(self, data: bytes) -> int:
         """See `BatchFormat`."""
         header = read_header(data)
@@ -149,19 +153,19 @@ class KeyedBatches:
     def compact(
         self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
     ) -> Left | None:
-        """See `BatchFormat`. A malformed batch is kept."""
+        """See `BatchFormat`. A batch that is malformed or too large to decompress is kept."""
         header = read_header(data)
-        if header.is_control:
+        if header.is_control or not header.record_count:
             return None
         whole = Left(data, header.max_timestamp_ms)
         plain = _plain(header, data)
         if plain is None:
-            return whole
+            return whole._replace(is_opaque=True)
         kept = newest_records(plain, header.record_count, base_offset, newest, digest_of)
         if kept is None:
-            return whole
+            return whole._replace(is_opaque=True)
         horizon_ms = header.base_timestamp_ms if header.attributes & DELETE_HORIZON else None
-        if horizon_ms is not None and horizon_ms <= expiry.now_ms:
+        if horizon_ms is not None and horizon_ms <= expiry.now_ms and not expiry.is_suspended:
             kept = [record for record in kept if record[2]]
         if not kept:
             return None

@@ -29,6 +29,7 @@ from tidings.engine.settings import Settings
 from tidings.errors import Unavailable
 from tidings.maintenance.verify import Report, verify_folder
 from tidings.ports import AppendOutcome
+from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.stores.files import layout
@@ -443,12 +444,8 @@ def test_report_merges_adjacent_ranges() -> None:
     assert [(first, last) for first, last, _ in report.lost[LARGE]] == [(0, 29), (40, 49)]
 
 
-def test_command_reports_batches_that_producer_sent_malformed(tmp_path: Path) -> None:
-    good = batch(b"good")
-    # The batch has trailing bytes, but both the store's checksum and the batch CRC are valid.
-    bad = bytearray(good + b"zzzz")
-    bad[8:12] = (len(bad) - 12).to_bytes(4, "big")
-    bad[17:21] = crc32c(bytes(bad[21:])).to_bytes(4, "big")
+def verify_batches(tmp_path: Path, *batches: bytes):
+    """Store batches without validating them, and run the command."""
 
     async def main() -> None:
         async with open_folder(tmp_path / "data", random.Random(1)) as folder:
@@ -462,12 +459,29 @@ def test_command_reports_batches_that_producer_sent_malformed(tmp_path: Path) ->
             async with asyncio.TaskGroup() as tasks:
                 node = tasks.create_task(log.run())
                 await log.create_topic("small")
-                for data in (good, bytes(bad), bytes(bad), good):
+                for data in batches:
                     await log.append(SMALL, data)
                 node.cancel()
 
     asyncio.run(main())
-    result = CliRunner().invoke(tidings, ["verify", str(tmp_path / "data")])
+    return CliRunner().invoke(tidings, ["verify", str(tmp_path / "data")])
+
+
+def test_command_does_not_call_an_oversized_batch_sound(tmp_path: Path) -> None:
+    record = RecordFields(0, b"key", bytes(DECOMPRESSED_BYTES_MAX), ())
+    result = verify_batches(tmp_path, batch(b"good"), encode_batch([record], Compression.ZSTD))
+    assert result.exit_code == 0
+    assert "SKIPPED  small 0: offsets 1 to 1: the batch is larger than 32 MiB" in result.output
+    assert "sound" not in result.output
+
+
+def test_command_reports_batches_that_producer_sent_malformed(tmp_path: Path) -> None:
+    good = batch(b"good")
+    # The batch has trailing bytes, but both the store's checksum and the batch CRC are valid.
+    bad = bytearray(good + b"zzzz")
+    bad[8:12] = (len(bad) - 12).to_bytes(4, "big")
+    bad[17:21] = crc32c(bytes(bad[21:])).to_bytes(4, "big")
+    result = verify_batches(tmp_path, good, bytes(bad), bytes(bad), good)
     assert result.exit_code == 1
     assert (
         "small 0: offsets 1 to 2: their producer sent a malformed batch: 4 bytes" in result.output

@@ -6,6 +6,7 @@ from tidings.simulator.clients.compaction_churn import COMPACTION as RUNS
 EXTENTS = "core/extents.py"
 PARTITION = "core/partition.py"
 COMPACTION = "engine/upkeep/compaction.py"
+RETENTION = "engine/upkeep/retention.py"
 
 _MUTANTS = [
     Mutant(
@@ -92,8 +93,29 @@ _MUTANTS = [
     Mutant(
         "a tombstone is removed by its first compaction",
         "topics/compaction_keys.py",
-        "        if horizon_ms is not None and horizon_ms <= expiry.now_ms:\n",
-        "        if True:\n",
+        "horizon_ms is not None and horizon_ms <= expiry.now_ms and not expiry.is_suspended:\n",
+        "not expiry.is_suspended:\n",
+    ),
+    Mutant(
+        "a tombstone is removed although an older batch cannot be decoded",
+        COMPACTION,
+        "        if left.is_opaque:\n",
+        "        if False:\n",
+        test="tests/engine/upkeep/test_gaps.py::test_p9_tombstone_stays_after_an_undecodable_batch",
+    ),
+    Mutant(
+        "retention moves the log start offset across a gap",
+        RETENTION,
+        "        while before > start:\n",
+        "        if before > start:\n"
+        "            return DeleteRecords(name, before, before_bytes, topic.topic_id)\n"
+        "        while False:\n",
+    ),
+    Mutant(
+        "retention takes an empty batch for an expired one",
+        RETENTION,
+        "            if not due.is_recent_gap(last):\n",
+        "            if True:\n",
     ),
     Mutant(
         "an extent of a deleted topic replaces records of its successor",

@@ -87,8 +87,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "retention deletes one batch too many",
         "engine/upkeep/retention.py",
-        "before, before_bytes = kept.base_offset,",
-        "before, before_bytes = Offset(kept.last_offset + 1),",
+        "before, before_bytes = kept.base_offset, _start_bytes(kept)",
+        "before, before_bytes = Offset(kept.last_offset + 1), kept.end_bytes",
     ),
     Mutant(
         "the collector deletes the data blobs of the next page",

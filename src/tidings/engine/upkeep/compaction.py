@@ -12,7 +12,8 @@ stops.
         aborted, if it has no key, or if it has no value and `delete.retention.ms` have passed since
         its first compaction;
     P9  new records enter an extent only after all older ones were compared with them. So when a
-        tombstone is removed, no older record of its key is left.
+        tombstone is removed, no older record of its key is left. A batch that cannot be decoded may
+        have any key, so all tombstones after it are kept.
 """
 
 import asyncio
@@ -58,6 +59,8 @@ class Left(NamedTuple):
 
     data: bytes
     max_timestamp_ms: int
+    is_opaque: bool = False
+    """Whether the batch survives only because it cannot be decoded."""
 
 
 class Expiry(NamedTuple):
@@ -66,6 +69,8 @@ class Expiry(NamedTuple):
     now_ms: int
     retention_ms: int
     """How long tombstones are retained after their first compaction."""
+    is_suspended: bool = False
+    """Whether expired tombstones are kept too."""
 
 
 class BatchFormat(Protocol):
@@ -73,6 +78,9 @@ class BatchFormat(Protocol):
 
     def is_intact(self, data: bytes | memoryview) -> bool:
         """Verify a batch by its own checksum. Below format level 9, the index has none."""
+
+    def is_empty(self, data: bytes) -> bool:
+        """Whether a batch has no records."""
 
     def transaction_of(self, data: bytes) -> int:
         """Return the producer id of a transactional batch, or -1 for any other batch."""
@@ -107,7 +115,7 @@ class CompactionPlan(msgspec.Struct, frozen=True):
     """The offset after the last batch to compact."""
     aborted: Sequence[AbortedTransaction]
     expiry: Expiry | None
-    """When tombstones expire. If None, only records of aborted transactions are removed."""
+    """When tombstones expire. If None, only aborted and empty batches are removed."""
     before: Sequence[Extent] = ()
     """The extents that precede the compacted range. They are left unchanged."""
 
@@ -142,7 +150,7 @@ class _Draft(msgspec.Struct):
         """
         entries: list[IndexEntry] = []
         position = 0
-        for batch, (data, max_timestamp_ms) in self.batches:
+        for batch, (data, max_timestamp_ms, _) in self.batches:
             where = place_in_extent(position, data)
             position += len(data)
             highest_ms = max(highest_ms, max_timestamp_ms)
@@ -182,6 +190,7 @@ class Compaction:
         self._lane = lane
         self._format = batch_format
         self._settings = settings
+        self._expiry = plan.expiry
         self._aborted: dict[int, list[AbortedTransaction]] = {}
         for transaction in plan.aborted:
             self._aborted.setdefault(transaction.producer_id, []).append(transaction)
@@ -315,9 +324,18 @@ class Compaction:
     def _left_of(self, batch: RecordBatch) -> Left | None:
         if self._is_aborted(batch):
             return None
-        if self._plan.expiry is None:
-            return Left(batch.data, batch.max_timestamp_ms)
-        return self._format.compact(batch.data, batch.base_offset, self._newest, self._plan.expiry)
+        if self._expiry is None:
+            is_empty = self._format.is_empty(batch.data)
+            return None if is_empty else Left(batch.data, batch.max_timestamp_ms)
+        left = self._format.compact(batch.data, batch.base_offset, self._newest, self._expiry)
+        if left is None:
+            return None
+        if left.is_opaque:
+            self._expiry = self._expiry._replace(is_suspended=True)
+        if left.max_timestamp_ms < 0:
+            # Records without a timestamp age from their append, as they did before compaction.
+            return left._replace(max_timestamp_ms=batch.appended_ms)
+        return left
 
     def _is_aborted(self, batch: RecordBatch) -> bool:
         """Whether a batch belongs to a transaction that was aborted."""

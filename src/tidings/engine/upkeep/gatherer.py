@@ -5,16 +5,16 @@ retention would pin thousands of pages, each with a blob and an item in every ch
 many of a partition's sections are in sparse pages, their records are moved into one extent. Then
 the pages are released, as after a compaction.
 
-All records are kept, with their offsets, except those of aborted transactions (P7). Gathered
-extents are identified by the lane that wrote them (`core.extents.GATHERED`), so that if compaction
-is enabled later, it starts at the beginning of the topic.
+All records are kept, with their offsets, except those of aborted transactions (P7). Empty batches
+become gaps. Gathered extents are identified by the lane that wrote them (`core.extents.GATHERED`),
+so that if compaction is enabled later, it starts at the beginning of the topic.
 """
 
 from itertools import takewhile
 
 from tidings.core.extents import Extent, end_of
 from tidings.core.levels import EXACT_LEVEL
-from tidings.core.pages import SectionRef
+from tidings.core.pages import IndexEnd, SectionRef
 from tidings.core.partition import Partition
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
@@ -95,12 +95,21 @@ class Gatherer:
 
     async def _gather(self, name: TopicPartition) -> None:
         state = self._journal.state
-        topic, partition = state.topics.get(name.topic), state.partitions.get(name)
+        partition = state.partitions.get(name)
         tree = self._sparse_tree(partition) if partition else None
-        if topic is None or partition is None or tree is None:
-            return
-        assert self._format is not None, "gathering requires a batch format"
-        joined = _joined(partition.extents, tree.end_bytes - _end_bytes(partition))
+        if name.topic in state.topics and tree is not None:
+            assert self._format is not None, "gathering requires a batch format"
+            await self.gather(name, tree, self._format)
+
+    async def gather(self, name: TopicPartition, last: IndexEnd, batch_format: BatchFormat) -> None:
+        """Move a partition's records into extents, up to and including those of `last`.
+
+        Raises:
+            Unavailable, OffsetOutOfRange, Corrupt: See `Compaction.run`.
+        """
+        state = self._journal.state
+        topic, partition = state.topics[name.topic], state.partitions[name]
+        joined = _joined(partition.extents, last.end_bytes - _end_bytes(partition))
         before = partition.extents[: len(partition.extents) - len(joined)]
         plan = CompactionPlan(
             name,
@@ -108,12 +117,12 @@ class Gatherer:
             joined,
             start_offset=max(partition.log_start_offset, end_of(before)),
             dirty_offset=partition.compacted_offset,
-            end_offset=Offset(tree.last_offset + 1),
+            end_offset=Offset(last.last_offset + 1),
             aborted=list(partition.isolation.aborted),
             expiry=None,
             before=before,
         )
-        await Compaction(plan, self._reader, self._lane, self._format, self._settings).run()
+        await Compaction(plan, self._reader, self._lane, batch_format, self._settings).run()
 
 
 def _end_bytes(partition: Partition) -> int:

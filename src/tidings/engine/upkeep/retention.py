@@ -8,6 +8,9 @@ Topics whose `cleanup.policy` does not include `delete` keep everything.
 Deletion stops at the first unexpired batch. Each round scans all partitions, and deletes all
 expired records of a partition at once. The `collector` frees their space later.
 
+The log start offset moves to the end of the last expired batch, and not across a gap that follows
+it. A consumer whose position is in that gap has lost nothing, and must not be out of range.
+
 The first round runs early, for short-lived programs. It applies only the limits that a topic sets
 itself, so that opening old data with different defaults does not delete it immediately.
 """
@@ -33,6 +36,9 @@ from tidings.ports import Clock
 from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
+
+EMPTY_BATCH_BYTES = 61
+"""The size of a Kafka batch without records."""
 
 
 class Retention:
@@ -97,14 +103,30 @@ class Retention:
                 return
 
     async def _plan(self, name: TopicPartition) -> DeleteRecords | None:
-        """Return an operation that deletes the expired records of a partition, if any."""
+        deletion = await self.find_expired(name, applies_defaults=self.has_looked.is_set())
+        held = self.hold(name) if deletion else None
+        if deletion is None or held is None or held >= deletion.before_offset:
+            return deletion
+        if held <= self._journal.state.log_start_offset(name):
+            return None
+        held_bytes = await self._reader.bytes_before(name, held)
+        return DeleteRecords(name, held, held_bytes, deletion.topic_id)
+
+    async def find_expired(
+        self, name: TopicPartition, *, applies_defaults: bool = True
+    ) -> DeleteRecords | None:
+        """Return an operation that deletes the expired records of a partition, if any.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Corrupt: See `Reader.fetch`.
+        """
         topic = self._journal.state.topics.get(name.topic)
         partition = self._journal.state.partitions.get(name)
         if topic is None or partition is None or not partition.size_bytes:
             return None
         config = self._topic_defaults.resolve(topic.configs)
         retention_ms, retention_bytes = config.retention_ms, config.retention_bytes
-        if not self.has_looked.is_set():
+        if not applies_defaults:
             retention_ms = retention_ms if "retention.ms" in topic.configs else UNLIMITED
             retention_bytes = retention_bytes if "retention.bytes" in topic.configs else UNLIMITED
         if not config.deletes or (retention_ms < 0 and retention_bytes < 0):
@@ -121,13 +143,33 @@ class Retention:
         )
         kept = await self._reader.first(name, start, before, due.may_keep, due.keeps)
         if kept is not None:
-            before, before_bytes = kept.base_offset, kept.end_bytes - kept.where.size_bytes
-        held = self.hold(name)
-        if held is not None and held < before:
-            before, before_bytes = held, await self._reader.bytes_before(name, held)
-        if before <= start:
-            return None
-        return DeleteRecords(name, before, before_bytes, topic.topic_id)
+            before, before_bytes = kept.base_offset, _start_bytes(kept)
+        while before > start:
+            last = await self._batch_ending_at(name, start, before_bytes)
+            if last is None or last.last_offset >= before:
+                break
+            if not due.is_recent_gap(last):
+                return DeleteRecords(
+                    name, Offset(last.last_offset + 1), last.end_bytes, topic.topic_id
+                )
+            before, before_bytes = last.base_offset, _start_bytes(last)
+        return None
+
+    async def _batch_ending_at(
+        self, name: TopicPartition, start: Offset, end_bytes: int
+    ) -> IndexEntry | None:
+        """Return the first batch from `start` on that reaches a byte position.
+
+        Unlike offsets, byte positions have no gaps. A concurrent compaction can only raise them.
+        """
+        entries = await self._reader.find(
+            name, lambda part: part.last_offset >= start and part.end_bytes >= end_bytes
+        )
+        return entries[0] if entries else None
+
+
+def _start_bytes(entry: IndexEntry) -> int:
+    return entry.end_bytes - entry.where.size_bytes
 
 
 def _log_deletions(deletions: Sequence[DeleteRecords]) -> None:
@@ -156,3 +198,11 @@ class _Due(msgspec.Struct, frozen=True):
     def keeps(self, entry: IndexEntry) -> bool:
         """Whether such a batch is kept. The highest timestamp so far may be a deleted batch's."""
         return entry.max_timestamp_ms >= self.before_ms
+
+    def is_recent_gap(self, entry: IndexEntry) -> bool:
+        """Whether a batch only stands for a gap, and was appended within the retention time.
+
+        Compaction leaves such batches without a timestamp, and a copy from Kafka with timestamp 0.
+        """
+        is_filler = entry.max_timestamp_ms == 0 and entry.where.size_bytes == EMPTY_BATCH_BYTES
+        return (is_filler or entry.max_timestamp_ms < 0) and entry.appended_ms >= self.before_ms

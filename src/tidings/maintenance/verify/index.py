@@ -27,7 +27,8 @@ from tidings.core.table_documents import committed_files, reserved_files, verify
 from tidings.engine.read.index_pages import BlobReader, Document, IndexPages, blob_of
 from tidings.engine.read.record_bytes import IsIntact, inline_data, verify_batches
 from tidings.errors import Corrupt
-from tidings.maintenance.verify.report import LostRange, Report
+from tidings.maintenance.verify.report import OVERSIZED, LostRange, Report
+from tidings.protocol.batches.compression import TooManyBytes
 from tidings.types import Offset, Slot, TopicPartition
 
 ForEach = Callable[[Sequence[str], Callable[[str], Awaitable[None]]], Awaitable[None]]
@@ -38,7 +39,10 @@ class Checks(NamedTuple):
     """What the caller contributes to a verification. The defaults suit opaque records."""
 
     find_malformed: Callable[[bytes], str] = lambda _: ""
-    """Describes why a batch is malformed, or returns an empty string if it is valid."""
+    """Describes why a batch is malformed, or returns an empty string if it is valid.
+
+    It raises `TooManyBytes` if it cannot tell.
+    """
     is_intact: IsIntact | None = None
     """Verifies the batches whose index entries have no checksum."""
     show_progress: Callable[[str, int, int], None] = lambda *_: None
@@ -136,7 +140,11 @@ class IndexWalk:
         self._report.partition_count = len(state.partitions)
         for name, partition in state.partitions.items():
             for first, last, problem in self._lost(name, partition):
-                self._report.lose(name, max(first, partition.log_start_offset), last, problem)
+                start = max(first, partition.log_start_offset)
+                if problem == OVERSIZED:
+                    self._report.oversized.setdefault(name, []).append((start, last))
+                else:
+                    self._report.lose(name, start, last, problem)
 
     async def _restore(self) -> State:
         """Return the state of the newest checkpoint, or the initial state if there is none."""
@@ -265,13 +273,17 @@ class IndexWalk:
                     self._check_records(where, data)
             except Corrupt as error:
                 self._problems[where] = str(error)
-        if blob is not None and not any(where in self._problems for where in batches):
+        problems = (self._problems.get(where, OVERSIZED) for where in batches)
+        if blob is not None and all(problem == OVERSIZED for problem in problems):
             self.sound_blobs[name] = None
 
     def _check_records(self, where: InEntry | InBlob, data: bytes) -> None:
         """Check the records of a batch whose stored bytes are intact."""
-        if malformed := self._checks.find_malformed(data):
-            self._problems[where] = f"their producer sent a malformed batch: {malformed}"
+        try:
+            if malformed := self._checks.find_malformed(data):
+                self._problems[where] = f"their producer sent a malformed batch: {malformed}"
+        except TooManyBytes:
+            self._problems[where] = OVERSIZED
 
     async def _check_tables(self, state: State) -> None:
         """Check the files of Iceberg tables."""

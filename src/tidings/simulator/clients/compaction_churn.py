@@ -3,6 +3,9 @@
 Some records are written in transactions, and some of those are aborted. While the topic is
 compacted, each node reads it from the beginning as a `read_committed` consumer does. These reads
 are checked at the end (A11).
+
+The topic also has the gaps of a copy from Kafka: empty batches, and batches that begin long before
+their first record. No record ever expires, so only a client may move the log start offset.
 """
 
 import asyncio
@@ -17,6 +20,7 @@ from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, OffsetOutOfRange, TidingsError
+from tidings.protocol.batches.gaps import empty_batch, rebased
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, decode_batch, encode_batch
 from tidings.simulator.clients.linger_churn import draw_blob_linger_ms
@@ -34,13 +38,17 @@ from tidings.topics.transactions.transaction_coordinator import TransactionCoord
 from tidings.types import Offset, TopicPartition
 
 CONFIGS: Final = {
-    "cleanup.policy": "compact",
+    "cleanup.policy": "compact,delete",
+    "retention.ms": str(30 * 86_400_000),
     "min.cleanable.dirty.ratio": "0.2",
     "segment.ms": "1",
     "delete.retention.ms": str(DELETE_RETENTION_MS),
 }
 
 KEYS: Final = [b"%d" % number for number in range(12)]
+
+GAPS: Final = (1, 5_000, 2**31 - 10)
+"""The sizes of gaps, in offsets."""
 
 COMPACTION_CHURNERS: Final = 4
 """Concurrent clients per node. Each has one operation in flight."""
@@ -91,6 +99,7 @@ def draw_compaction(seed: int) -> Plan:
     plan.settings = replace(
         Settings(),
         compaction_interval_s=0.05,
+        retention_interval_s=0.1,
         compaction_keys_max=rng.choice((3, 1000)),
         extent_batches_max=rng.choice((1, 2, 1000)),
         collect_pages_max=1,
@@ -127,7 +136,10 @@ async def _operate(world: NodeWorld, node: EngineNode, log: Log, rng: Random) ->
         await read_compacted(world, log)
     elif chosen < 0.987:
         start, end = log.state.log_start_offset(name), log.state.end_offset(name)
-        await log.delete_records(name, Offset(rng.randint(start, end)))
+        before, topic_id = rng.randint(start, end), log.state.topics[COMPACTED].topic_id
+        requested = world.auditor.requested_starts
+        requested[topic_id] = max(before, requested.get(topic_id, 0))
+        await log.delete_records(name, Offset(before), topic_id=topic_id)
     else:
         # A compaction that is in progress must not affect the recreated topic.
         await log.delete_topic(COMPACTED)
@@ -140,15 +152,24 @@ def _draw_batch(rng: Random, producer: tuple[int, int, int] = NO_PRODUCER) -> tu
     """Return a random batch and its record count."""
     values = (None, b"%d" % rng.getrandbits(20), b"%d" % rng.getrandbits(20))
     records = [
-        RecordFields(0, rng.choice(KEYS), rng.choice(values), ()) for _ in range(rng.randint(1, 3))
+        RecordFields(-1, rng.choice(KEYS), rng.choice(values), ()) for _ in range(rng.randint(1, 3))
     ]
     flags = 0 if producer == NO_PRODUCER else TRANSACTIONAL
     return encode_batch(records, Compression.NONE, producer, flags), len(records)
 
 
 async def _append(log: Log, name: TopicPartition, rng: Random) -> None:
-    drawn = [_draw_batch(rng) for _ in range(rng.randint(1, 4))]
-    await log.append_all([NewBatch(name, data, count) for data, count in drawn])
+    await log.append_all([_draw_append(name, rng) for _ in range(rng.randint(1, 4))])
+
+
+def _draw_append(name: TopicPartition, rng: Random) -> NewBatch:
+    """Return an ordinary batch, or one with a gap as `tidings copy` stores it."""
+    (data, count), gap, chosen = _draw_batch(rng), rng.choice(GAPS), rng.random()
+    if chosen < 0.1:
+        return NewBatch(name, empty_batch(gap), gap, max_timestamp_ms=0)
+    if chosen < 0.2:
+        return NewBatch(name, rebased(data, gap), gap + count)
+    return NewBatch(name, data, count)
 
 
 async def _append_in_transaction(
@@ -180,6 +201,8 @@ async def read_compacted(world: NodeWorld, log: Log) -> None:
     clocks_jump = "clock-jump" in world.plan.intervals_s
     began_ms = None if clocks_jump else SimClock(asyncio.get_running_loop().time).now_ms()
     offset = start = partition.log_start_offset
+    requested = world.auditor.requested_starts.get(topic.topic_id, 0)
+    assert start <= requested, f"A11: the topic starts at {start}, although nothing has expired"
     records: list[KeyedRecord] = []
     while offset < log.state.stable_offset(name):
         batches = await log.fetch(name, offset, FETCH_BYTES_MAX)

@@ -16,7 +16,7 @@ A9  the committed records of a read-process-write loop appear exactly once, in a
         partitions, together with its committed offset;
 A10  a conditional change happens only if its condition holds;
 A11  a reader of a compacted topic gets the latest committed record of each key, or sees that it was
-        removed, and nothing that was aborted;
+        removed, and nothing that was aborted. A gap does not move the log start offset;
 A12  a record that a producer reports as delivered is in the log exactly once, unless its
         transaction was aborted. Clients also infer delivery from the success of a later batch;
 A13  the records of one producer and partition are stored in the order in which they were sent, and
@@ -61,6 +61,8 @@ class Auditor:
         self._folded: dict[Slot, tuple[bytes, list[Applied]]] = {}
         # The reads of the topic of `compaction_churn`.
         self.read_compacted: list[CompactedRead] = []
+        # By topic id: the highest offset before which a client asked to delete its records.
+        self.requested_starts: dict[bytes, int] = {}
 
     def watch(self, node_id: str, log: Log) -> None:
         """Check every entry that this log folds (A1)."""
