@@ -31,6 +31,7 @@ from tidings.trouble.history import Event, save_events
 from tidings.trouble.planning.plan import BASELINE, Plan, read_plan
 from tidings.trouble.runs.search import Run, plans_after
 from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.task import Task
 
 PAGE = Path(__file__).with_name("README.md")
@@ -98,7 +99,7 @@ class Series(NamedTuple):
         return f"**alarm** in {len(failed)} of {len(outcomes)} runs: {failures}"
 
 
-def task_of_arguments(arguments: list[str]) -> Task:
+def task_of_arguments(arguments: list[str]) -> tuple[Task, Resources]:
     """Return the task that `tidings trouble` builds from its arguments."""
     values = trouble.make_context("trouble", arguments).params
     promised = PromiseOptions(*map(values.pop, PromiseOptions._fields))
@@ -110,9 +111,9 @@ def task_of_arguments(arguments: list[str]) -> Task:
     return task_of(promised=promised, files=files, faults=faults, results=results, **values)
 
 
-def runner_of(task: Task, kafka: RunningBroker) -> Runner:
+def runner_of(task: Task, resources: Resources, kafka: RunningBroker) -> Runner:
     """Return a runner that runs a task as `tidings trouble` does."""
-    runner = CommandRunner(task, kafka.thread)
+    runner = CommandRunner(task, resources, kafka.thread)
 
     def run_plan(plan: Plan) -> Run[Details]:
         run = runner.run(plan)

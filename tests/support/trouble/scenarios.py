@@ -37,9 +37,10 @@ from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import promise
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.commands import CommandRunner
-from tidings.trouble.supervision.task import Task
+from tidings.trouble.supervision.inputs.records import RecordInput
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.task import Application, Task
 
 SERVICE = """
 import os, signal
@@ -316,12 +317,12 @@ def _restart_with_tidings(name: str) -> Callable[[RunningBroker], object]:
         with forced(kind_named(name)), tempfile.TemporaryDirectory() as folder:
             application = Application(
                 [sys.executable, "-c", SERVICE],
-                inputs=[Input("orders", [NewRecord(order, order) for order in ORDERS])],
                 is_restarted=True,
                 time_limit_s=TIMEOUT_S,
             )
-            task = Task(application, Path(folder), promise("orders", "invoices"))
-            assert len(CommandRunner(task, kafka.thread).run(Plan(1)).events) == 1
+            orders = RecordInput(topics=[Input("orders", [NewRecord(o, o) for o in ORDERS])])
+            task = Task(application, Path(folder), promise("orders", "invoices"), input=orders)
+            assert len(CommandRunner(task, Resources(), kafka.thread).run(Plan(1)).events) == 1
         return _invoices(kafka)
 
     return run

@@ -25,7 +25,8 @@ from tidings.trouble.compose import stack as compose_stack
 from tidings.trouble.compose import survey
 from tidings.trouble.compose.engine import docker
 from tidings.trouble.compose.sandbox import Sandbox
-from tidings.trouble.supervision import phases, request_phase
+from tidings.trouble.supervision import phases
+from tidings.trouble.supervision.inputs import requests as request_input
 
 pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="mounts /usr")]
 
@@ -78,7 +79,7 @@ def container(*command: str, volumes=(), **settings) -> dict:
 def search(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(survey, "SETTLING_S", 1)
-    monkeypatch.setattr(request_phase, "FIRST_WARM_UP_S", 0)
+    monkeypatch.setattr(request_input, "FIRST_WARM_UP_S", 0)
     monkeypatch.setattr(phases, "SETTLE_S", 2)
     monkeypatch.setattr(compose_stack, "SNAPSHOT_S", 0)
     Path("orders").write_text("".join(f"order-{number}\n" for number in range(4)))

@@ -7,17 +7,20 @@ import pytest
 from tidings.trouble.history import Event, What
 from tidings.trouble.history.outputs import SENT_REQUESTS
 from tidings.trouble.runs.idle_detection import longest_pause_s
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.deployment import FIRST_FETCH_WAIT_S, Deployment
 from tidings.trouble.supervision.fatal_errors import FatalErrors
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.services import Service
+from tidings.trouble.supervision.task import Application
 
 
 @pytest.mark.parametrize("is_listening", [False, True])
 def test_slow_service_that_listens_is_awaited_only_briefly_as_a_consumer(is_listening) -> None:
     service, thread = Service("api", Mock(), start_s=100, is_listening=lambda: is_listening), Mock()
     thread.trouble.cluster.instances.has_fetched.return_value = False
-    deployment = Deployment(Application((), services=[service]), thread, Mock(), Mock(), Mock())
+    run = RunContext(thread, Application(()), resources=Resources(services=[service]))
+    deployment = Deployment(run, Mock(), Mock(), Mock())
     deployment.now_s = Mock(return_value=0)
     deployment.start(0)
     for now_s in (100, 101 + FIRST_FETCH_WAIT_S):

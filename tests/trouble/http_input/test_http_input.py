@@ -27,8 +27,9 @@ from tidings.trouble.history import Recorder
 from tidings.trouble.http_input.listeners import Forwarding, Listeners
 from tidings.trouble.http_input.sender import Sender, accepted_writes
 from tidings.trouble.http_input.variables import read_requests
-from tidings.trouble.supervision import phases, request_phase
-from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision import phases
+from tidings.trouble.supervision.inputs import requests as request_input
+from tidings.trouble.supervision.learned import Learned
 
 PAGE = (ROOT / "docs/reference/request-files.md").read_text()
 
@@ -36,8 +37,8 @@ PAGE = (ROOT / "docs/reference/request-files.md").read_text()
 @pytest.fixture(autouse=True)
 def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     shorten_runs(monkeypatch, tmp_path)
-    monkeypatch.setattr(request_phase, "WARM_UP_S", 0)
-    monkeypatch.setattr(request_phase, "FIRST_WARM_UP_S", 0.5)
+    monkeypatch.setattr(request_input, "WARM_UP_S", 0)
+    monkeypatch.setattr(request_input, "FIRST_WARM_UP_S", 0.5)
 
 
 @pytest.fixture
@@ -131,9 +132,11 @@ def test_file_from_intellij_has_json_paths_split_queries_and_random_words() -> N
 
 
 def test_each_start_has_a_warm_up_before_the_next_request() -> None:
-    times_s, stack = [0, 1, 1.4, 1.5, 9, 9.5], Mock(is_ready=iter([False, *[True] * 5]).__next__)
-    deployment = Mock(now_s=iter(times_s).__next__)
-    phase = request_phase.RequestPhase(Application((), stack=stack), Mock(), deployment, None)
+    times_s, has_started = [0, 1, 1.4, 1.5, 9, 9.5], iter([False, *[True] * 5]).__next__
+    recipient = Mock(
+        now_s=iter(times_s).__next__, has_started=has_started, learned=Learned(), selection=()
+    )
+    phase = request_input.RequestDelivery((), recipient)
     assert [time_s for time_s in times_s if phase.is_serving()] == [1.5, 9.5]
 
 

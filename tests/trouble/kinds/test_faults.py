@@ -176,7 +176,9 @@ BAD_RECORDS = {"malformed input", "null input"}
 )
 def test_new_faults_need_an_option_except_in_the_short_form(options, excluded, tmp_path) -> None:
     (tmp_path / "orders").write_text("1\n")
-    task = task_of_arguments([f"--input={tmp_path}/orders", f"--output={tmp_path}", *options, "a"])
+    task, _ = task_of_arguments(
+        [f"--input={tmp_path}/orders", f"--output={tmp_path}", *options, "a"]
+    )
     assert task.scope.excluded_kinds == excluded
 
 

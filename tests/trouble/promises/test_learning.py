@@ -10,8 +10,7 @@ from tests.support.trouble.histories import SHORT_FORM, History
 from tidings.errors import InvalidRequest
 from tidings.trouble.history import Content, Event, What
 from tidings.trouble.history.events import BAD_RECORD_HEADER
-from tidings.trouble.history.http_requests import request_events
-from tidings.trouble.history.outputs import SENT_REQUESTS
+from tidings.trouble.history.outputs import SENT_REQUESTS, request_events
 from tidings.trouble.promises import (
     Promise,
     Verdict,

@@ -24,7 +24,8 @@ from tidings.trouble.cluster.moments import At
 from tidings.trouble.environment import REGISTRY_VARIABLES
 from tidings.trouble.kinds import excluded_kinds
 from tidings.trouble.runs import idle_detection, search
-from tidings.trouble.supervision import commands, input_command, phases
+from tidings.trouble.supervision import commands, phases
+from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.shell import Shell
 
 pytestmark = pytest.mark.real
@@ -245,4 +246,5 @@ def test_failure_is_saved_before_it_is_shrunk(monkeypatch) -> None:
     [([], 0), (["--outage=3"], 3), (["--only=outage"], 12), (["--source=a", "--sink=b"], 12)],
 )
 def test_suite_gets_outages_only_on_request(options: list[str], outage_s: float) -> None:
-    assert task_of_arguments([*options, "--output=runs", "true"]).scope.outage_s == outage_s
+    task, _ = task_of_arguments([*options, "--output=runs", "true"])
+    assert task.scope.outage_s == outage_s

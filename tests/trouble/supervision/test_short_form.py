@@ -165,7 +165,8 @@ def test_baselines_skip_generated_ids() -> None:
 )
 def test_only_a_json_document_is_sent_by_items_instead_of_lines(name, text, values) -> None:
     Path(name).write_text(text)
-    (source,) = task_of_arguments([f"--input={name}", "--output=runs", "true"]).application.inputs
+    task, _ = task_of_arguments([f"--input={name}", "--output=runs", "true"])
+    (source,) = task.input.topics
     assert [b"".join(record.value.split()) for record in source.records] == values
 
 

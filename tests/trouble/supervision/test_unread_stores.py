@@ -12,19 +12,22 @@ from tidings.testing import broker
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.scope import UNLIMITED
 from tidings.trouble.history import Recorder, What
-from tidings.trouble.promises.change_events import without_log_position
 from tidings.trouble.promises.habits import stuck_topics
+from tidings.trouble.promises.results import without_log_position
 from tidings.trouble.relays.addresses import HOST, read_dependency
 from tidings.trouble.relays.relay import Relay
-from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.run_context import RunContext
+from tidings.trouble.supervision.task import Application
 from tidings.trouble.supervision.wiring import Wiring
 
 HTTP2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 
 def unread_stores(relay, databases=()) -> dict[str, str]:
-    application = Application(["billing"], stack=Mock(unread_stores={}))
-    wiring = Wiring(application, Mock(), HOST, databases, needs_use=False)
+    resources = Resources(stack=Mock(unread_stores={}))
+    run = RunContext(Mock(), Application(["billing"]), resources=resources, databases=databases)
+    wiring = Wiring(run, HOST)
     wiring.relays.append(relay)
     return wiring.unread_stores()
 
@@ -83,7 +86,7 @@ def test_database_that_a_service_on_the_host_never_reached_is_a_doubt(connection
 def test_schema_that_is_incomplete_after_the_start_is_a_doubt(error, is_doubt) -> None:
     thread, databases = Mock(trouble=Mock(events=())), [Mock(relay_variable="DB", has_changed=True)]
     gate = Mock(database_error='relation "migrations" does not exist')
-    wiring = Wiring(Application(["billing"]), thread, HOST, databases, needs_use=False)
+    wiring = Wiring(RunContext(thread, Application(["billing"]), databases=databases), HOST)
     wiring.relays.append(Mock(dependency=Mock(variable="DB"), unread_requests="", gate=gate))
     wiring.note_first_request()
     gate.database_error = error or gate.database_error

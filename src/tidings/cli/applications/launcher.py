@@ -16,6 +16,7 @@ from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 
 if TYPE_CHECKING:
+    from tidings.trouble.supervision.resources import Resources
     from tidings.trouble.supervision.task import Task
 
 _EXIT_SIGNALS = [getattr(signal, name) for name in ("SIGTERM", "SIGHUP") if hasattr(signal, name)]
@@ -44,7 +45,9 @@ class System(Protocol):
             InvalidRequest: That cannot be ensured.
         """
 
-    def under_trouble(self, thread: BrokerThread, task: "Task") -> "Task":
+    def under_trouble(
+        self, thread: BrokerThread, task: "Task", resources: "Resources"
+    ) -> "tuple[Task, Resources]":
         """Return a task whose application has the services and their dependencies.
 
         Raises:

@@ -6,6 +6,7 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import IO
@@ -16,6 +17,7 @@ from tidings.kafka_config.files import read_text
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service, labelled
 from tidings.trouble.supervision.shell import SHELL, Shell
 from tidings.trouble.supervision.task import Task
@@ -84,15 +86,16 @@ class Procfile:
         del variables
         return start()
 
-    def under_trouble(self, thread: BrokerThread, task: Task) -> Task:
+    def under_trouble(
+        self, thread: BrokerThread, task: Task, resources: Resources
+    ) -> tuple[Task, Resources]:
         """See `System`."""
         del thread
         services = list(self._services(task.application.instance_count))
-        setup = " && ".join(f"({line}\n)" for line in (self._release, task.setup) if line)
-        return task._replace(
-            application=task.application._replace(services=services),
-            setup=setup if self._release else task.setup,
-        )
+        if self._release:
+            lines = filter(None, (self._release, task.setup))
+            task = task._replace(setup=" && ".join(f"({line}\n)" for line in lines))
+        return task, replace(resources, services=services)
 
     def _services(self, instance_count: int) -> Iterator[Service]:
         base = os.environ.get("PORT", "")

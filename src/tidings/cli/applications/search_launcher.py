@@ -8,6 +8,7 @@ import os
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import IO
@@ -33,6 +34,7 @@ from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.real_broker import TEST_SETTINGS
 from tidings.trouble.environment import BROKER_VARIABLES, SPRING_REFERENCES
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service
 from tidings.trouble.supervision.task import Task
 
@@ -88,9 +90,11 @@ def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
 
 @contextmanager
 def launched_search(
-    task: Task, *, broker_count: int, port: int, partitions: int | None
-) -> Iterator[tuple[Task, Sequence[BrokerThread]]]:
-    """Run the brokers of a search until the block ends; yield them, and the task with its services.
+    task: Task, resources: Resources, *, broker_count: int, port: int, partitions: int | None
+) -> Iterator[tuple[Task, Resources, Sequence[BrokerThread]]]:
+    """Run the brokers of a search until the block ends.
+
+    Yields the task and the resources, completed by a compose file or a Procfile, and the brokers.
 
     Raises:
         UsageError, InvalidRequest: The options are invalid, or a service has failed to start.
@@ -99,13 +103,14 @@ def launched_search(
     options, command = chosen_system(context), task.application.command
     if options.option and (port or broker_count > 1):
         raise click.UsageError(f"{options.option} cannot be combined with --port or --jobs.")
-    if options.compose and (task.application.dependencies or task.databases):
+    if options.compose and (task.application.dependencies or resources.databases):
         raise click.UsageError(
             "--compose finds the dependencies itself: omit --relay and --database."
         )
     if options.option and not (command or task.promise):
         raise click.UsageError(f"{options.option} needs --input, or a COMMAND that runs tests.")
-    words = [f"--port={port}"] * bool(port) + [f"--partitions={partitions}"] * bool(partitions)
+    given = {"port": port, "partitions": partitions}
+    words = [f"--{name}={value}" for name, value in given.items() if value]
     broker = _described_broker([*words, *context.meta[_BROKER_WORDS]])
     if task.promise is None:
         broker.declare(task.topics)  # A suite may reset the broker.
@@ -122,11 +127,11 @@ def launched_search(
         launched(broker, options, count=broker_count, has_trouble=True) as (threads, system),
     ):
         if system is not None:
-            task = _with_services(task, system, threads[0])
+            task, resources = _with_services(task, resources, system, threads[0])
         # A compose file's services have shown that they connect.
         remedies = "--variable" if options.option else "--variable, --port and --compose"
         with nullcontext() if options.compose else _notice_of_silence(threads, remedies):
-            yield task, threads
+            yield task, resources, threads
 
 
 def _described_broker(words: list[str]) -> TemporaryBroker:
@@ -144,28 +149,29 @@ def _described_broker(words: list[str]) -> TemporaryBroker:
         os.environ.update(hidden)
 
 
-def _with_services(task: Task, system: System, thread: BrokerThread) -> Task:
-    task = system.under_trouble(thread, task)
+def _with_services(
+    task: Task, resources: Resources, system: System, thread: BrokerThread
+) -> tuple[Task, Resources]:
+    task, resources = system.under_trouble(thread, task, resources)
     application = task.application
-    services = list(application.services)
+    services = list(resources.services)
     if application.command:
 
         def start(variables: Mapping[str, str], output: IO[bytes]) -> Process:
             return system.launch(
-                partial(Process, task.application.command, variables, output), variables
+                partial(Process, application.command, variables, output), variables
             )
 
         def may_start() -> bool:
-            return application.stack is None or application.stack.is_ready()
+            return resources.stack is None or resources.stack.is_ready()
 
         services.append(Service("the command", start, may_start, is_suite=True, is_consumer=False))
-    application = application._replace(
-        services=services,
-        instance_count=len(services),
-        # Scaling out would start the services one after the other.
-        inputs=[source._replace(may_scale=False) for source in application.inputs],
+    # Scaling out would start the services one after the other.
+    topics = [source._replace(may_scale=False) for source in task.input.topics]
+    task = task._replace(input=task.input.with_topics(topics))
+    return task.with_application(instance_count=len(services)), replace(
+        resources, services=services
     )
-    return task._replace(application=application)
 
 
 @contextmanager

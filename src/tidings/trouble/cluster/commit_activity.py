@@ -29,12 +29,15 @@ class CommitActivity:
         offsets: object = field(request.body, "topics", None) if is_counted else None
         if offsets is not None:
             is_counted = offsets not in self._recent
-            self._recent.extend([offsets] * is_counted)
-        self._arrived_count += is_counted
+            if is_counted:
+                self._recent.append(offsets)
+        if is_counted:
+            self._arrived_count += 1
         try:
             yield
         finally:
-            self.finished_count += is_counted
+            if is_counted:
+                self.finished_count += 1
 
     @property
     def is_in_progress(self) -> bool:

@@ -140,6 +140,21 @@ class Cluster:
         task.add_done_callback(finish)
         return member
 
+    def begin_supervision(
+        self,
+        interrupt: Interrupt | None,
+        announce: Callable[[str], None] | None,
+        *,
+        may_commit_early: bool,
+    ) -> None:
+        """Let trouble interrupt the application's processes, and write events to their log."""
+        self.interrupt, self.announce = interrupt, announce
+        self.commits.may_be_early = may_commit_early
+
+    def end_supervision(self) -> None:
+        """Leave the processes and their log alone from now on."""
+        self.interrupt = self.announce = None
+
     def interrupt_now(self, how: Interruption, instance: int) -> None:
         """Interrupt an instance, unless the run is about to end."""
         if self.interrupt is not None:

@@ -112,7 +112,8 @@ class DatabaseServer(NamedTuple):
     def url(self, database: str) -> str:
         """Return the URL of a database, with the login."""
         login = f"{quote(self.user, safe='')}:{quote(self.password, safe='')}@"
-        login *= bool(self.user or self.password)
+        if not (self.user or self.password):
+            login = ""
         return f"{self.protocol}://{login}{HOST}:{self.port}/{quote(database, safe='')}"
 
     def databases(self) -> list[str]:
@@ -142,7 +143,7 @@ def login_of(protocol: str, variable: Callable[[str], str], command: str) -> tup
         prefixes = "MONGO_INITDB_ROOT", "MONGODB_INITDB_ROOT", "MONGODB_ROOT"
         password = first(*(f"{prefix}_PASSWORD" for prefix in prefixes))
         user = first(*(f"{prefix}_USERNAME" for prefix in prefixes), "MONGODB_ROOT_USER")
-        return (user or "root") * bool(password), password
+        return (user or "root") if password else "", password
     if protocol == POSTGRESQL:
         if password := first("POSTGRESQL_POSTGRES_PASSWORD"):
             return "postgres", password

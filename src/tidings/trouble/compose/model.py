@@ -118,7 +118,7 @@ class Definition:
 def variable_for(definition: Definition, port: int) -> str:
     """Return the variable in which commands find a service's port, such as DB_5432."""
     name = "".join(c if c.isalnum() else "_" for c in definition.name.upper())
-    return f"{'_' * name[0].isdigit()}{name}_{port}"
+    return f"_{name}_{port}" if name[0].isdigit() else f"{name}_{port}"
 
 
 class Model:

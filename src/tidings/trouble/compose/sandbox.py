@@ -40,7 +40,9 @@ _PYTHON_PATHS = ("/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix/store")
 
 def mount_option(kind: str, source: object, target: str, *, is_read_only: bool = False) -> str:
     """Return the option for a mount. Unlike --volume, it never creates a missing source."""
-    fields = [f"type={kind}", f"source={source}", f"target={target}", *["readonly"] * is_read_only]
+    fields = [f"type={kind}", f"source={source}", f"target={target}"]
+    if is_read_only:
+        fields.append("readonly")
     return "--mount=" + ",".join('"' + field.replace('"', '""') + '"' for field in fields)
 
 
@@ -163,7 +165,7 @@ class Sandbox:
     def create_networks(self, networks: Mapping[str, bool]) -> None:
         """Create networks. Each name has whether the network is internal."""
         for name, is_internal in networks.items():
-            docker("network", "create", self._label, *["--internal"] * is_internal, name)
+            docker("network", "create", self._label, *(["--internal"] if is_internal else []), name)
 
     def create_volumes(self, names: Iterable[str]) -> None:
         """Create volumes, unless they exist."""

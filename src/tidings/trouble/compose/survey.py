@@ -32,7 +32,6 @@ from tidings.trouble.compose.roles import (
 from tidings.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint
-from tidings.trouble.http_input.variables import endpoints
 from tidings.trouble.relays.addresses import HTTP, REDIS
 from tidings.trouble.supervision.task import Task
 
@@ -102,15 +101,12 @@ def take_survey(
             startup.advice = "If a migration has to run first, add it with --setup. "
         behaviors = _observe(project, startup, thread, stores, cache(set_up))
         roles = observed_roles(project.model, declared, behaviors)
-        if task.application.requests:
-            targets = [endpoint for _, endpoint in endpoints(task.application.requests)]
+        if targets := task.input.endpoints:
             changes = roles_for_requests(project.model, roles, behaviors, targets)
             roles |= {name: role for name, role in changes.items() if declared[name] is None}
         notes: list[str] = []
         if task.promise is not None and not task.application.command:
-            has_commands = bool(
-                task.application.input_command or task.application.requests or task.setup
-            )
+            has_commands = bool(task.input.shell_command or task.input.is_direct or task.setup)
             names = generators(project.model, roles, behaviors, has_commands=has_commands)
             growing_inputs = cache(partial(_growing_inputs, thread, task))
             names = names or endless_writers(roles, behaviors, growing_inputs)
@@ -118,7 +114,7 @@ def take_survey(
             notes += _unprompted_records(roles, behaviors, growing_inputs)
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
-            if task.preset.compares_all and roles[name] is Role.DEPENDENCY:
+            if task.is_short_form and roles[name] is Role.DEPENDENCY:
                 compared += _compared(project, container, behaviors[name].ports, notes)
             elif roles[name] is Role.SERVICE:
                 notes += _remarks_on(container.definition, behaviors[name])
@@ -276,7 +272,7 @@ def _growing_inputs(thread: HostedBroker, task: Task) -> list[str]:
     """Return the topics for the user's input to which the running services keep writing."""
     topics = thread.with_log(lambda log: log.topics())
     read = list(filter(thread.trouble.cluster.instances.is_reading, topics))
-    names = [source.topic for source in task.application.inputs]
+    names = [source.topic for source in task.input.topics]
     if task.unknown_sources is not None:
         names = read if len(read) == 1 else list(task.unknown_sources.file_names)
 
@@ -327,7 +323,7 @@ def _compared(
             continue
         login = login_of(protocol, container.variable, definition.command)
         # A server may get a password from a shared `env_file`, and ignore it.
-        for user, password in [login] + [("", "")] * (protocol == REDIS):
+        for user, password in [login, ("", "")] if protocol == REDIS else [login]:
             server = DatabaseServer(
                 protocol, project.local_port(definition.name, port), user, password
             )

@@ -38,10 +38,11 @@ from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint, Forwarding
 from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
-from tidings.trouble.supervision.application import FOLDER_VARIABLE, RUN_VARIABLE
 from tidings.trouble.supervision.fenced_shell import fenced_shell
+from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service
-from tidings.trouble.supervision.task import Task
+from tidings.trouble.supervision.task import FOLDER_VARIABLE, RUN_VARIABLE, Task
 
 SETTLING_S = 1.0
 """How long `run` waits after the last container is ready, since a job may be about to finish."""
@@ -160,17 +161,18 @@ class ComposeSystem:
                 )
         return variables
 
-    def under_trouble(self, thread: HostedBroker, task: Task) -> Task:
+    def under_trouble(
+        self, thread: HostedBroker, task: Task, resources: Resources
+    ) -> tuple[Task, Resources]:
         """See `System`."""
         project, application = self._project, task.application
-        commands = [*application.command, application.input_command, task.setup, task.check]
-        commands += task.listings.values()
+        commands = [*application.command, *task.shell_commands]
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
-        for entry in project.started if task.preset.compares_all else ():
+        for entry in project.started if task.is_short_form else ():
             if (protocol := served_protocol(entry)) in (POSTGRESQL, MYSQL):
                 require_driver(protocol)  # before the survey
-        application.protection.guard_ports = self._ports.decide_for_shell
+        resources.protection.guard_ports = self._ports.decide_for_shell
         # A suite uses the published ports to prepare and check, and gets no faults there.
         self._ports.has_service = bool(application.command) and task.rules is not None
         services: list[Service] = []
@@ -185,7 +187,7 @@ class ComposeSystem:
             self._roles,
             thread,
             task,
-            partial(_set_up, task, thread, environment, self._say),
+            partial(_set_up, task, resources.protection, thread, environment, self._say),
         )
         project.started = with_role(project.model, survey.roles, *STARTED)
         self._report([*describe_roles(survey.roles), *survey.notes])
@@ -205,20 +207,17 @@ class ComposeSystem:
         if task.rules is not None and (topics := connect_topics(project.started)):
             self._say(f"Kafka Connect's own topics are not compared: {', '.join(topics)}.")
             task = task._replace(rules=replace(task.rules, ignored=(*task.rules.ignored, *topics)))
-        return task._replace(
-            application=application._replace(
-                services=services,
-                stack=stack,
-                dependencies=stack.relayed,
-                environment=environment,
-                forwardings=dict(_forwardings(project, survey)) if application.requests else {},
-            ),
-            databases=databases,
-        )
+        task = task.with_application(dependencies=stack.relayed, environment=environment)
+        forwardings = dict(_forwardings(project, survey)) if task.input.endpoints else {}
+        return task, Resources(resources.protection, databases, services, stack, forwardings)
 
 
 def _set_up(
-    task: Task, thread: HostedBroker, environment: Mapping[str, str], say: Callable[[str], None]
+    task: Task,
+    protection: Protection,
+    thread: HostedBroker,
+    environment: Mapping[str, str],
+    say: Callable[[str], None],
 ) -> None:
     """Run `--setup` outside any run."""
     application = task.application
@@ -226,14 +225,14 @@ def _set_up(
 
     def run() -> None:
         with (
-            fenced_shell(application, thread, (), [task.setup]) as shell,
+            fenced_shell(application, protection, thread, (), [task.setup]) as shell,
             TemporaryDirectory() as folder,
         ):
             shell.run(task.setup, variables | {RUN_VARIABLE: "0", FOLDER_VARIABLE: folder})
 
     try:
         if task.setup:
-            application.protection.settle(run)
+            protection.settle(run)
     except InvalidRequest as error:  # The services may yet start without it.
         say(f"--setup failed during the first start: {error}")
 

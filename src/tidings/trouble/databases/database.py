@@ -285,7 +285,7 @@ def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Co
 def _prefix_of(database: RunDatabase, databases: Sequence[RunDatabase]) -> str:
     """The tables of the only SQL database keep their plain names beside other stores."""
     rivals = [other for other in databases if other.has_sql or not database.has_sql]
-    return f"{database.variable}." * (len(rivals) > 1)
+    return f"{database.variable}." if len(rivals) > 1 else ""
 
 
 def _changed_rows(before: Table, after: Table) -> list[Content]:

@@ -1,9 +1,11 @@
-"""The names of outputs in a history. Those of tables and requests are invalid for topics."""
+"""Tables and requests in a history: their names, which are invalid for topics, and their events."""
 
 import re
+from collections.abc import Iterable
 from enum import Enum
 
-from tidings.trouble.history.events import Event, What
+from tidings.embedded import NewRecord
+from tidings.trouble.history.events import Event, What, content_of
 
 TABLE_PREFIX = "table "
 
@@ -18,6 +20,10 @@ NO_EFFECT = ", and has changed nothing"
 """Ends the `words` of a failed request that was not sent, or only reads."""
 
 _REQUESTS = re.compile(r"[A-Z]+ .* to \w+")
+
+_READING_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT")
+
+_ACCEPTED = range(200, 300)
 
 
 class Medium(Enum):
@@ -55,3 +61,40 @@ def route_of(request: Event) -> str:
     segments = target.partition("?")[0].split("/")
     path = "/".join("*" if any(map(str.isdigit, segment)) else segment for segment in segments)
     return f"{method} {path} to {request.topic}"
+
+
+def request_events(
+    at: float,
+    variable: str,
+    *,
+    method: str,
+    target: str,
+    headers: Iterable[tuple[str, bytes]],
+    body: bytes,
+    status: int,
+) -> list[Event]:
+    """Return the event of a request, if it is an output: the dependency has accepted a change.
+
+    `variable` names the dependency, and `status` is that of its own response, whether or not the
+    application received it. Of the headers only `Idempotency-Key` is kept, since others may hold
+    credentials.
+    """
+    if method.upper() in _READING_METHODS or status not in _ACCEPTED:
+        return []
+    kept = [(name.lower(), value) for name, value in headers if name.lower() == "idempotency-key"]
+    content = content_of(f"{method.upper()} {target}".encode(), body or None, kept)
+    return [Event(at=at, what=What.REQUESTED, topic=variable, records=(content,))]
+
+
+def input_event(
+    at: float, what: What, listing: str, index: int, record: NewRecord, *, words: str = ""
+) -> Event:
+    """Return the event of a request that is an application's input.
+
+    A request appears in `SENT_REQUESTS` when it is sent, and disappears with its response. A
+    request that has failed first appears in `FAILED_REQUESTS` too.
+    """
+    records = (content_of(record.key, record.value, ()),)
+    return Event(
+        at=at, what=what, topic=listing, first=index, last=index, records=records, words=words
+    )

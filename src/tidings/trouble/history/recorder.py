@@ -99,8 +99,10 @@ class Recorder:
                 return
             for event in map(self._mark_duplicate, events):
                 self._events.append(event)
-                self._steps += self._is_step(event)
-                self._commit_count += event.what in (What.COMMITTED, What.ENDED)
+                if self._is_step(event):
+                    self._steps += 1
+                if event.what in (What.COMMITTED, What.ENDED):
+                    self._commit_count += 1
             self._changed.notify_all()
 
     def _mark_duplicate(self, event: Event) -> Event:

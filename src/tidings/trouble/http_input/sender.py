@@ -21,8 +21,7 @@ from urllib.parse import quote, urljoin, urlsplit
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest
 from tidings.trouble.history import Event, Recorder, What
-from tidings.trouble.history.events import content_of
-from tidings.trouble.history.outputs import FAILED_REQUESTS, NO_EFFECT, SENT_REQUESTS
+from tidings.trouble.history.outputs import FAILED_REQUESTS, NO_EFFECT, SENT_REQUESTS, input_event
 from tidings.trouble.http_input.listeners import Listeners, endpoint_of
 from tidings.trouble.http_input.responses import Response
 from tidings.trouble.http_input.syntax import Request
@@ -134,7 +133,7 @@ class Sender:
         if connection is not None:
             try:
                 response = self._redirected(request, self._exchange(request, connection))
-                failure = f"got status {response.status}" * (not _is_accepted(response))
+                failure = "" if _is_accepted(response) else f"got status {response.status}"
                 self._responses |= {} if failure else {index: response}
                 excerpt = _excerpt_of(response)
             except (OSError, http.client.HTTPException) as error:
@@ -146,7 +145,8 @@ class Sender:
             if index in self._essential and not self._why_ended:
                 self._why_ended = f"was not sent: it may need an id from {request.place}"
             has_no_effect = connection is None or index not in self._writes
-            self._note(What.APPEARED, FAILED_REQUESTS, index, failure + NO_EFFECT * has_no_effect)
+            words = failure + NO_EFFECT if has_no_effect else failure
+            self._note(What.APPEARED, FAILED_REQUESTS, index, words)
         self._note(What.DISAPPEARED, SENT_REQUESTS, index, failure or "was accepted")
 
     def _why_incomplete(self, request: Request) -> str:
@@ -157,18 +157,7 @@ class Sender:
 
     def _note(self, what: What, listing: str, index: int, words: str = "") -> None:
         record, now_s = record_of(self._requests[index]), self._recorder.now()
-        records = (content_of(record.key, record.value, ()),)
-        self._recorder.note(
-            Event(
-                at=now_s,
-                what=what,
-                topic=listing,
-                first=index,
-                last=index,
-                records=records,
-                words=words,
-            )
-        )
+        self._recorder.note(input_event(now_s, what, listing, index, record, words=words))
 
     def _redirected(self, request: Request, response: Response) -> Response:
         for _ in range(0 if "no-redirect" in request.tags else REDIRECTS_MAX):
@@ -206,9 +195,9 @@ class Sender:
                 )
             outline = urllib.request.Request(request.url, headers=_headers_of(request))  # noqa: S310 -- for cookies
             self._cookies.add_cookie_header(outline)
-            target = quote(
-                parts.path or "/", "/%:@!$&'()*+,;="
-            ) + f"?{quote(parts.query, '/%:@!$&()*+,;=?')}" * bool(parts.query)
+            target = quote(parts.path or "/", "/%:@!$&'()*+,;=")
+            if parts.query:
+                target += "?" + quote(parts.query, "/%:@!$&()*+,;=?")
             client.request(
                 request.method, target, request.body.encode() or None, dict(outline.header_items())
             )

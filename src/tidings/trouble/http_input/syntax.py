@@ -8,8 +8,6 @@ from typing import NamedTuple
 from tidings.errors import InvalidRequest
 from tidings.trouble.http_input.responses import SELECTOR
 
-SUFFIXES = (".http", ".rest")
-
 FILE_BYTES_MAX = 16 * 1024 * 1024
 
 REQUESTS_MAX = 1000

@@ -396,7 +396,8 @@ class Trouble:
         cluster.instances = Instances(self._instance_count)
         if self._run.setup.plan is None and not self.has_three_nodes:
             return [first]
-        listeners = with_nodes(first, self._instance_count + self._has_input_ports)
+        count = self._instance_count + 1 if self._has_input_ports else self._instance_count
+        listeners = with_nodes(first, count)
         ports = [listener.address.port for listener in listeners]
         cluster.nodes.bind(broker.settings.node_id, ports)
         broker.brokers = cluster.nodes

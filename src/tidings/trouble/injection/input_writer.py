@@ -111,7 +111,7 @@ class PendingInput(NamedTuple):
 def partition_count_of(source: Input, layout: Sequence[Kind]) -> int:
     """Return the number of partitions that an input's topic has in a layout."""
     has_more = source.may_add_partitions and MorePartitions in map(type, layout)
-    return source.partition_count + MorePartitions.extra_count * has_more
+    return source.partition_count + (MorePartitions.extra_count if has_more else 0)
 
 
 def partitions_of(source: Input, partition_count: int) -> list[int]:

@@ -49,9 +49,9 @@ class KilledApplication(_Restart):
         when = "just before" if self._is_before else "after"
         verb = "written" if self.at is At.PRODUCE else "committed"
         is_unawaited = self._is_before and self.at is At.PRODUCE and not moment.request.body.acks
-        return (
-            f"the application was killed {when} {moment.records} {moment.was} {verb}, and restarted"
-        ) + "; with acks=0, it had not waited for that write" * is_unawaited
+        words = f"the application was killed {when} {moment.records} {moment.was} {verb}"
+        remark = "; with acks=0, it had not waited for that write" if is_unawaited else ""
+        return f"{words}, and restarted{remark}"
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
         """See `RequestKind`."""

@@ -72,7 +72,7 @@ def class_of(moment: Moment) -> MomentClass:
 def describe_step(identity: MomentClass, text: str) -> str:
     """Describe a class whose requests have this text; return nothing for a layout."""
     if identity.at in (At.DEPENDENCY, At.REGISTRY):
-        return f"a request to {identity.subject}" + f" ({text})" * bool(text)
+        return f"a request to {identity.subject}" + (f" ({text})" if text else "")
     if identity.at is At.SQLITE:
         return f"a transaction on {identity.subject} ({text})"
     return "" if identity.at in LAYOUT_MOMENTS else f"{identity.at.value} ({identity.subject})"

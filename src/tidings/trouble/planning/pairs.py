@@ -82,7 +82,8 @@ def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
         candidates = remaining[pair.key[1:]]
         chosen = min(candidates, key=rank)
         candidates.remove(chosen)
-        counts[chosen.observed.identity] += chosen.kind.role is not KindRole.MINOR
+        if chosen.kind.role is not KindRole.MINOR:
+            counts[chosen.observed.identity] += 1
         yield chosen
 
 

@@ -196,7 +196,7 @@ def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
     rivals = Counter(pair.observed.identity for pair in pairs)
     needed_counts = (
         len(major),
-        bool(lone) + ceil(len(minor) / MINOR_EVENTS_MAX),
+        (1 if lone else 0) + ceil(len(minor) / MINOR_EVENTS_MAX),
         *(ceil(rivals[pair.observed.identity] / len(pair.observed.occurrences)) for pair in pairs),
     )
     run_count = min(runs_max, max(needed_counts))

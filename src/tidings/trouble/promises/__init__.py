@@ -10,7 +10,7 @@ A promise may also have a `baseline`, which `learning` derives from the `results
 trouble, flattened into `rows`: the `generated` values, what the other `columns` depend on, and the
 application's `habits`. `differences` is the check against that baseline. It applies the
 `comparison` to each output, excuses `dead_letters`, and lets `names` raise doubts. `traces`
-attributes outputs to inputs if no key was stated. `change_events` knows Debezium's format.
+attributes outputs to inputs if no key was stated.
 """
 
 from tidings.trouble.promises.judge import judge

@@ -14,7 +14,7 @@ Column = tuple[str, str]
 
 def subject_of(output: str, column: str) -> str:
     """Return the name of an output, or of one of its columns."""
-    return output + f".{column}" * bool(column)
+    return f"{output}.{column}" if column else output
 
 
 class Rules(msgspec.Struct, frozen=True, kw_only=True):

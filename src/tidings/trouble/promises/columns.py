@@ -25,7 +25,7 @@ def find_link(output: Output, samples: Sequence[Results], keys: Collection[str])
     """Return the copy of a field in `keys`, or else of the field that tells most rows apart."""
     ranked, sample = [], max(samples, key=lambda sample: len(sample.rows[output.name]))
     is_uniform = sample.flow.promise.source != SENT_REQUESTS  # Requests differ in their fields.
-    count_min = len({record.content for record in sample.inputs}) * is_uniform
+    count_min = len({record.content for record in sample.inputs}) if is_uniform else 0
     for column in (column for column in output.columns if column not in output.generated):
         values = set(sample.values(output.name, column))
         for field in copied_fields(samples, output.name, column):

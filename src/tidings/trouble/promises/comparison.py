@@ -83,11 +83,15 @@ def _mismatches(
     usual: dict[str | None, list[RowKey]] = defaultdict(list)
     lacking: dict[str | None, list[RowKey]] = defaultdict(list)
     for key, row in wanted:
-        found[key] -= output.is_counted or found[key] <= 0
+        if output.is_counted or found[key] <= 0:
+            found[key] -= 1
         usual[_linked(output, row)].append(key)
-        lacking[_linked(output, row)] += [key] * (found[key] < 0)
+        if found[key] < 0:
+            lacking[_linked(output, row)].append(key)
     known, facts = dict(wanted), {fact for key, _ in wanted for fact in key}
-    prefix = output.name + ", in sum," * bool(output.summed) + ", in the end," * output.has_updates
+    prefix = f"{output.name}, in sum," if output.summed else output.name
+    if output.has_updates:
+        prefix += ", in the end,"
     for row in actual:
         key, linked = key_of(output, row), _linked(output, row)
         if key in known:

@@ -78,7 +78,8 @@ class Differences:
             positions = self.results.positions[kind]
             is_moved = set(numbers) != {last_number(row.get(column, "")) for row in output.rows}
             is_complete = (positions - numbers).total() <= len(self.letters)
-            moved += [column] * (is_moved and is_complete and numbers.keys() <= positions.keys())
+            if is_moved and is_complete and numbers.keys() <= positions.keys():
+                moved.append(column)
         link = None if output.link and output.link.column in moved else output.link
         return replace(output, unstable=[*output.unstable, *moved], link=link)
 

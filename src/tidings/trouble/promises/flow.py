@@ -46,7 +46,9 @@ class Flow:
                     self.parallel_outputs[key_of_output(promise, record.content)].append(record)
         self.positions = {
             # Retry topics often have groups of their own.
-            name: GroupPositions(name, promise.group * (name in promise.origins), events, topics)
+            name: GroupPositions(
+                name, promise.group if name in promise.origins else "", events, topics
+            )
             for name in (*promise.origins, *self.transit.topics)
         }
 

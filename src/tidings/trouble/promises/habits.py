@@ -20,7 +20,7 @@ from tidings.trouble.promises.order import judge_order
 from tidings.trouble.promises.promise import Commits, Promise
 from tidings.trouble.promises.results import Results
 from tidings.trouble.promises.rows import KEY
-from tidings.trouble.promises.verdict import Breach, Doubts, Verdict
+from tidings.trouble.promises.verdict import Breach, Doubts, Verdict, and_more
 
 
 class Conflict(NamedTuple):
@@ -176,5 +176,5 @@ def _unfinished_work(flow: Flow) -> Iterator[Conflict]:
     stuck = [(m, r) for m, r, outputs in pairs if not outputs and not flow.has_passed(r)]
     is_one_to_one = all(outputs for _, record, outputs in pairs if flow.has_passed(record))
     if stuck and (is_one_to_one or 2 * len(stuck) > len(pairs)):
-        more = f" and {len(stuck) - 1} more" * (len(stuck) > 1)
+        more = and_more(len(stuck) - 1)
         yield Conflict(0, f"{name_of(promise, *stuck[0])}{more} got no output and no commit")

@@ -29,7 +29,7 @@ from tidings.trouble.promises.order import judge_order
 from tidings.trouble.promises.promise import Promise
 from tidings.trouble.promises.records import LoggedRecord
 from tidings.trouble.promises.uncommitted import judge_uncommitted
-from tidings.trouble.promises.verdict import Verdict
+from tidings.trouble.promises.verdict import Verdict, and_more
 
 _NAMES_SHOWN_MAX = 10
 
@@ -91,7 +91,7 @@ def _judge_sinks(flow: Flow, verdict: Verdict) -> None:
 
 def _judge_learned_outputs(flow: Flow, baseline: Baseline, verdict: Verdict) -> None:
     names = [output.name for output in baseline.outputs]
-    more = f" and {len(names) - _NAMES_SHOWN_MAX} more" * (len(names) > _NAMES_SHOWN_MAX)
+    more = and_more(len(names) - _NAMES_SHOWN_MAX)
     verdict.sink = ", ".join(names[:_NAMES_SHOWN_MAX]) + more
     verdict.may_catch_up &= baseline.has_stages
     judge_results(flow, verdict)

@@ -18,7 +18,7 @@ from tidings.trouble.promises.habits import Conflict, Lesson
 from tidings.trouble.promises.promise import Promise
 from tidings.trouble.promises.results import Results, digest_of
 from tidings.trouble.promises.rows import KEY, rows_of
-from tidings.trouble.promises.verdict import Breach, ignoring
+from tidings.trouble.promises.verdict import Breach, and_more, ignoring
 
 
 class Evidence(NamedTuple):
@@ -187,7 +187,7 @@ def _note_disagreement(
             for column in {column for mismatch in mismatches for column in mismatch.columns}
             if not names.describes_delivery(column)
         )
-        more = f", and {len(mismatches) - 1} more" * (len(mismatches) > 1)
+        more = and_more(len(mismatches) - 1, ", ")
         for sentence in (entry.sentence + more for entry in (lost if is_loss else mismatches)[:1]):
             lesson.disputed.append(name)
             if is_certain and (is_loss or has_wrong_sum):

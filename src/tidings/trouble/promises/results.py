@@ -14,7 +14,6 @@ from tidings.trouble.history.events import What
 from tidings.trouble.history.keys import HEADER
 from tidings.trouble.history.outputs import FAILED_REQUESTS, Medium, medium_of
 from tidings.trouble.promises.baseline import Rules
-from tidings.trouble.promises.change_events import without_log_position
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.records import LoggedRecord
 from tidings.trouble.promises.rows import Row, rows_of, rows_without
@@ -22,6 +21,13 @@ from tidings.trouble.promises.rows import Row, rows_of, rows_without
 _IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
 
 _LAST_NUMBER = re.compile(r"(\d{1,19})$")
+
+_ENVELOPES = ("", "payload.")
+"""The prefixes of an event's columns, without and with the JSON converter's schema."""
+
+_MARKS = ("op", "source.connector", "source.version")
+
+_ORIGIN = ("source.db", "source.schema", "source.table", "source.collection")
 
 
 class Results:
@@ -120,3 +126,21 @@ def digest_of(records: Iterable[LoggedRecord], generated: Collection[str] = ()) 
         for content, record in {record.content: record for record in records}.items()
     }
     return hashlib.sha256(b"".join(sorted(encoded))).hexdigest()[:16]
+
+
+def without_log_position(row: Row) -> Row:
+    """Return a change event of Debezium without the columns that say how it was captured.
+
+    An event's place in the database's log depends on connections, rollbacks and the server's own
+    work. Any other row is returned as it is.
+    """
+    for prefix in _ENVELOPES:
+        if all(prefix + mark in row for mark in _MARKS):
+            capture = f"{prefix}source.", f"{prefix}transaction."
+            return {
+                # A row that precedes the end of the snapshot is "read" instead of "created".
+                column: "c" if (column, value) == (f"{prefix}op", "r") else value
+                for column, value in row.items()
+                if not column.startswith(capture) or column.removeprefix(prefix) in _ORIGIN
+            }
+    return row

@@ -94,7 +94,7 @@ def describe_row(row: Mapping[str, str | None]) -> str:
         f"{column}: {'null' if value is None else value:.{SHOWN_CHARS_MAX}}"
         for column, value in row.items()
     ]
-    more = ["…"] * (len(parts) > COLUMNS_SHOWN_MAX)
+    more = ["…"] if len(parts) > COLUMNS_SHOWN_MAX else []
     return "{" + ", ".join((*parts[:COLUMNS_SHOWN_MAX], *more)) + "}"
 
 

@@ -92,7 +92,8 @@ class Verdict(msgspec.Struct, kw_only=True):
         """Add a violation."""
         count = self.counts.get(violation.kind, 0) + 1
         self.counts[violation.kind] = count
-        self.difference_count += is_difference
+        if is_difference:
+            self.difference_count += 1
         if count <= VIOLATIONS_MAX:
             self.violations.append(violation)
 
@@ -126,3 +127,8 @@ class PromiseBroken(AssertionError):
         broken = "\n".join(str(verdict) for verdict in verdicts if not verdict.is_kept)
         super().__init__(message or broken)
         self.verdicts = verdicts
+
+
+def and_more(count: int, separator: str = " ") -> str:
+    """Return the end of a list that leaves out `count` items; empty if it leaves out none."""
+    return f"{separator}and {count} more" if count > 0 else ""

@@ -15,7 +15,7 @@ from urllib.parse import unquote_plus
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import At, Moment, RequestShape
 from tidings.trouble.cluster.outages import HttpRequestsOf, RequestsOf
-from tidings.trouble.history.http_requests import request_events
+from tidings.trouble.history.outputs import request_events
 from tidings.trouble.relays.addresses import HTTP, Dependency
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.forwarder import Forwarder

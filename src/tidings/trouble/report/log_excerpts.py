@@ -85,6 +85,8 @@ def _lines(log: mmap.mmap, spans: list[tuple[int, int]]) -> list[str]:
     """Return the lines of spans that may overlap, with an ellipsis for each gap between them."""
     pieces, position = [], min(spans)[0]
     for start, end in sorted(spans):
-        pieces += ["…\n".encode()] * (start > position) + [log[max(start, position) : end]]
+        if start > position:
+            pieces.append("…\n".encode())
+        pieces.append(log[max(start, position) : end])
         position = max(position, end)
     return _COLOR.sub("", b"".join(pieces).decode(errors="replace")).splitlines()

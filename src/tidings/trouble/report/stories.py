@@ -61,13 +61,14 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     context.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
     kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
     later = [index for index in kept + context if origin is None or index > origin]
-    return sorted(([] if origin is None else [origin]) + later[: EVENTS_MAX - (origin is not None)])
+    return sorted((later if origin is None else [origin, *later])[:EVENTS_MAX])
 
 
 def highlights_of(violation: Violation, events: Sequence[Event], story: Sequence[int]) -> list[int]:
     """Return the events of a story that matter most: the faults, and what has made them final."""
     is_missing = violation.kind in (Breach.LOST, Breach.UNPROCESSED)
-    first = dict.fromkeys(violation.locations[: is_missing or len(violation.locations) > 1])
+    has_input = is_missing or len(violation.locations) > 1
+    first = dict.fromkeys(violation.locations[:1] if has_input else ())
     # The input is where the story begins, and never what went wrong.
     proof = [index for index in violation.events if not _is_write_of(events[index], first)]
     kinds = (What.TROUBLE, What.COMMITTED) if is_missing else (What.TROUBLE,)

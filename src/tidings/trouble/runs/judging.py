@@ -51,7 +51,9 @@ def names_of(
             names.append(entry)
             continue
         number = len(thread.record().listings) + len(functions) + 1
-        name = f"{getattr(entry, '__name__', 'function')}(){f' #{number}' * (number > 1)}"
+        name = f"{getattr(entry, '__name__', 'function')}()"
+        if number > 1:
+            name += f" #{number}"
         functions[name] = _synchronous(entry)
         names.append(name)
     return names

@@ -4,14 +4,13 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
+from typing import Any
 
 from msgspec.structs import replace
 
 from tidings.trouble.databases.engine import SEQUENCE_GAP
 from tidings.trouble.history import Event, What
 from tidings.trouble.history.outputs import medium_of
-from tidings.trouble.http_input.sender import accepted_writes
-from tidings.trouble.http_input.variables import has_literal_id
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.baseline import Baseline, Output
@@ -24,7 +23,10 @@ from tidings.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.trouble.promises.verdict import Breach, Doubts, ignoring
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision import sources
-from tidings.trouble.supervision.orders import Orders, order_of_files, second_half
+from tidings.trouble.supervision.inputs.records import NO_INPUT
+from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.orders import Orders, order_of_files
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import End, Result, amended, rejudged
 from tidings.trouble.supervision.task import Task
 from tidings.trouble.supervision.variations import PACED, PLAIN, Order, Role, Variation
@@ -41,7 +43,7 @@ _OTHER_INPUT = (
     "fixed value of its own, use --input, or state a promise with --source, --key and --sink."
 )
 
-Execute = Callable[[Task, Plan, Role], Run[Result]]
+Execute = Callable[[Task, Learned, Plan, Role], Run[Result]]
 """Runs a task once. Several threads may call it."""
 
 
@@ -53,11 +55,14 @@ class BaselineFailed(Exception):
 
 
 class Baselines:
-    """Completes a task with what its runs without trouble show. It is not thread-safe."""
+    """Learns about an application from its runs without trouble. It is not thread-safe."""
 
-    def __init__(self, task: Task, execute: Execute, job_count: int) -> None:
+    def __init__(self, task: Task, resources: Resources, execute: Execute, job_count: int) -> None:
         """Up to `job_count` independent baselines run side by side."""
         self.task = task
+        """The task. If it has unknown sources, `prepare` names them."""
+        self.learned = Learned(task.promise, knows_sinks=not task.learns_sinks)
+        self._resources = resources
         self.announce: Callable[[str], object] = str
         """Is told about each additional run."""
         self.samples: list[Run[Result]] = []
@@ -66,7 +71,6 @@ class Baselines:
         self.order_dependent: set[str] = set()
         """The subjects that have other results with another order of records."""
         self.doubts: Doubts = {}
-        self.restless: tuple[str, ...] = ()
         self.stated: Promise
         self._execute = execute
         self._job_count = job_count
@@ -76,14 +80,14 @@ class Baselines:
     @property
     def promise(self) -> Promise:
         """The stated promise, with what has been learned."""
-        assert self.task.promise is not None
-        return self.task.promise
+        assert self.learned.promise is not None
+        return self.learned.promise
 
     @property
     def evidence(self) -> Evidence:
         """What the baselines so far have left."""
         histories, last = [run.details.history for run in self.samples], self.samples[-1].details
-        return Evidence(histories, self._partial or (), last.unshifted, self.restless)
+        return Evidence(histories, self._partial or (), last.unshifted, list(self.learned.restless))
 
     # Before the first run -----------------------------------------------------------------------
 
@@ -97,13 +101,13 @@ class Baselines:
         is_required = self.task.learns_sinks
         if self.task.rules is None and not is_required:
             return self._first_run(plan, None)
-        self.stated, self.order = self.promise, order_of_files(self.task.application.fixed_inputs)
+        self.stated, self.order = self.promise, order_of_files(self.task.input.selectable)
         variation = None if plan == BASELINE else PLAIN
-        if self.task.preset.learns_first:
+        if self.task.is_short_form:
             return self._learn_first(variation, others)
         run = self._first_run(BASELINE, variation)
-        result, application = run.details, self.task.application
-        is_service = result.is_restarted or application.inputs or application.input_command
+        given = self.task.input
+        is_service = run.details.is_restarted or given.topics or given.shell_command
         # A test suite may exit as soon as it has seen enough, whatever else is under way.
         if self.task.rules is not None and is_service and _is_usable(run):
             self.samples.append(run)
@@ -125,7 +129,7 @@ class Baselines:
         self.samples.append(_usable(paced))
         self._adopt(self._lesson())
         self.samples.insert(0, _usable(self._first_run(BASELINE, variation)))
-        if self.task.application.requests and self.task.databases:
+        if self._resources.databases:
             self._allow_literal_ids()
         lesson, plain = self._investigate(needs_partial=False), self.samples[0]
         if lesson.conflicts:
@@ -141,7 +145,7 @@ class Baselines:
             or lesson.promise.sinks
             or self.task.check
         ):
-            options = "" if self.task.application.stack else "--database, --relay, "
+            options = "" if self._resources.stack else "--database, --relay, "
             error = NOTHING_STABLE.format(options) if baseline else _OTHER_INPUT
             raise BaselineFailed(amended(plain, error=error, verdicts=()))
         if (run := rejudged(plain, self.promise)).has_failed:
@@ -149,12 +153,12 @@ class Baselines:
         return run
 
     def _allow_literal_ids(self) -> None:
-        """Stop skipping generated ids if the requests count on them, as /orders/1 does."""
-        requests = self.task.application.requests
-        plain, shifted = (accepted_writes(requests, run.details.history) for run in self.samples)
-        lesson = self._lesson()
-        if plain - shifted or (lesson.disputed and any(map(has_literal_id, requests))):
-            self.task = self.task.with_application(essential_requests=plain)
+        """Stop skipping generated ids if the input counts on them."""
+        plain, shifted = (run.details.history for run in self.samples)
+        are_disputed = bool(self._lesson().disputed)
+        essential = self.task.input.essential_inputs(plain, shifted, are_disputed=are_disputed)
+        if essential is not None:
+            self._learn(essential_inputs=essential)
             self.samples.pop()
             self._adopt(self._lesson())
             self.samples.append(_usable(self._paced(self.order)))
@@ -164,17 +168,16 @@ class Baselines:
         task, unknown = self.task, self.task.unknown_sources
         assert unknown is not None
         self.announce("Starting the application without input, to see which topics it reads.")
-        application = task.application._replace(inputs=(), input_command="", is_restarted=False)
-        idle = task._replace(application=application, promise=None, listings={}, check="")
-        run = self._execute(idle, BASELINE, Role(PLAIN, until=sources.has_subscribed))
+        idle = task.with_application(is_restarted=False)
+        idle = idle._replace(input=NO_INPUT, listings={}, check="")
+        run = self._execute(idle, Learned(), BASELINE, Role(PLAIN, until=sources.has_subscribed))
         topics = sources.topics_read(run.details.history)
         if not topics and run.has_failed:
             raise BaselineFailed(run)
         chosen = sources.choose_sources(topics, unknown.file_names)
         others = [topic for topic in topics if topic not in chosen]
-        self.task = unknown.bind(task.with_application(stages=others), chosen)._replace(
-            unknown_sources=None
-        )
+        self.task = task.with_sources(chosen)
+        self._learn(promise=self.task.promise, stages=others)
         return others
 
     def _first_run(self, plan: Plan, variation: Variation | None) -> Run[Result]:
@@ -182,25 +185,28 @@ class Baselines:
         role = self._role(variation)._replace(watches_start=True)
         run = self._run(self.task, plan, role)
         if run.details.end is End.SKIPPED_INPUT:
-            self.task = self.task.with_application(starts_at_end=True)
-            has_files = bool(self.task.application.inputs)
+            self._learn(starts_at_end=True)
+            has_files = bool(self.task.input.topics)
             run = self._run(self.task, plan, role._replace(watches_start=has_files))
         if run.details.end is End.SKIPPED_INPUT:  # It does not ask for committed offsets.
-            self.task = self.task.with_application(awaits_reader=True)
+            self._learn(awaits_reader=True)
             run = self._run(self.task, plan, role._replace(watches_start=False))
         self._note(run.details)
         return run
 
     def _note(self, result: Result) -> None:
         """Keep what a run without trouble shows about the application's pace and its sinks."""
-        task = self.task.with_application(timing=result.timing)
-        if task.preset.prepares_topics and not task.application.stages:
-            task = task.with_application(stages=sources.stages_of(result.history))
-        if result.promises and task.learns_sinks:
+        learned = self.learned
+        if self.task.is_short_form and not learned.stages:
+            self._learn(stages=sources.stages_of(result.history))
+        if result.promises and not learned.knows_sinks:
             self.stated = result.promises[0]
-            task = task._replace(promise=self.stated)
-        self.task = task._replace(learns_sinks=False)
-        self.restless = tuple(dict.fromkeys((*self.restless, *result.restless)))
+            self._learn(promise=self.stated)
+        restless = tuple(dict.fromkeys((*learned.restless, *result.restless)))
+        self._learn(timing=result.timing, knows_sinks=True, restless=restless)
+
+    def _learn(self, **changes: Any) -> None:  # noqa: ANN401 -- the fields of Learned
+        self.learned = self.learned._replace(**changes)
 
     # Experiments --------------------------------------------------------------------------------
 
@@ -255,10 +261,10 @@ class Baselines:
         has_totals = any(medium_of(o.name).is_stream and not o.is_per_record for o in outputs)
         needs_partial |= has_totals or bool(self.samples[-1].details.unshifted)
         # Only two baselines with equal batches tell generated values from those of a race.
-        self._add(repeats=int(any(map(_has_new_ids, outputs))), needs_partial=needs_partial)
+        self._add(repeats=1 if any(map(_has_new_ids, outputs)) else 0, needs_partial=needs_partial)
         self._adopt(lesson := self._lesson())
         plain, *_, paced = self.samples
-        orders = Orders(Flow(lesson.promise, plain.details.history), self.task.application.inputs)
+        orders = Orders(Flow(lesson.promise, plain.details.history), self.task.input.topics)
         order = orders.likely()[0]
         if lesson.disputed and order != self.order and len(order) == len(self.order):
             # The application has chosen its own order among the partitions.
@@ -277,9 +283,11 @@ class Baselines:
 
     def _add(self, *, repeats: int, needs_partial: bool) -> None:
         assert self.task.rules is not None
-        half = second_half(self.order, self.task.application.requests)
+        half = self.task.input.second_half(self.order)
         has_partial = needs_partial and self.task.rules.has_fixed_input and half != self.order
-        orders = [self.order] * repeats + [half] * has_partial
+        orders = [self.order] * repeats
+        if has_partial:
+            orders.append(half)
         with ThreadPoolExecutor(self._job_count, "tidings baseline") as pool:
             # Only the main thread notices Ctrl-C.
             runs = list((pool.map if self._job_count > 1 else map)(self._paced, orders))
@@ -291,7 +299,7 @@ class Baselines:
         task, words = self.task, PACED.words if self.order else "the same input"
         gaps = -(-IDS_PER_RECORD_MAX * len(self.order) // SEQUENCE_GAP) or 1
         step = SEQUENCE_GAP * gaps * next(self._shifts) if order == self.order else 0
-        step = 0 if task.application.essential_requests else step or SEQUENCE_GAP
+        step = 0 if self.learned.essential_inputs else step or SEQUENCE_GAP
         role = self._role(PACED._replace(order=order, sequence_step=step))
         if order != self.order:
             words = "fewer records" if len(order) < len(self.order) else "another order of records"
@@ -307,23 +315,24 @@ class Baselines:
     def _role(self, variation: Variation | None) -> Role:
         return Role(
             variation,
-            learns_sinks=self.task.learns_sinks,
-            settles=self.task.preset.learns_first,
-            is_complete=partial(_has_all_rows, self.task.promise),
+            learns_sinks=not self.learned.knows_sinks,
+            settles=self.task.is_short_form,
+            is_complete=partial(_has_all_rows, self.learned.promise),
             guards_databases=not self.samples,
-            restless=self.restless,
         )
 
     def _run(self, task: Task, plan: Plan, role: Role) -> Run[Result]:
         """Run without results to match, and judge by the required sinks that this shows."""
+        learned = self.learned
+        promise = learned.promise
         if self.samples:  # An application that never commits everything need not be awaited again.
-            task = task._replace(promise=replace(self.stated, commits=self.promise.commits))
-        if not role.learns_sinks or task.promise is None:
-            return self._execute(task, plan, role)
+            promise = replace(self.stated, commits=self.promise.commits)
+        if not role.learns_sinks or promise is None:
+            return self._execute(task, learned._replace(promise=promise), plan, role)
         # Until then, outputs in two sinks would look like repeats.
-        run = self._execute(task._replace(promise=replace(task.promise, once=False)), plan, role)
-        required = find_parallel_sinks(task.promise, run.details.history)
-        return rejudged(run, task.promise.requiring(required))
+        lenient = learned._replace(promise=replace(promise, once=False))
+        run = self._execute(task, lenient, plan, role)
+        return rejudged(run, promise.requiring(find_parallel_sinks(promise, run.details.history)))
 
     def _lesson(self) -> Lesson:
         assert self.task.rules is not None
@@ -331,9 +340,9 @@ class Baselines:
 
     def _adopt(self, lesson: Lesson) -> None:
         baseline, self.doubts = lesson.promise.baseline, lesson.doubts
-        self.task = self.task._replace(promise=lesson.promise)
+        self._learn(promise=lesson.promise)
         if baseline is not None and baseline.has_listed_values:
-            self.task = self.task.with_application(allows_duplicates=False)
+            self._learn(has_listed_values=True)
 
 
 def _has_new_ids(output: Output) -> bool:

@@ -2,7 +2,7 @@
 
 import tempfile
 import threading
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial, reduce
@@ -32,21 +32,26 @@ from tidings.trouble.kinds.produce import FailedDelivery
 from tidings.trouble.kinds.restarts import KilledApplication
 from tidings.trouble.planning.moment_classes import ObservedClass, foreseen_write
 from tidings.trouble.planning.plan import BASELINE, Plan
-from tidings.trouble.planning.seeds import avoid
+from tidings.trouble.planning.seeds import Opportunity, avoid
+from tidings.trouble.promises import Promise
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
 from tidings.trouble.runs.judging import record_promise
 from tidings.trouble.runs.search import Run
-from tidings.trouble.supervision.application import (
-    FOLDER_VARIABLE,
-    RUN_VARIABLE,
-    Application,
-)
 from tidings.trouble.supervision.baselines import Baselines
 from tidings.trouble.supervision.examiner import Examiner
 from tidings.trouble.supervision.fenced_shell import fenced_shell
+from tidings.trouble.supervision.inputs.source import InputSource
+from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.supervisor import Supervisor
-from tidings.trouble.supervision.task import Task
+from tidings.trouble.supervision.task import (
+    FOLDER_VARIABLE,
+    RUN_VARIABLE,
+    Application,
+    Task,
+)
 from tidings.trouble.supervision.variations import Role
 from tidings.trouble.supervision.work import has_records
 
@@ -57,11 +62,12 @@ class CommandRunner:
     """Runs a task once for each plan, on as many brokers at a time as it has.
 
     The first run, and the baselines before it, show what the options do not say. They must finish
-    before other runs begin. The task must be `opened`.
+    before other runs begin. The resources must be `opened`.
     """
 
-    def __init__(self, task: Task, *brokers: HostedBroker) -> None:
-        self.baselines = Baselines(task, partial(self._execute, None), len(brokers))
+    def __init__(self, task: Task, resources: Resources, *brokers: HostedBroker) -> None:
+        self.resources = resources
+        self.baselines = Baselines(task, resources, partial(self._execute, None), len(brokers))
         self.examiner = Examiner(self.baselines)
         self._job_count = len(brokers)
         self._idle_brokers: SimpleQueue[HostedBroker] = SimpleQueue()
@@ -75,7 +81,7 @@ class CommandRunner:
 
     @property
     def task(self) -> Task:
-        """The task, with what its runs have shown."""
+        """The task, with the sources that the first start has shown."""
         return self.baselines.task
 
     def run(self, plan: Plan, cancelled: threading.Event | None = None) -> Run[Result]:
@@ -87,12 +93,17 @@ class CommandRunner:
         return self.examiner.run(plan, partial(self._execute, cancelled))
 
     def _execute(
-        self, cancelled: threading.Event | None, task: Task, plan: Plan, role: Role
+        self,
+        cancelled: threading.Event | None,
+        task: Task,
+        learned: Learned,
+        plan: Plan,
+        role: Role,
     ) -> Run[Result]:
         broker = self._idle_brokers.get()
         try:
-            return task.application.protection.settle(
-                self._run, broker, cancelled, task, plan, role
+            return self.resources.protection.settle(
+                partial(self._run, broker, task, learned, plan, role, cancelled=cancelled)
             )
         finally:
             self._idle_brokers.put(broker)
@@ -113,82 +124,85 @@ class CommandRunner:
     def _run(
         self,
         broker: HostedBroker,
-        cancelled: threading.Event | None,
         task: Task,
+        learned: Learned,
         plan: Plan,
         role: Role,
+        *,
+        cancelled: threading.Event | None,
     ) -> Run[Result]:
         is_extra = role.variation is not None
         number = next(self._extra_numbers if is_extra else self._numbers)
         name = f"{'baseline' if is_extra else 'run'}-{number}"
-        application = task.application
+        resources, promise = self.resources, learned.promise
         broker.begin_trouble(plan, scope=task.scope)
         broker.trouble.expect_instances(
-            application.instance_count, has_input_command=bool(application.input_command)
+            task.application.instance_count, has_input_command=bool(task.input.shell_command)
         )
         broker.restart(clear_data=True, quarantine_clients=True)
         folder = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=task.folder.absolute()))
         with ExitStack() as stack:
-            if application.stack is not None:
+            if resources.stack is not None:
                 log = task.folder / f"{name}-dependencies.log"
-                stack.enter_context(application.stack.running(broker, log))
+                stack.enter_context(resources.stack.running(broker, log))
             databases = [
                 stack.enter_context(database.copy(number, folder, task.ignores_table))
-                for database in task.databases
+                for database in resources.databases
             ]
             environment = {RUN_VARIABLE: str(number), FOLDER_VARIABLE: str(folder)}
-            application = _application_of(task, broker, databases, environment)
-            timeout_s = application.idle_timeout_s or inf
+            application = _application_of(task, learned, broker, databases, environment)
+            work_timeout_s, timeout_s = None, application.idle_timeout_s or inf
             if self.has_short_waits and timeout_s > COMMIT_TIMEOUT_S and not is_extra:
-                application = application._replace(
-                    idle_timeout_s=None, work_timeout_s=COMMIT_TIMEOUT_S
-                )
+                application = application._replace(idle_timeout_s=None)
+                work_timeout_s = COMMIT_TIMEOUT_S
+            run_input = _input_of(task, broker)
             variables = application.shell_variables(write_address(broker.host, broker.port))
-            lines = [task.setup, task.check, application.input_command, *task.listings.values()]
-            shell = stack.enter_context(fenced_shell(application, broker, databases, lines))
-            application = application._replace(shell=shell)
+            shell = stack.enter_context(
+                fenced_shell(
+                    application, resources.protection, broker, databases, task.shell_commands
+                )
+            )
             run_shell = partial(shell.run, variables=variables)
             _set_up(task, broker, run_shell)
-            hints = application.stack.await_connectors() if application.stack else []
-            if task.promise is not None:
-                _record(task, broker, run_shell, databases)
+            hints = resources.stack.await_connectors() if resources.stack else []
+            if promise is not None:
+                _record(promise, task.listings, broker, run_shell, databases)
                 if task.restarts_if_set_up and any(
-                    broker.with_log(partial(has_records, topic=topic))
-                    for topic in task.promise.origins
+                    broker.with_log(partial(has_records, topic=topic)) for topic in promise.origins
                 ):
                     application = application._replace(is_restarted=True)
                 # Input that arrives during a start or restart would otherwise be skipped.
                 is_paced = role.variation is not None and role.variation.is_paced
-                if application.starts_at_end or application.input_command or is_paced:
-                    broker.trouble.position_groups(task.promise.sources)
-                elif task.preset.prepares_topics or application.services:
-                    broker.trouble.position_groups(task.promise.sources, in_sources=False)
+                if learned.starts_at_end or task.input.shell_command or is_paced:
+                    broker.trouble.position_groups(promise.sources)
+                elif task.is_short_form or resources.services:
+                    broker.trouble.position_groups(promise.sources, in_sources=False)
             elif role.until is not None:
                 broker.record()
-            if task.preset.prepares_topics:
+            if task.is_short_form:
                 broker.trouble.create_requested_topics()
-            supervisor = Supervisor(
-                application,
+            context = RunContext(
                 broker,
-                [task.promise] if task.promise else [],
-                host=broker.host,
-                idle_option="--idle-timeout",
+                application,
+                [promise] if promise else [],
+                input=run_input,
+                learned=learned,
+                resources=resources,
                 role=role,
                 databases=databases,
-                cancelled=cancelled,
+                shell=shell,
+                work_timeout_s=work_timeout_s,
+            )
+            supervisor = Supervisor(
+                context, host=broker.host, idle_option="--idle-timeout", cancelled=cancelled
             )
             result = supervisor.run(task.folder / f"{name}.log")
-            events, opportunities = list(broker.trouble.events), broker.opportunities()
+            events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
             result = _checked(
                 result._replace(hints=[*result.hints, *hints]), task, broker, run_shell
             )
         with suppress(OSError):  # The folder stays if the run has used it.
             folder.rmdir()
-        if result.end is End.EXITED:
-            # A batch job need not wait for more input.
-            opportunities = reduce(
-                avoid, (LateInput, PacedInput, IdleRestart, ReturningPartition), opportunities
-            )
         classes = broker.trouble.classes
         if plan == BASELINE and result.is_restarted:
             classes += _foreseen_writes(task, result)
@@ -196,30 +210,48 @@ class CommandRunner:
         return Run(plan, has_failed, events, result, opportunities, result.symptoms, classes)
 
 
+def _opportunities(broker: HostedBroker, result: Result) -> list[Opportunity]:
+    if result.end is not End.EXITED:
+        return broker.opportunities()
+    # A batch job need not wait for more input.
+    layouts = LateInput, PacedInput, IdleRestart, ReturningPartition
+    return reduce(avoid, layouts, broker.opportunities())
+
+
 def _application_of(
     task: Task,
+    learned: Learned,
     broker: HostedBroker,
     databases: Sequence[RunDatabase],
     environment: dict[str, str],
 ) -> Application:
-    """Return the application with the variables, databases and timestamps of one run."""
-    application, inputs = task.application, task.application.inputs
+    """Return the application with the variables and databases of one run."""
+    application = task.application
     environment |= {**application.environment, RESET_VARIABLE: broker.reset_url()}
     if task.registry_variables:
         url = f"http://{write_address(broker.host, broker.registry_port())}"
         environment |= dict.fromkeys(task.registry_variables, url)
     for database in reversed(databases):
         environment |= database.variables
-    if task.rules is not None and not task.rules.only_sinks:
-        # Otherwise the pace of the input would decide which records share a time window.
-        now_ms = broker.trouble.cluster.broker.clock.now_ms()
-        inputs = [
-            source._replace(records=[_stamped(record, now_ms) for record in source.records])
-            for source in inputs
-        ]
     servers = [database.dependency for database in databases if database.dependency]
     return application._replace(
-        environment=environment, inputs=inputs, dependencies=(*application.dependencies, *servers)
+        environment=environment,
+        dependencies=(*application.dependencies, *servers),
+        allows_duplicates=application.allows_duplicates and not learned.has_listed_values,
+    )
+
+
+def _input_of(task: Task, broker: HostedBroker) -> InputSource:
+    """Return the input with the timestamps of one run."""
+    if task.rules is None or task.rules.only_sinks:
+        return task.input
+    # Otherwise the pace of the input would decide which records share a time window.
+    now_ms = broker.trouble.cluster.broker.clock.now_ms()
+    return task.input.with_topics(
+        [
+            source._replace(records=[_stamped(record, now_ms) for record in source.records])
+            for source in task.input.topics
+        ]
     )
 
 
@@ -247,15 +279,15 @@ def _set_up(task: Task, broker: HostedBroker, run_shell: _RunShell) -> None:
 
 
 def _record(
-    task: Task,
+    promise: Promise,
+    commands: Mapping[str, str],
     broker: HostedBroker,
     run_shell: _RunShell,
     databases: Sequence[RunDatabase],
 ) -> None:
     """Start the history, with the outputs outside Kafka."""
-    assert task.promise is not None
-    listings = {name: partial(run_shell, line) for name, line in task.listings.items()}
-    record_promise(task.promise, broker, listings, is_unused=True)
+    listings = {name: partial(run_shell, line) for name, line in commands.items()}
+    record_promise(promise, broker, listings, is_unused=True)
     for database in databases:
         database.begin()
     if databases:

@@ -17,7 +17,7 @@ from tidings.system.fence import HIDDEN_PROCESS, Hidden, Target, WriteLock, fenc
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
-from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.services import Running, engine_arguments
 
 CHECK_INTERVAL_S = 1.0
@@ -39,18 +39,13 @@ class DatabaseGuard:
 
     def __init__(
         self,
-        application: Application,
-        databases: Sequence[RunDatabase],
+        run: RunContext,
         relays: Sequence[Relay],
         on_transaction: Callable[[str, int], None],
-        *,
-        needs_use: bool,
     ) -> None:
-        """With `needs_use`, no earlier run has shown that the application uses the copies.
-
-        `on_transaction` gets a variable and a process group, before that writes an SQLite copy.
-        """
-        self._application = application
+        """`on_transaction` gets a variable and a process group that is about to write SQLite."""
+        self._run, databases = run, run.databases
+        self._protection = run.resources.protection
         self._by_relay = {database.relay_variable: database for database in databases}
         self._gates: list[tuple[RunDatabase, Gate]] = []
         self._had_trouble: Callable[[], bool] = bool
@@ -59,7 +54,7 @@ class DatabaseGuard:
         self._on_transaction = on_transaction
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
-        self._needs_use = needs_use
+        self._needs_use = run.role.guards_databases
         self._fenced_thread: Executor | None = None
         self._why_unfenced = ""
         self._denied: RunDatabase | None = None
@@ -69,16 +64,16 @@ class DatabaseGuard:
 
     def prepare(self, stack: ExitStack, had_trouble: Callable[[], bool]) -> None:
         """Set up the protection before the application starts. `stack` ends it."""
-        application, self._had_trouble = self._application, had_trouble
+        application, self._had_trouble = self._run.application, had_trouble
         for relay in self._relays:
             database = self._by_relay.get(relay.dependency.variable)
-            if database and (gate := application.protection.gate_of(database, _CLIENT)):
+            if database and (gate := self._protection.gate_of(database, _CLIENT)):
                 relay.gate = gate
                 self._gates.append((database, gate))
         if not self._databases or not application.is_fenced:
             for database in self._unused:
                 database.watch_original()
-        elif any(s.broker_host for s in application.services) or engine_arguments(
+        elif any(s.broker_host for s in self._run.resources.services) or engine_arguments(
             application.command
         ):
             self._why_unfenced = "it does not reach containers"
@@ -91,7 +86,7 @@ class DatabaseGuard:
             except OSError as error:
                 self._why_unfenced = str(error.strerror)
         if self._why_unfenced:
-            application.protection.warn_of_no_fence(self._why_unfenced)
+            self._protection.warn_of_no_fence(self._why_unfenced)
 
     def launch(self, start: Callable[[], Running]) -> Running:
         """Start a process of the application."""
@@ -120,13 +115,16 @@ class DatabaseGuard:
                 f"The application bypassed the scratch copy in {database.variable}, and tried to "
                 f"{'open your own database' if is_file else 'connect to your server directly'}. "
                 f"That was denied, and the application was stopped. {_REMEDY}"
-                + " Name any other database on that server with --database too."
-                * (not is_file)
+                + (
+                    ""
+                    if is_file
+                    else " Name any other database on that server with --database too."
+                )
             )
-        self._application.shell.check()
+        self._run.shell.check()
         for database, gate in self._gates:
             had_kill = gate.is_trusted or self._had_trouble()
-            self._application.protection.review(gate, database, _CLIENT, had_kill=had_kill)
+            self._protection.review(gate, database, _CLIENT, had_kill=had_kill)
 
     @property
     def _unused(self) -> list[RunDatabase]:

@@ -12,8 +12,7 @@ from tidings.system.fair_clock import FairClock
 from tidings.system.process import Process
 from tidings.trouble.cluster.model import Interruption
 from tidings.trouble.history import Event, What
-from tidings.trouble.hosted_broker import HostedBroker
-from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.services import Running, Service, engine_arguments
 
 PAUSE_MAX_S = 6.0
@@ -75,8 +74,7 @@ class Deployment:
 
     def __init__(
         self,
-        application: Application,
-        thread: HostedBroker,
+        run: RunContext,
         variables_of: Callable[[int], Mapping[str, str]],
         output: IO[bytes],
         launch: Callable[[Callable[[], Running]], Running],
@@ -85,8 +83,9 @@ class Deployment:
         """The running instances, by number."""
         self.was_killed = False
         """Whether a process outlasted the grace period after SIGTERM."""
-        self._application = application
-        self._thread = thread
+        self._run = run
+        self._application = application = run.application
+        self._thread = thread = run.broker
         self._cluster = thread.trouble.cluster
         self._variables_of = variables_of
         self._output = output
@@ -97,14 +96,14 @@ class Deployment:
         # The instances that a rolling restart has yet to stop.
         self._rolling: deque[int] = deque()
         only = Service("", partial(Process, application.command), is_consumer=False)
-        self._services = application.services or [only] * application.instance_count
+        self._services = run.resources.services or [only] * application.instance_count
         # The instances that wait for the services which they depend on.
         self._waiting: list[int] = []
-        self._has_unfinished_jobs = application.stack is not None
-        self._is_out_of_reach = not application.services and bool(
+        self._has_unfinished_jobs = run.resources.stack is not None
+        self._is_out_of_reach = not run.resources.services and bool(
             engine_arguments(application.command)
         )
-        if application.services:
+        if run.resources.services:
             thread.call(self._introduce_services)
 
     def _introduce_services(self) -> None:
@@ -182,8 +181,8 @@ class Deployment:
             self.interrupt(Interruption.STOP, self._rolling.popleft())
 
     def _continue_starts(self) -> None:
-        if self._application.stack is not None:
-            self._has_unfinished_jobs = self._application.stack.advance()
+        if self._run.resources.stack is not None:
+            self._has_unfinished_jobs = self._run.resources.stack.advance()
         waiting, self._waiting = self._waiting, []
         for number in waiting:
             self.start(number)
@@ -208,7 +207,7 @@ class Deployment:
             instance.is_starting, service.is_consumer = False, bool(service.is_consumer)
 
     def _is_ready(self, instance: Instance) -> bool:
-        wait_s = ROLL_WAIT_S + 2 * self._application.timing.start_s
+        wait_s = ROLL_WAIT_S + 2 * self._run.learned.timing.start_s
         is_overdue = self.now_s() > instance.started_s + wait_s
         is_fetching = self._cluster.instances.has_fetched(instance.number)
         return not instance.is_interrupted and (is_fetching or is_overdue)
@@ -278,7 +277,7 @@ class Deployment:
         """Start an instance again that ended as `words` says. Its sessions and all outages end."""
         self._log(number, f"{words}; restarting it")
         read = self._cluster.instances.topics_of(number) if self._services[number].name else ()
-        sources = [source.topic for source in self._application.inputs if source.topic in read]
+        sources = [source.topic for source in self._run.input.topics if source.topic in read]
         self._note(What.RESTARTED, number, words, *sources[:1])
         self._forget(number)
         self._thread.call(self._cluster.outages.end_all)

@@ -74,18 +74,19 @@ class Examiner:
             return self._noted(self._examine(run, execute, was_learned=was_learned))
 
     def _execute(self, task: Task, plan: Plan, execute: Execute) -> Run[Result]:
-        baselines, settles = self.baselines, False
-        if task.promise is not None and (baseline := task.promise.baseline) is not None:
+        baselines, learned, settles = self.baselines, self.baselines.learned, False
+        if learned.promise is not None and (baseline := learned.promise.baseline) is not None:
             unawaited = [*self.doubts, *map(ignoring, baselines.order_dependent)]
             if len(baselines.samples) == 1:  # Other values are most likely times or generated ids.
                 unawaited += [
                     ignoring(subject_of(o.name, c)) for o in baseline.outputs for c in o.columns
                 ]
-            task = task._replace(promise=task.promise.with_baseline(unawaited=tuple(unawaited)))
+            promise = learned.promise.with_baseline(unawaited=tuple(unawaited))
+            learned = learned._replace(promise=promise)
             settles = baseline.ends_at_stop or (
                 baseline.has_stages and bool(baselines.order_dependent)
             )
-        return execute(task, plan, Role(restless=baselines.restless, settles=settles))
+        return execute(task, learned, plan, Role(settles=settles))
 
     def _noted(self, run: Run[Result]) -> Run[Result]:
         task, doubts = self.baselines.task, run.details.doubts
@@ -100,8 +101,8 @@ class Examiner:
             if not (doubts or promise.sinks or (promise.baseline and promise.baseline.outputs)):
                 doubts[()] = _NO_RESULT
             is_explained = run.details.unread_stores or task.rules.topics or task.listings
-            if task.application.requests and not (doubts or is_explained):
-                doubts = _unseen_results(promise, task.application.stages)
+            if task.input.is_direct and not (doubts or is_explained):
+                doubts = _unseen_results(promise, self.baselines.learned.stages)
         self._doubts = doubts | self._doubts
         return run
 
@@ -141,7 +142,7 @@ class Examiner:
     def _explained(self, run: Run[Result]) -> Run[Result]:
         """Judge a run by the baseline that is most like it."""
         baselines, history = self.baselines, run.details.history
-        promise, inputs = baselines.promise, baselines.task.application.fixed_inputs
+        promise, inputs = baselines.promise, baselines.task.input.selectable
         if not (promise.baseline or Baseline()).rules.has_fixed_input or not any(
             self._open_count(run)
         ):
@@ -185,14 +186,13 @@ class Examiner:
     def _in_one_partition(self, run: Run[Result], execute: Execute, doubt: str) -> Run[Result]:
         """Repeat a run in one partition, so that its order is certain."""
         task = self.baselines.task
-        inputs = task.application.inputs
+        inputs = task.input.topics
         if len(inputs) != 1 or not inputs[0].may_add_partitions:
             return run
         self._doubts.setdefault(("--partitions", "1"), doubt)
         source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
-        return self._explained(
-            self._execute(task.with_application(inputs=[source]), run.plan, execute)
-        )
+        task = task._replace(input=task.input.with_topics([source]))
+        return self._explained(self._execute(task, run.plan, execute))
 
 
 def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:

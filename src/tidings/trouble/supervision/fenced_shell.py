@@ -29,8 +29,9 @@ from tidings.system.process import Process
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.relays.forwarder import Forwarder
-from tidings.trouble.supervision.application import Application
+from tidings.trouble.supervision.protection import Protection
 from tidings.trouble.supervision.shell import Shell
+from tidings.trouble.supervision.task import Application
 
 _CLIENT = "a command"
 
@@ -48,6 +49,7 @@ _SSH_PORT = 22
 @contextmanager
 def fenced_shell(
     application: Application,
+    protection: Protection,
     thread: HostedBroker,
     databases: Sequence[RunDatabase],
     commands: Sequence[str],
@@ -58,11 +60,11 @@ def fenced_shell(
         InvalidRequest: One has tried to reach an original, whatever else has happened since.
     """
     copies = [database for database in databases if database.is_copy]
-    if not any(commands) or not (copies or application.protection.guard_ports):
+    if not any(commands) or not (copies or protection.guard_ports):
         yield Shell()
         return
     with ExitStack() as stack:
-        shell = _FencedShell(application, thread, copies, stack)
+        shell = _FencedShell(application, protection, thread, copies, stack)
         for command in filter(None, commands):
             shell.foresee(command)
         try:
@@ -77,11 +79,12 @@ class _FencedShell(Shell):
     def __init__(
         self,
         application: Application,
+        protection: Protection,
         thread: HostedBroker,
         databases: Sequence[RunDatabase],
         stack: ExitStack,
     ) -> None:
-        self._protection = application.protection
+        self._protection = protection
         self._thread = thread
         self._databases = databases
         self._is_fenced = application.is_fenced and not why_unavailable()

@@ -13,8 +13,9 @@ from tidings.trouble.planning.plan import BASELINE
 from tidings.trouble.promises import Promise, PromiseBroken
 from tidings.trouble.relays.addresses import read_dependency
 from tidings.trouble.runs.judging import IDLE_OPTION, check_sources
-from tidings.trouble.supervision.application import INSTANCES_MAX, Application
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.supervisor import Supervisor
+from tidings.trouble.supervision.task import INSTANCES_MAX, Application
 
 
 def supervise(
@@ -60,9 +61,8 @@ def supervise(
         trouble.position_groups([name for promise in promises for name in promise.sources])
         stack.callback(trouble.end_positioning)
         log = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "application.log"
-        result = Supervisor(application, thread, promises, host=host, idle_option=IDLE_OPTION).run(
-            log
-        )
+        run = RunContext(thread, application, promises)
+        result = Supervisor(run, host=host, idle_option=IDLE_OPTION).run(log)
         if result.failure:
             message = f"The application {result.failure}.\n{result.describe()}"
             raise PromiseBroken(list(result.verdicts), message.replace(str(log), "its output"))

@@ -9,8 +9,6 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Sequence
 
 from tidings.trouble.history.events import Content, What, content_of
-from tidings.trouble.http_input.syntax import Request
-from tidings.trouble.http_input.variables import needs_of
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.records import Location, LoggedRecord
@@ -20,18 +18,6 @@ from tidings.trouble.supervision.variations import Order
 def order_of_files(inputs: Sequence[Input]) -> Order:
     """Return all records, one source after the other."""
     return tuple((source.topic, index) for source in inputs for index in range(len(source.records)))
-
-
-def second_half(order: Order, requests: Sequence[Request]) -> Order:
-    """Return an order without the first half of each source, apart from a login or the like."""
-    topics = [[entry for entry in order if entry[0] == topic] for topic in dict(order)]
-    kept = {entry for entries in topics for entry in entries[len(entries) // 2 :]}
-    for topic, index in reversed(order) if requests else ():
-        if "connector.class" in requests[index].body:  # It sets up Kafka Connect.
-            kept.add((topic, index))
-        if (topic, index) in kept:
-            kept.update((topic, needed) for needed, _ in needs_of(requests[index]))
-    return tuple(entry for entry in order if entry in kept)
 
 
 class Orders:

@@ -12,7 +12,6 @@ from tidings.trouble.cluster.model import Interruption
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.databases.database import advance_sequences_of
 from tidings.trouble.history.outputs import TABLE_PREFIX, output_of
-from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.planning.plan import BASELINE
 from tidings.trouble.promises.baseline import Column
 from tidings.trouble.promises.parallel_sinks import find_parallel_sinks
@@ -26,15 +25,13 @@ from tidings.trouble.runs.idle_detection import (
     Waiter,
     restless_outputs,
 )
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.feeder import READER_WAIT_S
-from tidings.trouble.supervision.input_command import InputCommand
+from tidings.trouble.supervision.inputs.source import Steps
 from tidings.trouble.supervision.readiness import STARTS_PER_TIMEOUT
-from tidings.trouble.supervision.request_phase import RequestPhase
 from tidings.trouble.supervision.restarts import Restarts
 from tidings.trouble.supervision.result import End
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.sources import has_skipped_stage
-from tidings.trouble.supervision.variations import Role
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 
@@ -55,21 +52,13 @@ OUTBOX_SETTLINGS = 2
 class Phases:
     """Decides when an application with promises gets its input, and when it is stopped."""
 
-    def __init__(
-        self,
-        application: Application,
-        thread: HostedBroker,
-        role: Role,
-        *,
-        wiring: Wiring,
-        work: Work,
-        restarts: Restarts,
-    ) -> None:
+    def __init__(self, run: RunContext, wiring: Wiring, work: Work, restarts: Restarts) -> None:
         assert work.readiness is not None
-        self._application = application
-        self._thread = thread
+        self._run = run
+        self._application = run.application
+        self._thread = thread = run.broker
         self._cluster = thread.trouble.cluster
-        self._role = role
+        self._role = run.role
         self._wiring = wiring
         self._deployment = wiring.deployment
         self._work = work
@@ -78,7 +67,7 @@ class Phases:
         self._has_begun_input = False
         self._stage_deadline_s = inf
         self._next_restless_check_s = 0.0
-        self.restless = dict.fromkeys(role.restless)
+        self.restless = dict.fromkeys(run.learned.restless)
         """The outputs that keep changing without input."""
         self.timed_out: Waiter | None = None
         """The wait that has ended the run, if any."""
@@ -88,7 +77,7 @@ class Phases:
         if any(promise.commits is not Commits.REQUIRED for promise in work.promises):
             thread.record().shows_progress = lambda event: output_of(event) not in self.restless
 
-    def steps(self) -> Iterator[End | None]:
+    def steps(self) -> Steps:
         """Yield None for as long as the application must keep running, then the reason to stop."""
         course = self._course()
         while True:
@@ -99,11 +88,8 @@ class Phases:
                 self._find_restless_outputs()
             yield next(course)
 
-    def _course(self) -> Iterator[End | None]:
-        if self._work.requests is not None:
-            yield from self._send_requests(self._work.requests)
-        if self._wiring.input_command is not None:
-            yield from self._run_input_command(self._wiring.input_command)
+    def _course(self) -> Steps:
+        yield from self._work.delivery.steps(self)
         if self._work.awaited_topics:
             yield from self._use_first_pause()
         yield from self._await_work()
@@ -111,7 +97,7 @@ class Phases:
             yield from self._await_further_outputs()
         if self._role.watches_start and self._has_skipped_input():
             yield End.SKIPPED_INPUT  # A later stage may have begun to read only now.
-        timeout_s = self._application.idle_timeout_s or self._application.work_timeout_s
+        timeout_s = self._application.idle_timeout_s or self._run.work_timeout_s
         deadline_s = self._now_s() + (timeout_s or WORK_TIMEOUT_S)
         while self._thread.trouble.is_rejoin_overdue:
             yield None if self._now_s() < deadline_s else End.STALLED
@@ -121,9 +107,8 @@ class Phases:
         """Whether input may flow. A later consumer that starts at the end would miss it before."""
         now_s, instances = self._now_s(), self._cluster.instances
         if not self._deployment.is_starting:
-            wait_s = READER_WAIT_S * (
-                not all(map(instances.is_stage_ready, self._application.stages))
-            )
+            are_ready = all(map(instances.is_stage_ready, self._run.learned.stages))
+            wait_s = 0.0 if are_ready else READER_WAIT_S
             self._stage_deadline_s = min(self._stage_deadline_s, now_s + wait_s)
         return now_s >= self._stage_deadline_s
 
@@ -134,11 +119,11 @@ class Phases:
             self._work.read_listings()  # Its migrations have run by now.
             columns = advance_sequences_of(self._wiring.databases, variation.sequence_step)
             self.unshifted = [(TABLE_PREFIX + table, column) for table, column in columns]
-        if self._application.requests and not self._has_begun_input:
+        if self._run.input.is_direct and not self._has_begun_input:
             self._wiring.note_first_request()
         self._has_begun_input = True
         # The first requests may only log in or read, so they prove nothing about the database.
-        count = int if self._application.requests else self._work.committed_count
+        count = int if self._run.input.is_direct else self._work.committed_count
         if self._wiring.guard.allows_record(count):
             self._work.feeder.pace(
                 self._now_s(),
@@ -172,8 +157,8 @@ class Phases:
             quiet_s=quiet_s,
             is_running=True,
             allows_duplicates=application.allows_duplicates,
-            pause_s=application.timing.pause_s,
-            work_timeout_s=application.work_timeout_s,
+            pause_s=self._run.learned.timing.pause_s,
+            work_timeout_s=self._run.work_timeout_s,
             now_s=self._now_s,
             start_timeout_s=readiness.timeout_s,
         )
@@ -190,43 +175,44 @@ class Phases:
         readiness.is_starting = False
         return waiter
 
-    def _run_input_command(self, command: InputCommand) -> Iterator[End | None]:
-        readiness = self._readiness
+    def await_reader(self) -> Steps:
+        """See `Course`."""
         if self._work.awaited_topics:
-            yield from self._wait(0, None, until=lambda: not readiness.is_starting)
+            yield from self._wait(0, None, until=lambda: not self._readiness.is_starting)
             while self._wiring.guard.withholds_input or not self._have_stages_started():
                 yield None
 
-        def is_finished() -> bool:
-            command.poll(self._work.has_input, had_trouble=bool(self._thread.trouble.events))
-            return command.is_finished
+    def await_turn(self) -> Generator[End | None, None, End | None]:
+        """See `Course`."""
+        readiness, since_s = self._readiness, self._now_s()
+        while (
+            readiness.is_starting
+            or self._is_busy()
+            or self._wiring.guard.withholds_input
+            or not self._has_begun_input
+        ):
+            if self._is_busy() or not readiness.is_starting:
+                since_s = self._now_s()
+            if self._now_s() > since_s + max(readiness.timeout_s(), WORK_TIMEOUT_S):
+                return End.NOT_RESTARTED if self._restarts.count else End.FINISHED
+            yield None
+        # Trouble spares only the start of an instance.
+        self._cluster.instances.working.update(self._deployment.instances)
+        return None
 
-        # The waiter reads the listings meanwhile, since rows of an outbox come and go.
-        yield from self._wait(inf, None, until=is_finished)
+    def await_condition(self, is_met: Callable[[], bool]) -> Steps:
+        """See `Course`. Rows of an outbox come and go meanwhile."""
+        yield from self._wait(inf, None, until=is_met)
 
-    def _send_requests(self, requests: RequestPhase) -> Iterator[End | None]:
-        readiness, sender = self._readiness, requests.sender
-        while not sender.is_finished:
-            since_s = self._now_s()
-            while (
-                readiness.is_starting
-                or self._is_busy()
-                or self._wiring.guard.withholds_input
-                or not self._has_begun_input
-            ):
-                since_s = (
-                    since_s if readiness.is_starting and not self._is_busy() else self._now_s()
-                )
-                if self._now_s() > since_s + max(readiness.timeout_s(), WORK_TIMEOUT_S):
-                    missing = sender.missing_listeners()
-                    sender.notes[:0] = [
-                        f"No service of this search listens at {name}." for name in missing
-                    ]
-                    yield End.NOT_RESTARTED if self._restarts.count else End.FINISHED
-                yield None
-            yield from requests.send_next(self._now_s, self._work.read_listings)
+    def read_listings(self) -> None:
+        """See `Course`."""
+        self._work.read_listings()
 
-    def _use_first_pause(self) -> Iterator[End | None]:
+    def has_input(self) -> bool:
+        """See `Course`."""
+        return self._work.has_input()
+
+    def _use_first_pause(self) -> Steps:
         """Let a second member visit when the application is first idle, then write late input."""
         yield from self._wait(PAUSE_QUIET_S, PAUSE_TIMEOUT_S)
         if self._role.watches_start and self._has_skipped_input():
@@ -247,7 +233,7 @@ class Phases:
         while self._cluster.is_busy:
             yield None
 
-    def _scale_out_and_in(self) -> Iterator[End | None]:
+    def _scale_out_and_in(self) -> Steps:
         instances, readiness = self._cluster.instances, self._readiness
         others = range(1, self._application.instance_count)
         self._restarts.start(others)
@@ -261,7 +247,7 @@ class Phases:
                 self._deployment.remove(instance)
         readiness.note_restart()
 
-    def _await_work(self) -> Iterator[End | None]:
+    def _await_work(self) -> Steps:
         application = self._application
         # A baseline must show whether the application exits by itself.
         is_baseline = self._thread.trouble.setup.plan == BASELINE
@@ -289,11 +275,11 @@ class Phases:
         if not application.allows_duplicates and repeat_s > QUIET_S:
             yield from self._wait(repeat_s, repeat_s, until=self._work.has_committed_all)
 
-    def _await_further_outputs(self) -> Iterator[End | None]:
+    def _await_further_outputs(self) -> Steps:
         """Give outputs time to catch up, if it is unknown which ones a record has."""
         recorder, (promise,) = self._thread.record(), self._work.promises
         wait_s = max(SETTLE_S, PAUSES_PER_TIMEOUT * self._work.timing().pause_s)
-        if self._application.requests:
+        if self._run.input.is_direct:
             wait_s = max(wait_s, SETTLE_S * OUTBOX_SETTLINGS)
         if self._role.settles:
             wait_s = self._application.idle_timeout_s or wait_s

@@ -48,11 +48,11 @@ class Protection:
             "your own database"
         )
 
-    def settle(self, run: Callable[..., T], *arguments: object) -> T:
+    def settle(self, run: Callable[[], T]) -> T:
         """Perform a run, again after each measure that it gives up. None is given up twice."""
         while True:
             with suppress(_Outdated):
-                return run(*arguments)
+                return run()
 
     def repeat_run(self) -> NoReturn:
         """Abandon the current run; see `settle`."""

@@ -38,6 +38,7 @@ class Readiness:
         needs_all: bool,
         start_s: float,
         idle_timeout_s: float | None,
+        is_serving: Callable[[], bool] | None = None,
     ) -> None:
         """Watch the first start.
 
@@ -49,6 +50,7 @@ class Readiness:
             needs_all: Whether the application has to read all of them, rather than any.
             start_s: The duration of a start in an earlier run, or 0.
             idle_timeout_s: The user's idle timeout, if any.
+            is_serving: Tells whether the application is ready, if its input is direct.
         """
         self._recorder = recorder
         self._instances = instances
@@ -58,8 +60,7 @@ class Readiness:
         self._began_s = recorder.now()
         self._is_restart = False
         self._has_work = lru_cache(1)(lambda _steps: has_work())
-        self.is_serving: Callable[[], bool] | None = None
-        """Tells whether an application is ready whose input are requests."""
+        self._is_serving = is_serving
         self.is_starting = True
         self.start_s = start_s
         """The duration of the longest start so far."""
@@ -74,8 +75,8 @@ class Readiness:
 
     def update(self) -> None:
         """Add an event to the history if the start has just been completed."""
-        if self.is_serving is not None:
-            is_ready = self.is_starting and self.is_serving()
+        if self._is_serving is not None:
+            is_ready = self.is_starting and self._is_serving()
         elif self._topics:
             is_ready = self._combine(map(self._instances.is_reading, self._topics))
         else:
@@ -88,7 +89,8 @@ class Readiness:
             now_s = self._recorder.now()
             self.is_starting = False
             self.start_s = max(self.start_s, now_s - self._began_s)
-            self.restarts_s += (now_s - self._began_s) * self._is_restart
+            if self._is_restart:
+                self.restarts_s += now_s - self._began_s
             self._recorder.note(Event(at=now_s, what=What.READY))
 
     @property
@@ -98,7 +100,7 @@ class Readiness:
         return (
             self.is_starting
             and must_connect
-            and not self.is_serving
+            and not self._is_serving
             and not self._instances.connected
         )
 
@@ -108,11 +110,11 @@ class Readiness:
             return 0.0
         if (
             self._is_restart
-            and not (self._topics or self.is_serving)
+            and not (self._topics or self._is_serving)
             and not self._has_work(self._recorder.steps)
         ):
             return STARTS_PER_SILENT_RESTART * self.start_s
         scaled_s = round(STARTS_PER_TIMEOUT * self.start_s, 1)
         if self._idle_timeout_s is None:
             return max(scaled_s, WORK_TIMEOUT_S)
-        return max(scaled_s, self._idle_timeout_s, COMMIT_TIMEOUT_S * self._is_restart)
+        return max(scaled_s, self._idle_timeout_s, COMMIT_TIMEOUT_S if self._is_restart else 0.0)

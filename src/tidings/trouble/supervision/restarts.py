@@ -1,10 +1,9 @@
 """Restarts the processes of an application that have ended, for as long as that can help."""
 
 from tidings.trouble.history import What
-from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.promises.progress import Progress
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.deployment import Instance
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 
@@ -18,11 +17,9 @@ RESTARTS_MAX = 100
 class Restarts:
     """The restart policy of one run."""
 
-    def __init__(
-        self, application: Application, thread: HostedBroker, wiring: Wiring, work: Work
-    ) -> None:
-        self._application = application
-        self._thread = thread
+    def __init__(self, run: RunContext, wiring: Wiring, work: Work) -> None:
+        self._application = run.application
+        self._thread = run.broker
         self._deployment = wiring.deployment
         self._guard = wiring.guard
         self._work = work
@@ -81,8 +78,7 @@ class Restarts:
         if status:
             # With the work done and no trouble to blame, the failure is the command's own.
             return has_trouble or self._work.progress() is not Progress.DONE
-        has_requests_left = self._work.requests and not self._work.requests.sender.is_finished
-        return bool(has_requests_left) or self._work.progress() is Progress.WORKING
+        return self._work.delivery.is_pending or self._work.progress() is Progress.WORKING
 
     def _progress_counts(self) -> tuple[int, int]:
         """Return the number of distinct commits and removals, and the number of trouble events."""

@@ -11,6 +11,7 @@ from tidings.trouble.promises.baseline import Column
 from tidings.trouble.promises.verdict import Breach, Doubts
 from tidings.trouble.report.log_excerpts import Excerpt, read_excerpt
 from tidings.trouble.runs.search import Run
+from tidings.trouble.supervision.learned import Timing
 
 LOG_LINES_MAX = 32
 """How many lines of a failed run's output are printed."""
@@ -36,15 +37,6 @@ class End(Enum):
     CANCELLED = "cancelled"
     TIME_LIMIT = "the time limit"
     OUTPUT_LIMIT = "1 GiB of output"
-
-
-class Timing(NamedTuple):
-    """How fast an application is. Timeouts grow with these durations."""
-
-    start_s: float = 0.0
-    """Its longest start."""
-    pause_s: float = 0.0
-    """The longest time that it needed for an output."""
 
 
 class Result(NamedTuple):

@@ -13,25 +13,22 @@ from pathlib import Path
 from typing import IO
 
 from tidings.errors import InvalidRequest
-from tidings.trouble.databases import RunDatabase
 from tidings.trouble.history import Event, What
 from tidings.trouble.history.listings import UnreadableListing
-from tidings.trouble.hosted_broker import HostedBroker
-from tidings.trouble.promises import Promise, Verdict
+from tidings.trouble.promises import Verdict
 from tidings.trouble.promises.progress import Progress
 from tidings.trouble.report.log_excerpts import mark_end, mark_trouble
 from tidings.trouble.runs.idle_detection import (
     Waiter,
 )
 from tidings.trouble.runs.judging import judge_all
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.fatal_errors import FatalErrors
+from tidings.trouble.supervision.feeder import Feeder
 from tidings.trouble.supervision.phases import Phases
-from tidings.trouble.supervision.request_phase import RequestPhase
 from tidings.trouble.supervision.restarts import Restarts
 from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.sources import SUBSCRIPTION_WAIT_S
-from tidings.trouble.supervision.variations import Role
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 
@@ -41,9 +38,6 @@ POLL_S = 0.04
 OUTPUT_BYTES_MAX = 1024 * 1024 * 1024
 """How much a command may print in one run."""
 
-REQUEST_NOTES_MAX = 5
-"""How many failed requests of a run are described."""
-
 _STALLED = (
     "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
     "assign no partitions until max.poll.interval.ms has passed."
@@ -52,8 +46,6 @@ _NOT_RESTARTED = (
     "After its restart, the application did not read its source again, so it had no chance to "
     "repeat its uncommitted records. If it needs longer, use {option}."
 )
-_PLAIN_ROLE = Role()
-
 _WRITTEN_AT_STOP = "The application wrote these outputs only when it was stopped."
 
 
@@ -62,36 +54,29 @@ class Supervisor:
 
     def __init__(
         self,
-        application: Application,
-        thread: HostedBroker,
-        promises: Sequence[Promise],
+        run: RunContext,
         *,
         host: str,
         idle_option: str,
-        role: Role = _PLAIN_ROLE,
-        databases: Sequence[RunDatabase] = (),
         cancelled: threading.Event | None = None,
     ) -> None:
-        """Prepare a run on a broker that has a plan.
+        """Prepare a run.
 
         Args:
-            application: What to run.
-            thread: The broker.
-            promises: What the application has to do.
+            run: What to run.
             host: The broker's host name.
             idle_option: How the user sets the idle timeout, for remarks.
-            role: What the run has to show besides the verdicts.
-            databases: The run's databases. Their servers must be among the dependencies.
             cancelled: Ends the run at once when it is set.
         """
-        self._application = application
-        self._thread = thread
-        self._role = role
+        self._run = run
+        self._application = run.application
+        self._thread = run.broker
+        self._role = run.role
         self._idle_option = idle_option
         self._cancelled = cancelled or threading.Event()
         self._started_s = time.perf_counter()
-        self._work = Work(application, thread, promises, role)
-        self._wiring = Wiring(application, thread, host, databases, needs_use=role.guards_databases)
+        self._wiring = Wiring(run, host)
+        self._work: Work
         self._verdicts_at_timeout: Sequence[Verdict] = ()
         self._history_at_timeout: Sequence[Event] = ()
 
@@ -101,19 +86,18 @@ class Supervisor:
         Raises:
             InvalidRequest: The command cannot be started, or a promise is invalid.
         """
-        application, thread, wiring, work = (
-            self._application,
-            self._thread,
-            self._wiring,
-            self._work,
+        run, application, thread, wiring = self._run, self._application, self._thread, self._wiring
+        feeder = Feeder(
+            thread, run.input.topics, run.role.variation, awaits_reader=run.learned.awaits_reader
         )
         self._judge(reads_listings=False)
         with log.open("wb") as output, ExitStack() as stack:
-            restarts, phases = self._start(output, stack), None
-            if work.promises:
-                phases = Phases(
-                    application, thread, self._role, wiring=wiring, work=work, restarts=restarts
-                )
+            wiring.deploy(output, stack)
+            delivery = run.input.delivery(wiring.recipient(output))
+            stack.callback(delivery.close)
+            work = self._work = Work(run, feeder, delivery)
+            restarts = self._start(output, stack)
+            phases = Phases(run, wiring, work, restarts) if run.promises else None
             fatal_errors = FatalErrors(log)
             end = self._watch(
                 log, fatal_errors, restarts, phases.steps() if phases else self._idle_steps()
@@ -128,7 +112,7 @@ class Supervisor:
                 thread.record().note(Event(at=thread.record().now(), what=What.STOPPED))
         wiring.guard.check()
         hints = wiring.hints(had_input=self._role.until is None)
-        hints += work.requests.sender.notes[:REQUEST_NOTES_MAX] if work.requests else ()
+        hints += delivery.notes
         if fatal_errors.latest:
             hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
         result = Result(
@@ -157,29 +141,20 @@ class Supervisor:
 
     def _start(self, output: IO[bytes], stack: ExitStack) -> Restarts:
         """Start the application, and expose it to trouble."""
-        application, thread, cluster = self._application, self._thread, self._thread.trouble.cluster
-        self._wiring.deploy(
-            output, stack, follows_delivery=self._work.has_topics or bool(application.requests)
-        )
-        if application.requests and self._work.readiness is not None:
-            requests = RequestPhase(
-                application, thread, self._wiring.deployment, self._role.variation
-            )
-            stack.callback(requests.sender.close)
-            self._work.requests, self._work.readiness.is_serving = requests, requests.is_serving
-        restarts = Restarts(application, thread, self._wiring, self._work)
-        if self._work.promises:  # Of a test suite, the summary at the end matters most.
-            cluster.announce = partial(mark_trouble, output)
+        run, application, thread = self._run, self._application, self._thread
+        cluster = thread.trouble.cluster
+        restarts = Restarts(run, self._wiring, self._work)
+        if run.promises:
             stack.callback(mark_end, output)
-            stack.callback(thread.call, partial(setattr, cluster, "announce", None))
-        if application.is_restarted:
-            cluster.interrupt = self._wiring.deployment.interrupt
-            cluster.commits.may_be_early = any(
-                promise.offsets and not promise.forbids_early_commits
-                for promise in self._work.promises
-            )
-            # Trouble must not interrupt the stop, after which nothing restarts the process.
-            stack.callback(setattr, cluster, "interrupt", None)
+        cluster.begin_supervision(
+            self._wiring.deployment.interrupt if application.is_restarted else None,
+            # In the log of a test suite, the summary at the end matters most.
+            partial(mark_trouble, output) if run.promises else None,
+            may_commit_early=application.is_restarted
+            and any(p.offsets and not p.forbids_early_commits for p in run.promises),
+        )
+        # Trouble must not interrupt the stop, after which nothing restarts the process.
+        stack.callback(thread.call, cluster.end_supervision)
         if self._work.feeder.is_scaling:
             thread.call(cluster.instances.start_alone)
         restarts.start(range(1 if self._work.feeder.is_scaling else application.instance_count))
@@ -212,8 +187,8 @@ class Supervisor:
         """Whether the time limit has passed. Restarts and waits for a CPU do not count."""
         restarts_s = self._work.readiness.restarts_s if self._work.readiness else 0.0
         elapsed_s = self._wiring.deployment.now_s() - self._started_s
-        if self._application.stack:  # Nothing shows how long a container has waited for a CPU.
-            elapsed_s -= max(service.start_s for service in self._application.services)
+        if self._run.resources.stack:  # Nothing shows how long a container has waited for a CPU.
+            elapsed_s -= max(service.start_s for service in self._run.resources.services)
         return elapsed_s - restarts_s >= self._application.time_limit_s
 
     def _idle_steps(self) -> Iterator[End | None]:
@@ -229,14 +204,14 @@ class Supervisor:
         yield End.FINISHED
 
     def _judge(self, *, reads_listings: bool = True) -> Sequence[Verdict]:
-        if not self._work.promises:
+        if not self._run.promises:
             return ()
-        return judge_all(self._work.promises, self._thread, reads_listings=reads_listings)[0]
+        return judge_all(self._run.promises, self._thread, reads_listings=reads_listings)[0]
 
     def _judge_before_stop(self, timed_out: Waiter) -> None:
         """Keep the verdicts of an idle application, which may write its outputs when it stops."""
-        baselines = [promise.baseline for promise in self._work.promises if promise.baseline]
-        has_sinks = any(p.sinks for p in self._work.promises) or any(b.outputs for b in baselines)
+        baselines = [promise.baseline for promise in self._run.promises if promise.baseline]
+        has_sinks = any(p.sinks for p in self._run.promises) or any(b.outputs for b in baselines)
         is_due = has_sinks or timed_out.progress is Progress.WORKING
         if is_due and not any(baseline.ends_at_stop for baseline in baselines):
             with suppress(InvalidRequest):  # The final verdict reports an error that lasts.
@@ -261,6 +236,6 @@ class Supervisor:
                 verdict.note_timeout(phases.timed_out.timed_out_after_s, self._idle_option)
             if result.end is End.STALLED:
                 verdict.remarks.append(_STALLED)
-            if result.end is End.NOT_RESTARTED and not self._application.requests:
+            if result.end is End.NOT_RESTARTED and not self._run.input.is_direct:
                 verdict.remarks.append(_NOT_RESTARTED.format(option=self._idle_option))
-        return result._replace(verdicts=verdicts, history=history, promises=self._work.promises)
+        return result._replace(verdicts=verdicts, history=history, promises=self._run.promises)

@@ -1,6 +1,6 @@
 """The ways in which runs without trouble differ, and what else a run may have to show."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from tidings.trouble.history import Event
@@ -41,7 +41,5 @@ class Role(NamedTuple):
     """Ends that wait, given a history in which all input is committed."""
     guards_databases: bool = False
     """Whether to stop the search if the application does not use the copies of its databases."""
-    restless: Collection[str] = ()
-    """The outputs that keep changing without input, and so show no progress."""
     until: Callable[[Sequence[Event], float], bool] | None = None
     """Ends a run without promises, given its events and the time."""

@@ -1,21 +1,19 @@
 """Connects the instances of one run to their broker, their dependencies and their databases."""
 
 import re
-from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
 from typing import IO
 
 from tidings.inputs.addresses import write_address
 from tidings.system.process import Process
-from tidings.trouble.databases import RunDatabase
-from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
-from tidings.trouble.supervision.application import INSTANCE_VARIABLE, Application
 from tidings.trouble.supervision.database_guard import DatabaseGuard
 from tidings.trouble.supervision.deployment import Deployment
-from tidings.trouble.supervision.input_command import InputCommand
+from tidings.trouble.supervision.inputs.source import Recipient
+from tidings.trouble.supervision.run_context import RunContext
+from tidings.trouble.supervision.task import INSTANCE_VARIABLE
 
 _SCHEMA_ERROR = re.compile("does not exist|doesn't exist|Unknown column")
 
@@ -25,49 +23,57 @@ _MIGRATION = "If a migration has to run first, add it with --setup"
 class Wiring:
     """The relays, variables and processes of one run. Call `deploy` once."""
 
-    def __init__(
-        self,
-        application: Application,
-        thread: HostedBroker,
-        host: str,
-        databases: Sequence[RunDatabase],
-        *,
-        needs_use: bool,
-    ) -> None:
-        """`host` is the broker's host name. For `needs_use`, see `DatabaseGuard`."""
-        self._application = application
-        self._thread = thread
+    def __init__(self, run: RunContext, host: str) -> None:
+        """`host` is the broker's host name."""
+        self._run = run
+        self._application = run.application
+        self._thread = run.broker
         self._host = host
-        self.databases = databases
+        self.databases = run.databases
         self.relays: list[Relay] = []
-        self.guard = DatabaseGuard(
-            application, databases, self.relays, self._note_transaction, needs_use=needs_use
-        )
-        self.input_command: InputCommand | None = None
+        self.guard = DatabaseGuard(run, self.relays, self._note_transaction)
         self._errors_at_start: dict[str, str] = {}
         self.deployment: Deployment
 
-    def deploy(self, output: IO[bytes], stack: ExitStack, *, follows_delivery: bool) -> None:
+    def deploy(self, output: IO[bytes], stack: ExitStack) -> None:
         """Prepare the instances without starting them. `stack` stops everything."""
         application, thread = self._application, self._thread
+        topics = thread.with_log(lambda log: log.topics())
+        sources = [name for promise in self._run.promises for name in promise.sources]
+        follows_delivery = self._run.input.is_direct or any(name in topics for name in sources)
         for dependency in application.dependencies:
             relay = thread.trouble.new_relay(dependency, follows_delivery=follows_delivery)
             stack.callback(thread.call, relay.close)
             self.relays.append(relay)
         self.guard.prepare(stack, lambda: bool(thread.trouble.events))
         variables = [self._variables_of(number) for number in range(application.instance_count)]
-        if application.input_command:
-            # Its ports follow those of the instances.
-            direct = application.shell_variables(self._address_of(application.instance_count))
-            self.input_command = InputCommand(
-                application.shell, application.input_command, direct, output
-            )
-            stack.callback(self.input_command.close)
-        self.deployment = Deployment(
-            application, thread, variables.__getitem__, output, self.guard.launch
-        )
+        self.deployment = Deployment(self._run, variables.__getitem__, output, self.guard.launch)
         stack.callback(self.deployment.kill_all)  # after a second Ctrl-C
         stack.callback(self.deployment.stop_all)
+
+    def recipient(self, output: IO[bytes]) -> Recipient:
+        """Return the deployed application, as the delivery of its input sees it."""
+        run, application, stack = self._run, self._application, self._run.resources.stack
+        variation = run.role.variation
+
+        def has_started() -> bool:
+            instances = run.broker.trouble.cluster.instances
+            are_reading = all(map(instances.is_stage_ready, run.learned.stages))
+            return are_reading and (stack is None or stack.is_ready())
+
+        return Recipient(
+            run.broker,
+            run.learned,
+            [index for _, index in variation.order] if variation else [],
+            self.deployment.now_s,
+            has_started,
+            self.deployment.process_groups if application.command or not stack else None,
+            run.resources.forwardings,
+            run.shell,
+            # The ports of an input command follow the ports of the instances.
+            lambda: application.shell_variables(self._address_of(application.instance_count)),
+            output,
+        )
 
     def _address_of(self, number: int) -> str:
         return write_address(self._host, self._thread.trouble.cluster.nodes.ports_of(number)[0])
@@ -96,21 +102,21 @@ class Wiring:
     def hints(self, *, had_input: bool) -> list[str]:
         """Return a sentence for each relay or database that has failed, or was not used."""
         # In a compose file, every port of a dependency has a relay.
-        may_be_unused = not had_input or self._application.stack
+        may_be_unused = not had_input or self._run.resources.stack
         hints = [
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self.relays
             if relay.error or not (relay.connection_count or may_be_unused)
         ]
         hints += [] if self._thread.trouble.events else self.database_errors()
-        return hints + [self.guard.hint] * bool(self.guard.hint)
+        return [*hints, self.guard.hint] if self.guard.hint else hints
 
     def unread_stores(self) -> dict[str, str]:
         """Return why the writes to a dependency are not in the history, by its `--ignore` name."""
         compared = {database.relay_variable for database in self.databases}
         used = {relay.dependency.variable for relay in self.relays if relay.connection_count}
         # A service on the host may have failed to reach its database, or have used another one.
-        stack = self._application.stack
+        stack = self._run.resources.stack
         is_on_host = stack and self._application.command
         unused = sorted(compared) if is_on_host and compared.isdisjoint(used) else []
         reasons = dict.fromkeys(unused, "the application never connected to it")

@@ -8,19 +8,17 @@ import msgspec
 
 from tidings.embedded import EmbeddedLog
 from tidings.errors import InvalidRequest
-from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.progress import Progress, progress_of
 from tidings.trouble.runs.idle_detection import (
     longest_pause_s,
 )
-from tidings.trouble.supervision.application import Application
 from tidings.trouble.supervision.feeder import Feeder
+from tidings.trouble.supervision.inputs.source import Delivery
+from tidings.trouble.supervision.learned import Timing
 from tidings.trouble.supervision.readiness import Readiness
-from tidings.trouble.supervision.request_phase import RequestPhase
-from tidings.trouble.supervision.result import Timing
-from tidings.trouble.supervision.variations import Role
+from tidings.trouble.supervision.run_context import RunContext
 
 
 async def has_records(log: EmbeddedLog, topic: str) -> bool:
@@ -31,30 +29,18 @@ async def has_records(log: EmbeddedLog, topic: str) -> bool:
 class Work:
     """The input of one run, and what the application has promised to do with it."""
 
-    def __init__(
-        self,
-        application: Application,
-        thread: HostedBroker,
-        promises: Sequence[Promise],
-        role: Role,
-    ) -> None:
-        """Write the part of the input that precedes the application's start."""
-        self.promises = promises
-        self._application = application
-        self._thread = thread
-        self.feeder = Feeder(
-            thread, application.inputs, role.variation, awaits_reader=application.awaits_reader
-        )
+    def __init__(self, run: RunContext, feeder: Feeder, delivery: Delivery) -> None:
+        self.promises = promises = run.promises
+        self.feeder = feeder
+        self.delivery = delivery
+        self._timing = run.learned.timing
+        self._thread = thread = run.broker
         topics = thread.with_log(lambda log: log.topics())
-        self.has_topics = any(name in topics for promise in promises for name in promise.sources)
-        """Whether a source is a topic that exists before the application starts."""
         origins = [name for promise in promises for name in promise.origins if name in topics]
-        fed = [source.topic for source in application.inputs if source.records]
+        fed = [source.topic for source in run.input.topics if source.records]
         filled = [n for n in origins if n in fed or thread.with_log(partial(has_records, topic=n))]
-        self.awaited_topics = filled or (origins if application.input_command else [])
+        self.awaited_topics = filled or (origins if run.input.shell_command else [])
         """The topics that the application reads once it is ready."""
-        self.requests: RequestPhase | None = None
-        """Set before the start, if the input arrives by HTTP."""
         self.readiness = None
         """Set if there are promises."""
         if promises:
@@ -64,8 +50,9 @@ class Work:
                 self.awaited_topics,
                 has_work=lambda: not self.has_committed_all(),
                 needs_all=bool(filled),
-                start_s=application.timing.start_s,
-                idle_timeout_s=application.idle_timeout_s or application.work_timeout_s,
+                start_s=self._timing.start_s,
+                idle_timeout_s=run.application.idle_timeout_s or run.work_timeout_s,
+                is_serving=delivery.is_serving if run.input.is_direct else None,
             )
 
     def _flows(self) -> list[Flow]:
@@ -84,8 +71,7 @@ class Work:
 
     def due_promises(self) -> Sequence[Promise]:
         """Return what the application can have done by now. A baseline's results need all input."""
-        has_requests_left = self.requests and not self.requests.sender.is_finished
-        if not (self.feeder.is_holding_back or has_requests_left):
+        if not (self.feeder.is_holding_back or self.delivery.is_pending):
             return self.promises
         return [
             msgspec.structs.replace(
@@ -98,7 +84,7 @@ class Work:
         """Return the application's pace in this run and earlier ones."""
         assert self.readiness is not None
         pause_s = longest_pause_s(self.promises, self._thread.record().events)
-        return Timing(self.readiness.start_s, max(pause_s, self._application.timing.pause_s))
+        return Timing(self.readiness.start_s, max(pause_s, self._timing.pause_s))
 
     def has_input(self) -> bool:
         """Whether any record has reached a source."""

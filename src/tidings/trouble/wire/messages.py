@@ -87,7 +87,8 @@ def with_body(pending: Pending, body: Entity) -> Pending:
 def read_response(pending: Pending, buffers: Buffers) -> Entity:
     """Decode the body of the response to a request."""
     module, version = pending.api.module, pending.prefix.api_version
-    cursor = Cursor(b"".join(buffers), _RESPONSE_HEADER_BYTES + is_flexible(module, version))
+    tagged_fields_bytes = 1 if is_flexible(module, version) else 0
+    cursor = Cursor(b"".join(buffers), _RESPONSE_HEADER_BYTES + tagged_fields_bytes)
     return reader_of(response_class(module, version))(cursor)
 
 

@@ -22,8 +22,9 @@ from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.kinds import excluded_kinds
 from tidings.trouble.promises import promise
-from tidings.trouble.supervision.application import Application
-from tidings.trouble.supervision.task import Task
+from tidings.trouble.supervision.inputs.records import RecordInput
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.task import Application, Task
 
 ORDERS = [(b"customer %d" % (number % 5), b'{"order_id": %d}' % number) for number in range(24)]
 
@@ -37,16 +38,15 @@ def task_of(release: Release, trial: Trial, folder: Path) -> Task:
     excluded = excluded_kinds((*trial.exclude, "outage", "failed delivery"), trial.only)
     application = Application(
         [*release.command(), *trial.arguments],
-        inputs=[
-            Input("orders", [NewRecord(value, key) for key, value in ORDERS], trial.partitions)
-        ],
         is_restarted=not trial.no_restart,
     )
+    records = [NewRecord(value, key) for key, value in ORDERS]
     return Task(
         application,
         folder,
         promise("orders", "invoices", "order_id", once=trial.once, ordered=trial.ordered),
         Scope(excluded_kinds=excluded, triggers_known_bugs=trial.known_bugs),
+        RecordInput(topics=[Input("orders", records, trial.partitions)]),
         topics={"invoices": trial.partitions},
     )
 
@@ -54,7 +54,7 @@ def task_of(release: Release, trial: Trial, folder: Path) -> Task:
 @contextmanager
 def start(release: Release, trial: Trial) -> Iterator[Runner]:
     with tempfile.TemporaryDirectory() as logs, broker() as kafka:
-        yield runner_of(task_of(release, trial, Path(logs)), kafka)
+        yield runner_of(task_of(release, trial, Path(logs)), Resources(), kafka)
 
 
 def series_of(release: Release, trial: Trial, *, is_faulty: bool = False) -> Series:

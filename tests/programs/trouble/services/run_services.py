@@ -68,7 +68,7 @@ def start(bug: Bug, variant: str) -> Iterator[Runner]:
         command = [*command_of(bug.language), bug.service, variant]
         if START_DELAY_S:
             command = ["sh", "-c", f'sleep {START_DELAY_S} && exec "$@"', "sh", *command]
-        yield runner_of(task_of_arguments([*options, "--output", folder, *command]), kafka)
+        yield runner_of(*task_of_arguments([*options, "--output", folder, *command]), kafka)
 
 
 def series_of(bug: Bug, variant: str) -> Series:

@@ -34,9 +34,11 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder), broker() as kafka:
             Path("input").write_text(INPUTS["orders.jsonl"])
             options = ["--input=orders=input", "--database=DATABASE_URL=shop.db", "--output=runs"]
-            task = task_of_arguments([*options, sys.executable, str(PROGRAM), name, "sound"])
-            with task.opened():
-                runner = CommandRunner(task, kafka.thread)
+            task, resources = task_of_arguments(
+                [*options, sys.executable, str(PROGRAM), name, "sound"]
+            )
+            with resources.opened():
+                runner = CommandRunner(task, resources, kafka.thread)
                 assert not runner.run(BASELINE).has_failed
                 runner.baselines.complete()
         data = gzip.compress(msgspec.json.encode(runner.baselines.evidence), mtime=0)

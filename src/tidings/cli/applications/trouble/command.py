@@ -31,7 +31,6 @@ from tidings.cli.applications.trouble.short_form import (
     result_options,
     sources_of,
     stand_ins,
-    with_sources,
 )
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
@@ -49,15 +48,19 @@ from tidings.trouble.planning.plan import Plan, read_plan
 from tidings.trouble.promises.baseline import Rules
 from tidings.trouble.relays.addresses import Dependency, read_dependency
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
-from tidings.trouble.supervision.application import (
+from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.inputs.command import CommandInput
+from tidings.trouble.supervision.inputs.records import RecordInput
+from tidings.trouble.supervision.inputs.source import InputSource
+from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.task import (
     INSTANCES_MAX,
     TIME_LIMIT_S,
     Application,
+    Task,
+    UnknownSources,
 )
-from tidings.trouble.supervision.commands import CommandRunner
-from tidings.trouble.supervision.presets import SHORT_FORM, STATED
-from tidings.trouble.supervision.protection import Protection
-from tidings.trouble.supervision.task import Task, UnknownSources
 
 _ARGUMENTS = "tidings.trouble.arguments"
 
@@ -232,14 +235,19 @@ def trouble(
     if port and max(jobs, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
     try:
-        task = task_of(**options)
+        task, resources = task_of(**options)
         arguments = click.get_current_context().meta[_ARGUMENTS]
         replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
         search = launched_search(
-            task, broker_count=1 if plan else jobs, port=port, partitions=options["partitions"]
+            task,
+            resources,
+            broker_count=1 if plan else jobs,
+            port=port,
+            partitions=options["partitions"],
         )
-        with search as (task, brokers), task.opened():
-            session = Session(CommandRunner(task, *brokers), replayed, junit, shrinks=not no_shrink)
+        with search as (task, resources, brokers), resources.opened():
+            runner = CommandRunner(task, resources, *brokers)
+            session = Session(runner, replayed, junit, shrinks=not no_shrink)
             status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
         sys.exit(PASSED if status == INCONCLUSIVE and not strict else status)
     except KeyboardInterrupt:
@@ -277,39 +285,36 @@ def task_of(
     registry_variables: tuple[str, ...],
     output: Path | None,
     command: tuple[str, ...],
-) -> Task:
-    """Return the task that the command's options describe, and create its output directory.
+) -> tuple[Task, Resources]:
+    """Return the task and the databases of the command's options, and create the output directory.
 
     Raises:
         click.UsageError, InvalidRequest: The options are invalid.
     """
     sources, sinks = _named("source", source_command), _named("sink", sink_command)
     # With --source, any file has records.
-    files, requests = (files, []) if promised.source else files.without_requests()
-    if requests and (input_command or sources or promised.key):
+    files, direct = (files, None) if promised.source else files.without_direct_input()
+    listed = (SENT_REQUESTS,) if direct else ()
+    if direct and (input_command or sources or promised.key):
         raise click.UsageError(
             "With a .http file, omit --input-command, --source-command and --key."
         )
-    named = (*promised.source, *sources_of(files, has_sources=bool(promised.source)))
-    named += (SENT_REQUESTS,) * bool(requests)
-    is_supervised = bool(files.input_paths or requests or input_command or sources)
+    named = (*promised.source, *sources_of(files, has_sources=bool(promised.source)), *listed)
+    is_supervised = bool(files.input_paths or direct or input_command or sources)
     if results.database and not (is_supervised or (named and setup)):
         raise click.UsageError("--database needs --input, --input-command or --source-command.")
     # Earlier releases refused these command lines, so none of them has to keep its verdict.
     is_short_form = bool(results.database) or (is_supervised and not (promised.source or sources))
     is_short_form |= is_supervised and has_compose_file()  # It brings its own databases.
-    preset = SHORT_FORM if is_short_form else STATED
-    finds_sources = preset.learns_first and not (named or sources)
+    finds_sources = is_short_form and not (named or sources)
     promised = promised._replace(
         source=stand_ins(files) if finds_sources else (*named, *sources),
         sink=(*promised.sink, *sinks),
     )
-    promise = learned_promise(promised, any_sink=any_sink) if preset.compares_all else None
+    promise = learned_promise(promised, any_sink=any_sink) if is_short_form else None
     promise = promise or promised.promise(needs_sink=not is_supervised and not check)
     origins = (
-        [name for name in promise.origins if name not in (*sources, SENT_REQUESTS)]
-        if promise
-        else []
+        [name for name in promise.origins if name not in (*sources, *listed)] if promise else []
     )
     sink_count = len(promise.destinations) if promise else 0
     for is_invalid, message in (
@@ -328,15 +333,15 @@ def task_of(
     dependencies = _read_dependencies(relay)
     databases = results.databases([server.variable for server in dependencies], setup)
     rules = Rules(
-        only_sinks=bool(promised.sink) and not preset.compares_all,
-        fails_any_column=preset.compares_all,
+        only_sinks=bool(promised.sink) and not is_short_form,
+        fails_any_column=is_short_form,
         topics=promised.sink if promise and not promise.sinks else (),
         ignored=results.ignore,
         has_fixed_input=len(files.input_paths) == len(origins) and not (input_command or sources),
     )
     # With --any-sink, or with a check instead of a sink, the user has said what is enough.
     is_stated = any_sink or (check and not promised.sink)
-    is_compared = preset.compares_all or (promise and (is_supervised or setup) and not is_stated)
+    is_compared = is_short_form or (promise and (is_supervised or setup) and not is_stated)
     contents = files.read(origins)
     # Every instance needs a partition.
     partition_count = partitions or instances
@@ -359,18 +364,14 @@ def task_of(
     application = Application(
         command,
         (*BROKER_VARIABLES, "TIDINGS_BROKER", *variables),
-        inputs=inputs,
-        input_command=input_command or "",
-        requests=requests,
         dependencies=dependencies,
         instance_count=instances,
         is_restarted=is_supervised and not no_restart,
-        allows_duplicates=not (promised.once or check or preset.compares_all),
+        allows_duplicates=not (promised.once or check or is_short_form),
         time_limit_s=time_limit,
         idle_timeout_s=idle_timeout,
         stop_timeout_s=stop_timeout,
         is_fenced=not results.no_fence,
-        protection=Protection(partial(say, err=True)),
     )
     has_commands = sources or sinks or setup or check or input_command
     is_service = has_commands or relay or max(len(promised.sink), instances) > 1
@@ -378,19 +379,19 @@ def task_of(
         has_input=bool(files.input_paths),
         has_promise=promise is not None,
         is_service=bool(is_service),
-        preset=preset,
+        is_short_form=is_short_form,
     )
     folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(parents=True, exist_ok=True)
     unknown = UnknownSources(
-        [file.path.stem for file in files.input_paths],
-        partial(with_sources, files=files, counts=topics),
+        [file.path.stem for file in files.input_paths], topics, files.schemas_of
     )
-    return Task(
+    task = Task(
         application,
         folder,
         promise,
         scope,
+        direct or _input_of(inputs, input_command),
         topics={name: topics.get(name) or partition_count for name in created},
         listings=sources | sinks,
         setup=setup or "",
@@ -401,11 +402,15 @@ def task_of(
         ),
         learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
         restarts_if_set_up=bool(setup) and not no_restart,
-        preset=preset,
-        databases=databases,
+        is_short_form=is_short_form,
         rules=rules if is_compared else None,
         unknown_sources=unknown if finds_sources else None,
     )
+    return task, Resources(Protection(partial(say, err=True)), databases)
+
+
+def _input_of(topics: Sequence[Input], command: str | None) -> InputSource:
+    return CommandInput(topics=topics, command=command) if command else RecordInput(topics=topics)
 
 
 def _registry_variables(names: Sequence[str], *, has_input_schemas: bool) -> Sequence[str]:

@@ -14,8 +14,10 @@ from tidings.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
 from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.trouble.planning.moment_classes import describe_step
 from tidings.trouble.planning.pairs import Pair, pairs_of
+from tidings.trouble.promises.verdict import and_more
 from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.trouble.runs.search import Run
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import Result
 from tidings.trouble.supervision.task import Task
 
@@ -29,7 +31,11 @@ INPUTS_PER_WORKER = 4
 
 
 def describe_coverage(
-    task: Task, baseline: Run[Result], events: Sequence[TroubleEvent], options: Sequence[str]
+    task: Task,
+    resources: Resources,
+    baseline: Run[Result],
+    events: Sequence[TroubleEvent],
+    options: Sequence[str],
 ) -> Iterator[str]:
     """Yield the lines that end a search with some `options`, which has had these events."""
     has_only = any(option.startswith("--only") for option in options)
@@ -44,7 +50,7 @@ def describe_coverage(
             f"Warning: these kinds apply, but never happened: {', '.join(missed)}. The runs were "
             "too few, or ended before the moment came: raise --runs."
         )
-    for kind, omission, reason in _reasons(task, baseline):
+    for kind, omission, reason in _reasons(task, resources, baseline):
         if kind not in applicable and kind not in occurred:
             is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds - OPTIONAL_KINDS
             # --only refuses the options that add kinds.
@@ -72,7 +78,7 @@ def _describe_pairs(pairs: Sequence[Pair], events: Sequence[TroubleEvent]) -> It
     )
     if missed:
         shown = "; ".join(dict.fromkeys(map(_describe_pair, missed[:PAIRS_SHOWN_MAX])))
-        more = f"; and {len(missed) - PAIRS_SHOWN_MAX} more" * (len(missed) > PAIRS_SHOWN_MAX)
+        more = and_more(len(missed) - PAIRS_SHOWN_MAX, "; ")
         yield f"Not covered: {shown}{more}."
 
 
@@ -81,7 +87,9 @@ def _describe_pair(pair: Pair) -> str:
     return f"{pair.kind.name} at {step}" if step else pair.kind.name
 
 
-def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]]:
+def _reasons(
+    task: Task, resources: Resources, baseline: Run[Result]
+) -> Iterator[tuple[str, str, str]]:
     """Yield important kinds, each with the words for its absence and the likely reason."""
     application, result = task.application, baseline.details
     has_written = any(c.identity.at is At.PRODUCE and not c.is_foreseen for c in baseline.classes)
@@ -89,9 +97,9 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         unkilled = "there is no promise: add --source, --sink and --input for a service"
     elif result.is_restarted:
         unkilled = "it made no request at which that could happen"
-    elif application.requests:
+    elif task.input.is_direct:
         unkilled = "--no-restart is set"
-    elif application.inputs or application.input_command or task.listings or task.setup:
+    elif task.input.topics or task.input.shell_command or task.listings or task.setup:
         unkilled = "it is not restarted: see --no-restart and --input"
     else:
         unkilled = "it writes its own input: use --input or --input-command instead"
@@ -103,7 +111,7 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
     if has_written:
         reason = "not every service checks its writes. Add --failed-deliveries"
         yield FailedDelivery.name, "No write failed permanently", reason
-    servers = [*application.dependencies, *(db.server for db in task.databases if db.server)]
+    servers = [*application.dependencies, *(db.server for db in resources.databases if db.server)]
     if servers:
         yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
         if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
@@ -115,7 +123,7 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
         is_database = any(server.protocol in (POSTGRESQL, MYSQL) for server in servers)
         if is_database and Deadlock.name not in task.scope.excluded_kinds:
             yield Deadlock.name, "No deadlocks", "no relay could read a write, as with TLS"
-    elif (task.listings or task.check) and not (task.databases or application.stack):
+    elif (task.listings or task.check) and not (resources.databases or resources.stack):
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
@@ -124,9 +132,9 @@ def _reasons(task: Task, baseline: Run[Result]) -> Iterator[tuple[str, str, str]
             yield EmptyRebalance.name, omission, "--all-faults is not set"
     if application.instance_count == 1:
         yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
-    if application.inputs and task.scope.excluded_kinds >= BAD_RECORD_KINDS:
+    if task.input.topics and task.scope.excluded_kinds >= BAD_RECORD_KINDS:
         yield MalformedInput.name, "No malformed or null records", "--bad-records is not set"
-    if application.inputs and task.promise is not None and task.promise.once:
+    if task.input.topics and task.promise is not None and task.promise.once:
         yield DuplicateInput.name, "No record was sent twice", "--duplicate-inputs is not set"
 
 

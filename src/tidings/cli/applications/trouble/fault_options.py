@@ -12,7 +12,6 @@ from tidings.trouble.cluster.scope import OUTAGE_S, Scope
 from tidings.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
 from tidings.trouble.kinds.inputs import BAD_RECORD_KINDS
 from tidings.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.trouble.supervision.presets import Preset
 
 
 class FaultOptions(NamedTuple):
@@ -30,7 +29,7 @@ class FaultOptions(NamedTuple):
     outage: float | None
 
     def scope(
-        self, *, has_input: bool, has_promise: bool, is_service: bool, preset: Preset
+        self, *, has_input: bool, has_promise: bool, is_service: bool, is_short_form: bool
     ) -> Scope:
         """Return the limits of trouble for a command line.
 
@@ -38,7 +37,7 @@ class FaultOptions(NamedTuple):
             has_input: Whether it has `--input`.
             has_promise: Whether it names sources or sinks.
             is_service: Whether it has several sinks or instances, a relay, or a shell command.
-            preset: That of its form.
+            is_short_form: Whether it has the short form, which gets all faults but bad records.
 
         Raises:
             InvalidRequest: A kind is unknown, or none is left.
@@ -51,7 +50,7 @@ class FaultOptions(NamedTuple):
                 "--only cannot be combined with --all-faults or --bad-records. Name each kind "
                 "with --only instead."
             )
-        has_all = self.all_faults or preset.has_all_faults
+        has_all = self.all_faults or is_short_form
         included = set(OPTIONAL_KINDS - BAD_RECORD_KINDS if has_all else ())
         included.update(BAD_RECORD_KINDS if self.bad_records else ())
         exclude = self.exclude

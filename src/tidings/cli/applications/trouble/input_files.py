@@ -24,8 +24,8 @@ from tidings.inputs.rows.model import RowOptions
 from tidings.inputs.text import read_separator
 from tidings.system import extras
 from tidings.topics.names import name_refusal
-from tidings.trouble.http_input.syntax import SUFFIXES, Request
-from tidings.trouble.http_input.variables import read_requests
+from tidings.trouble.supervision.inputs import READERS
+from tidings.trouble.supervision.inputs.source import InputSource
 
 _FILE = FilePath(exists=True, dir_okay=False)
 
@@ -61,25 +61,26 @@ class InputOptions(NamedTuple):
     input_message: tuple[str, ...]
     input_key_schema: tuple[Path, ...]
 
-    def without_requests(self) -> "tuple[InputOptions, list[Request]]":
-        """Return the options for records, and the requests of `.http` files.
+    def without_direct_input(self) -> "tuple[InputOptions, InputSource | None]":
+        """Return the options for records, and the input of other files, such as `.http` files.
 
         Raises:
             click.UsageError, InvalidRequest: The options or a file are invalid.
         """
-        paths = [
-            file.path
+        readers = {
+            file.path: READERS[suffix]
             for file in self.input_paths
-            if file.path.suffix.lower() in SUFFIXES and not file.topic
-        ]
-        if not paths:
-            return self, []
-        if len(set(paths)) < len(self.input_paths) or any(self[1:]):
+            if (suffix := file.path.suffix.lower()) in READERS and not file.topic
+        }
+        if not readers:
+            return self, None
+        read, *others = dict.fromkeys(readers.values())
+        if others or len(readers) < len(self.input_paths) or any(self[1:]):
             raise click.UsageError(
                 "Give each .http file once, and without files of records or --input-… options. To "
                 "fill a topic before the requests, use --setup."
             )
-        return self._replace(input_paths=()), read_requests(paths, say)
+        return self._replace(input_paths=()), read(list(readers), say)
 
     def read(self, topics: Sequence[str]) -> "InputFiles":
         """Read the file of each of the first topics.

@@ -8,6 +8,7 @@ from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.promises.baseline import Baseline, Output
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.promise import Commits, Promise
+from tidings.trouble.promises.verdict import and_more
 from tidings.trouble.supervision.baselines import Baselines
 
 OUTPUTS_SHOWN_MAX = 12
@@ -20,7 +21,7 @@ _UNITS = {Medium.TOPIC: "record", Medium.REQUESTS: "request"}
 def describe_learned(baselines: Baselines) -> str:
     """Return a few lines; none unless several baselines have been compared."""
     task, samples = baselines.task, baselines.samples
-    promise = task.promise
+    promise = baselines.learned.promise
     if promise is None or promise.baseline is None or len(samples) < 2:
         return ""
     baseline = promise.baseline
@@ -32,7 +33,7 @@ def describe_learned(baselines: Baselines) -> str:
         lines.append(f"and {counted(len(baseline.outputs) - OUTPUTS_SHOWN_MAX, 'more output')}")
     if baseline.rules.ignored:
         lines.append(f"ignored: whatever matches {_listed(baseline.rules.ignored)} (--ignore)")
-    if task.application.essential_requests:
+    if baselines.learned.essential_inputs:
         lines.append("the requests seem to name generated ids, so none follows one that has failed")
     if baseline.key:
         lines += _describe_skipped(Flow(promise, samples[0].details.history))
@@ -47,13 +48,14 @@ def _describe_output(output: Output) -> str:
     unit = "item" if is_exploded else _UNITS.get(medium_of(output.name), "row")
     special = {
         "generated": list(output.generated),
-        "by the final value": output.running * output.has_updates,
+        "by the final value": output.running if output.has_updates else (),
         "by the sum": output.summed,
         "not compared": output.unstable,
     }
     plain = [c for c in output.columns if not any(c in columns for columns in special.values())]
     facts = [f"{counted(len(output.rows), unit)}, compared by {_listed(plain) or 'their number'}"]
-    facts += ["in order"] * output.is_ordered
+    if output.is_ordered:
+        facts.append("in order")
     facts += [f"{how}: {_listed(columns)}" for how, columns in special.items() if columns]
     facts += [
         f"{reference.column} refers to {reference.targets[0][0]}"
@@ -84,5 +86,5 @@ def _describe_commits(promise: Promise, baseline: Baseline, *, is_listed: bool) 
 
 def _listed(names: Iterable[str]) -> str:
     listed = list(names)
-    more = f" and {len(listed) - NAMES_SHOWN_MAX} more" * (len(listed) > NAMES_SHOWN_MAX)
+    more = and_more(len(listed) - NAMES_SHOWN_MAX)
     return ", ".join(listed[:NAMES_SHOWN_MAX]) + more

@@ -128,8 +128,9 @@ class Session:
 
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
-        if self._task.application.starts_at_end:
-            self._warn_once(_AWAITED if self._task.application.awaits_reader else _POSITIONED)
+        learned = self._runner.baselines.learned
+        if learned.starts_at_end:
+            self._warn_once(_AWAITED if learned.awaits_reader else _POSITIONED)
         if self._learns_sinks and result.promises and result.promises[0].required_sinks:
             sinks = " and ".join(result.promises[0].required_sinks)
             self._warn_once(
@@ -222,15 +223,17 @@ class Session:
         return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
 
     def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
-        return describe_coverage(self._task, baseline, self._events, self._options)
+        return describe_coverage(
+            self._task, self._runner.resources, baseline, self._events, self._options
+        )
 
     def _remedy(self, note: str) -> str:
         if note == UNSORTED_LISTING:
             return "Add --listed-in-order or --any-order."
-        if note.startswith("order") and not all(s.has_keys for s in self._task.application.inputs):
+        if note.startswith("order") and not all(s.has_keys for s in self._task.input.topics):
             return "Add --input-key or --any-order."
         if note == SHARED_ROWS:
-            other_way = "" if self._task.application.stack else ", or use --database,"
+            other_way = "" if self._runner.resources.stack else ", or use --database,"
             return f"Print each row as a JSON object{other_way} to compare its values."
         if note == NEVER_COMMITTED:
             return "If it commits rarely, raise --idle-timeout."
@@ -318,17 +321,15 @@ class Session:
 
     def _hint(self, result: Result) -> str:
         """Return advice for fixing a command line that tests nothing, or an empty string."""
-        if self._task.application.requests and not all(v.inputs for v in result.verdicts):
-            advice = "No request was sent: check the ports in the file, or raise --idle-timeout."
-            if result.end is End.TIME_LIMIT:
-                advice = _SLOW
-            return "" if result.status else advice
+        had_input = all(verdict.inputs for verdict in result.verdicts)
+        if not had_input and (advice := self._task.input.advice(result)) is not None:
+            return advice
         for verdict in result.verdicts:
             if verdict.source in self._task.listings and not verdict.inputs:
                 return f"Nothing was listed by {verdict.source}: create the inputs with --setup."
         if not result.had_clients:
-            has_port = not self._task.application.services
-            return _NO_CLIENT.format(", or use --port for a fixed address" * has_port)
+            has_port = not self._runner.resources.services
+            return _NO_CLIENT.format(", or use --port for a fixed address" if has_port else "")
         for verdict in result.verdicts:
             if not verdict.inputs:
                 topics = ", ".join(topics_with(What.PRODUCED, result.history))
@@ -342,7 +343,7 @@ class Session:
                 "A command that never exits needs --source and --sink, so that it can be stopped "
                 "when it has nothing left to do."
             )
-        return _SLOW * (result.end is End.TIME_LIMIT)
+        return _SLOW if result.end is End.TIME_LIMIT else ""
 
     def _replay_command(self, plan: Plan) -> str:
         arguments = [f"--seed={plan}", *self._options, "--", *self._task.application.command]

@@ -1,6 +1,6 @@
 """The options of `tidings trouble` that leave a service's description to its baselines."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import Any, NamedTuple
 
@@ -14,7 +14,6 @@ from tidings.cli.promise_options import PromiseOptions
 from tidings.trouble.databases import Database, read_databases
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.promise import Commits
-from tidings.trouble.supervision.task import Task
 
 
 class ResultOptions(NamedTuple):
@@ -108,30 +107,4 @@ def learned_promise(promised: PromiseOptions, *, any_sink: bool) -> Promise | No
         commits=Commits.AWAITED,
         checks_early_commits=False,
         checks_late_commits=False,
-    )
-
-
-def with_sources(
-    task: Task, sources: Sequence[str], *, files: InputOptions, counts: Mapping[str, int | None]
-) -> Task:
-    """Replace the `stand_ins` of a task. `counts` are the partition counts of `--topic`."""
-    assert task.promise is not None
-    names = dict(zip(task.promise.sources, sources, strict=True))
-    inputs = [
-        source._replace(
-            topic=(name := names[source.topic]),
-            partition_count=counts.get(name) or source.partition_count,
-            may_add_partitions=source.may_add_partitions and not counts.get(name),
-        )
-        for source in task.application.inputs
-    ]
-    # A count from --topic comes first in the task, and so has the last word here.
-    topics = {names.get(name, name): count for name, count in reversed(list(task.topics.items()))}
-    return task._replace(
-        application=task.application._replace(inputs=inputs),
-        promise=msgspec.structs.replace(
-            task.promise, source=sources[0], other_sources=tuple(sources[1:])
-        ),
-        topics={name: count for name, count in topics.items() if not (inputs and name in sources)},
-        schemas=files.schemas_of(sources),
     )

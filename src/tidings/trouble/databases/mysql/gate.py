@@ -122,8 +122,11 @@ class MysqlSession(Session):
             database,
             self._charset,
         )
-        request += (NATIVE + b"\0") * bool(self._flags & _PLUGINS)
-        self._server.write(mysql_packet(0, request + b"\0" * bool(self._flags & _ATTRIBUTES)))
+        if self._flags & _PLUGINS:
+            request += NATIVE + b"\0"
+        if self._flags & _ATTRIBUTES:
+            request += b"\0"
+        self._server.write(mysql_packet(0, request))
         while (response := await self._read_response())[4:5] != _OK:
             payload = response[4:]
             if (plugin := self._note_switch(payload)) in (NATIVE, CACHING_SHA2):
@@ -146,7 +149,7 @@ class MysqlSession(Session):
                 self._visit(original)
 
     async def _make_read_only(self) -> None:
-        attributes = b"\0\1" * bool(self._flags & self._server_flags & _QUERY_ATTRIBUTES)
+        attributes = b"\0\1" if self._flags & self._server_flags & _QUERY_ATTRIBUTES else b""
         query = b"%c%sset session transaction read only" % (MYSQL_QUERY, attributes)
         self._server.write(mysql_packet(0, query))
         response = await self._read_response()

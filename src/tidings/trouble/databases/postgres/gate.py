@@ -160,7 +160,9 @@ class PostgresSession(Session):
         if self._visited and message.startswith(b"F"):  # It calls a function by its number.
             self._refuse(self._visited)
         if message[:1] in b"QP" and self._gate.originals:
-            statement = (message[5:] + b"\0").split(b"\0", 2)[message.startswith(b"P")]
+            fields = (message[5:] + b"\0").split(b"\0", 2)
+            # A Parse message begins with the statement's name.
+            statement = fields[1] if message.startswith(b"P") else fields[0]
             self._keep_read_only(statement)
             lowered = statement.lower()
             if any(keyword in lowered for keyword in _KEYWORDS):

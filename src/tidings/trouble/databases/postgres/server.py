@@ -115,7 +115,7 @@ class Postgres:
             "PGSSLROOTCERT": self._tls.root,
             "PGSSLCERT": self._tls.certificate,
             "PGSSLKEY": self._tls.key,
-            "PGCHANNELBINDING": "disable" * ("PGCHANNELBINDING" in os.environ),
+            "PGCHANNELBINDING": "disable" if "PGCHANNELBINDING" in os.environ else "",
         }
         known = {name: value for name, value in variables.items() if value}
         return Location(server.value(None, {}), server.database, server, known)

@@ -71,7 +71,7 @@ def read_tables(client: Redis, prefix: str, is_ignored: IsIgnored) -> Tables:
     rows: dict[tuple[str, str], list[str]] = defaultdict(list)
     for key, kind, ttl_ms, value in zip(keys, kinds, results[::2], results[1::2], strict=True):
         for form, row in _rows(kind, value) if ttl_ms == NO_EXPIRY else ():
-            name = prefix + _family(_text(key)) + f":{form}" * (form != "string")
+            name = prefix + _family(_text(key)) + ("" if form == "string" else f":{form}")
             rows[name, form].append(msgspec.json.encode({"key": _text(key), **row}).decode())
     return {
         name: Table(_PRIMARY_KEYS.get(form, ["key"]), listed)

@@ -7,12 +7,19 @@ the input is whatever has reached the source.
 """
 
 import time
-from collections.abc import Callable, Mapping
-from typing import IO
+from collections.abc import Callable
+from dataclasses import dataclass
 
 from tidings.errors import InvalidRequest
 from tidings.system.process import Process
-from tidings.trouble.supervision.shell import TIMEOUT_S, Shell
+from tidings.trouble.supervision.inputs.source import (
+    Course,
+    Delivery,
+    InputSource,
+    Recipient,
+    Steps,
+)
+from tidings.trouble.supervision.shell import TIMEOUT_S
 
 RETRY_INTERVAL_S = 0.5
 
@@ -20,22 +27,43 @@ _CANNOT_RUN = (126, 127)
 """The exit statuses of a shell that could not find or execute a program."""
 
 
-class InputCommand:
-    """The input command of one run."""
+@dataclass(frozen=True, kw_only=True)
+class CommandInput(InputSource):
+    """The value of `--input-command`, which may add to the records of files."""
 
-    def __init__(
-        self, shell: Shell, command: str, variables: Mapping[str, str], output: IO[bytes]
-    ) -> None:
-        self._shell = shell
+    command: str
+
+    @property
+    def shell_command(self) -> str:
+        """See `InputSource`."""
+        return self.command
+
+    def delivery(self, recipient: Recipient) -> Delivery:
+        """See `InputSource`."""
+        return _CommandDelivery(self.command, recipient)
+
+
+class _CommandDelivery(Delivery):
+    def __init__(self, command: str, recipient: Recipient) -> None:
+        self._shell = recipient.shell
         self._command = command
-        self._variables = variables
-        self._output = output
+        self._variables = recipient.shell_variables()
+        self._output = recipient.output
+        self._trouble = recipient.broker.trouble
         self._process: Process | None = None
         self._deadline_s: float | None = None
         self._next_attempt_s = 0.0
-        self.is_finished = False
+        self._is_finished = False
 
-    def poll(self, has_input: Callable[[], bool], *, had_trouble: bool) -> None:
+    def steps(self, course: Course) -> Steps:
+        def is_finished() -> bool:
+            self._poll(course.has_input, had_trouble=bool(self._trouble.events))
+            return self._is_finished
+
+        yield from course.await_reader()
+        yield from course.await_condition(is_finished)
+
+    def _poll(self, has_input: Callable[[], bool], *, had_trouble: bool) -> None:
         """Start the command, or see whether it has finished.
 
         Raises:
@@ -44,7 +72,7 @@ class InputCommand:
         now_s = time.perf_counter()
         self._deadline_s = self._deadline_s or now_s + TIMEOUT_S
         if self._process is None:
-            if not self.is_finished and now_s >= self._next_attempt_s:
+            if not self._is_finished and now_s >= self._next_attempt_s:
                 self._process = self._shell.start(self._command, self._variables, self._output)
             return
         if (status := self._process.wait(0)) is None:
@@ -58,7 +86,7 @@ class InputCommand:
                 f"--input-command exited with status {status}: its output is in {self._output.name}"
             )
         else:
-            self.is_finished = True
+            self._is_finished = True
 
     def close(self) -> None:
         """End the command, and whatever it has left running."""

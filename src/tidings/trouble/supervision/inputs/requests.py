@@ -1,0 +1,156 @@
+"""Input that an application gets as HTTP requests."""
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+from math import inf
+from pathlib import Path
+
+from tidings.trouble.history import Event
+from tidings.trouble.history.outputs import SENT_REQUESTS
+from tidings.trouble.http_input.listeners import Endpoint, Listeners
+from tidings.trouble.http_input.sender import Sender, accepted_writes, record_of
+from tidings.trouble.http_input.syntax import Request
+from tidings.trouble.http_input.variables import endpoints, has_literal_id, needs_of, read_requests
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.supervision.inputs.source import (
+    Course,
+    Delivery,
+    InputSource,
+    Recipient,
+    Steps,
+)
+from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.variations import Order
+
+NOTES_MAX = 5
+"""How many failed requests of a run are described."""
+
+GAP_S = 0.1
+GAP_MAX_S = 2.0
+"""A request waits until the application has been idle for the first time, or at most the second."""
+
+WARM_UP_S = 1.0
+"""How long a service listens before it gets a request. Many connect their clients only then."""
+
+FIRST_WARM_UP_S = 5.0
+"""The same in the first run, which does not know yet which consumers to wait for."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RequestInput(InputSource):
+    """The requests of `.http` files."""
+
+    requests: Sequence[Request]
+
+    is_direct = True
+
+    @property
+    def selectable(self) -> Sequence[Input]:
+        """See `InputSource`."""
+        return [Input(SENT_REQUESTS, list(map(record_of, self.requests)))]
+
+    @property
+    def endpoints(self) -> Sequence[Endpoint]:
+        """See `InputSource`."""
+        return [endpoint for _, endpoint in endpoints(self.requests)]
+
+    def delivery(self, recipient: Recipient) -> Delivery:
+        """See `InputSource`, and `Sender` for the errors."""
+        return RequestDelivery(self.requests, recipient)
+
+    def second_half(self, order: Order) -> Order:
+        """Return the second half of the requests, and the earlier requests that they need."""
+        kept = set(super().second_half(order))
+        for listing, index in reversed(order):
+            if "connector.class" in self.requests[index].body:  # It sets up Kafka Connect.
+                kept.add((listing, index))
+            if (listing, index) in kept:
+                kept.update((listing, needed) for needed, _ in needs_of(self.requests[index]))
+        return tuple(entry for entry in order if entry in kept)
+
+    def essential_inputs(
+        self, plain: Sequence[Event], shifted: Sequence[Event], *, are_disputed: bool
+    ) -> Collection[int] | None:
+        """See `InputSource`. A request such as `PUT /orders/1` names a generated id."""
+        accepted = accepted_writes(self.requests, plain)
+        has_failed = bool(accepted - accepted_writes(self.requests, shifted))
+        if has_failed or (are_disputed and any(map(has_literal_id, self.requests))):
+            return accepted
+        return None
+
+    def advice(self, result: Result) -> str | None:
+        """See `InputSource`."""
+        if result.status:
+            return ""
+        if result.end is End.TIME_LIMIT:
+            return "If it is only slow, raise --time-limit."
+        return "No request was sent: check the ports in the file, or raise --idle-timeout."
+
+
+def read(paths: Sequence[Path], say: Callable[[str], None]) -> RequestInput:
+    """Read request files. Raises InvalidRequest if a file is invalid."""
+    return RequestInput(requests=read_requests(paths, say))
+
+
+class RequestDelivery(Delivery):
+    """Sends each request when the application is ready, and has finished the previous request."""
+
+    def __init__(self, requests: Sequence[Request], recipient: Recipient) -> None:
+        self._recipient = recipient
+        self._warm_up_s = WARM_UP_S if recipient.learned.timing.start_s else FIRST_WARM_UP_S
+        self._serving_since_s = inf
+        self._sender = Sender(
+            requests,
+            recipient.selection or range(len(requests)),
+            Listeners(recipient.forwardings, recipient.process_groups),
+            recipient.broker.record(),
+            () if recipient.selection else recipient.learned.essential_inputs,
+        )
+
+    @property
+    def is_pending(self) -> bool:
+        """See `Delivery`."""
+        return not self._sender.is_finished
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """See `Delivery`."""
+        return self._sender.notes[:NOTES_MAX]
+
+    def close(self) -> None:
+        """See `Delivery`."""
+        self._sender.close()
+
+    def is_serving(self) -> bool:
+        """Whether the current start has been complete for a moment. Poll this until it is."""
+        now_s = self._recipient.now_s()
+        has_started = self._recipient.has_started() and not self._sender.missing_listeners()
+        since_s = min(self._serving_since_s, now_s) if has_started else inf
+        is_warm = now_s >= since_s + self._warm_up_s
+        self._serving_since_s = inf if is_warm else since_s
+        return is_warm
+
+    def steps(self, course: Course) -> Steps:
+        """See `Delivery`."""
+        while self.is_pending:
+            if end := (yield from course.await_turn()):
+                self._sender.notes[:0] = [
+                    f"No service of this search listens at {name}."
+                    for name in self._sender.missing_listeners()
+                ]
+                yield end
+            yield from self._send_next()
+            course.read_listings()
+
+    def _send_next(self) -> Iterator[None]:
+        """Yield until the next request has its outcome, and the application is idle."""
+        recorder, now_s = self._recipient.broker.record(), self._recipient.now_s
+        outcome = self._sender.send_next()
+        while not outcome.done():
+            yield None
+        outcome.result()
+        began_s = idle_since_s = now_s()
+        while now_s() < min(idle_since_s + GAP_S, began_s + GAP_MAX_S):
+            steps = recorder.steps
+            yield None
+            idle_since_s = idle_since_s if recorder.steps == steps else now_s()

@@ -1,0 +1,143 @@
+"""The interface between a kind of input and the rest of a search."""
+
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import IO, ClassVar, NamedTuple, Protocol, Self
+
+from tidings.trouble.history import Event
+from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.http_input.listeners import Endpoint, Forwarding
+from tidings.trouble.injection.input_writer import Input
+from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.shell import Shell
+from tidings.trouble.supervision.variations import Order
+
+Steps = Iterator[End | None]
+"""Yields None for as long as a wait lasts, or the reason to end the run."""
+
+
+class Recipient(NamedTuple):
+    """The application of one run, which has not started yet."""
+
+    broker: HostedBroker
+    learned: Learned
+    selection: Sequence[int]
+    """The indexes of the inputs that a baseline gets, in order. If empty, the run gets all."""
+    now_s: Callable[[], float]
+    has_started: Callable[[], bool]
+    """Whether its containers are ready, and all consumers that earlier runs have shown read."""
+    process_groups: Callable[[], Collection[int]] | None
+    """Returns the process groups of its local processes; None if it has only containers."""
+    forwardings: Mapping[Endpoint, Forwarding]
+    shell: Shell
+    shell_variables: Callable[[], Mapping[str, str]]
+    """Returns the variables of `InputSource.shell_command`, whose clients get no trouble."""
+    output: IO[bytes]
+
+
+class Course(Protocol):
+    """The waits that a run offers to a delivery. Restarts only prolong a wait."""
+
+    def await_reader(self) -> Steps:
+        """Wait until the application reads its sources, if they are topics."""
+
+    def await_turn(self) -> Generator[End | None, None, End | None]:
+        """Wait until the application can take an input. After a timeout, return the run's end."""
+
+    def await_condition(self, is_met: Callable[[], bool]) -> Steps:
+        """Wait for a condition, and keep reading the listings meanwhile."""
+
+    def read_listings(self) -> None:
+        """Add the rows outside Kafka to the history."""
+
+    def has_input(self) -> bool:
+        """Whether any record has reached a source."""
+
+
+class Delivery:
+    """Delivers the input of one run that is not in `topics`. The base class has no such input."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether inputs are left, so that the results of a baseline are not due yet."""
+        return False
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """Sentences about the inputs that have failed."""
+        return ()
+
+    def is_serving(self) -> bool:
+        """For a direct input, whether the application's current start is complete."""
+        return True
+
+    def steps(self, course: Course) -> Steps:  # noqa: ARG002 -- for subclasses
+        """Deliver the input. A step must not block, since the supervisor polls between steps."""
+        return iter(())
+
+    def close(self) -> None:
+        """Abandon whatever is in progress."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class InputSource:
+    """The input of a search. It is immutable, and each run makes its own `Delivery` from it."""
+
+    topics: Sequence[Input] = ()
+    """The records that the `feeder` writes to topics."""
+
+    is_direct: ClassVar[bool] = False
+    """Whether the input goes to the application itself, so that no commit shows its progress.
+
+    The delivery then records each input with `input_event` of `history.outputs`.
+    """
+
+    @property
+    def selectable(self) -> Sequence[Input]:
+        """The inputs of which a baseline can get any selection, in any order."""
+        return self.topics
+
+    @property
+    def shell_command(self) -> str:
+        """The shell command that writes to the sources while the application runs, if any."""
+        return ""
+
+    @property
+    def endpoints(self) -> Sequence[Endpoint]:
+        """The addresses of the application to which the delivery connects."""
+        return ()
+
+    def with_topics(self, topics: Sequence[Input]) -> Self:
+        """Return the input with other records for topics."""
+        return replace(self, topics=topics)
+
+    def delivery(self, recipient: Recipient) -> Delivery:
+        """Prepare the delivery for one run. Raises InvalidRequest if that is impossible."""
+        raise NotImplementedError
+
+    def second_half(self, order: Order) -> Order:
+        """Return an order without the first half of each source."""
+        topics = [[entry for entry in order if entry[0] == topic] for topic in dict(order)]
+        kept = {entry for entries in topics for entry in entries[len(entries) // 2 :]}
+        return tuple(entry for entry in order if entry in kept)
+
+    def essential_inputs(
+        self,
+        plain: Sequence[Event],  # noqa: ARG002 -- for subclasses
+        shifted: Sequence[Event],  # noqa: ARG002
+        *,
+        are_disputed: bool,  # noqa: ARG002
+    ) -> Collection[int] | None:
+        """Return `Learned.essential_inputs` if the input names generated ids; otherwise None.
+
+        Args:
+            plain: The history of a baseline with the databases' own ids.
+            shifted: The history of a baseline whose databases have skipped ids.
+            are_disputed: Whether the results of these baselines disagree.
+        """
+        return None
+
+    def advice(self, result: Result) -> str | None:  # noqa: ARG002 -- for subclasses
+        """Return the remedy for a run that got no input; None if the general advice applies."""
+        return None

@@ -1,0 +1,36 @@
+"""Everything that the parts of one run need to know about it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from tidings.trouble.databases import RunDatabase
+from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.promises import Promise
+from tidings.trouble.supervision.inputs.records import NO_INPUT
+from tidings.trouble.supervision.inputs.source import InputSource
+from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.shell import Shell
+from tidings.trouble.supervision.task import Application
+from tidings.trouble.supervision.variations import Role
+
+
+@dataclass(frozen=True, slots=True)
+class RunContext:
+    """One run of an application, on a broker that has the run's plan."""
+
+    broker: HostedBroker
+    application: Application
+    """The task's application, with the variables and the database servers of this run."""
+    promises: Sequence[Promise] = ()
+    """What the application has to do. Without promises, it has to exit."""
+    input: InputSource = NO_INPUT
+    learned: Learned = field(default_factory=Learned)
+    resources: Resources = field(default_factory=Resources)
+    role: Role = field(default_factory=Role)
+    databases: Sequence[RunDatabase] = ()
+    """This run's copies of the databases."""
+    shell: Shell = field(default_factory=Shell)
+    """Runs the user's commands around this run."""
+    work_timeout_s: float | None = None
+    """Replaces the default idle timeout while records are unprocessed."""
