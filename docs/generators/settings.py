@@ -6,7 +6,7 @@ from tidings.cli.settings.serve import SERVE_SETTINGS
 _BEFORE = f"""\
 # Broker settings
 
-`make docs` generates this page from `src/tidings/cli/settings/serve.py`.
+`make docs` generates this page from the declarations of the settings.
 
 A setting can come from these sources. The first one that has it wins:
 

@@ -13,7 +13,8 @@ The modules, from the outermost layer to the innermost. Each imports only those 
 - `groups` coordinates consumer, streams and share groups.
 - `configs` has broker and group configs, `security` authenticates and authorizes clients, and
   `state` has sessions and caches.
-- `settings` has every limit, `errors` maps exceptions to Kafka's error codes, `partitions` resolves
+- `settings` declares every setting, with the help of `declarations` and `connection_limits`.
+- `errors` maps exceptions to Kafka's error codes, `partitions` resolves
   topic names and ids, and `known_brokers` lists the brokers that clients are told about.
 """
 

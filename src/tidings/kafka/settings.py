@@ -1,13 +1,33 @@
 """The settings and limits of a broker."""
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from tidings.core.levels import NEWEST_LEVEL, VERIFIED_LEVEL
+from tidings.inputs.addresses import read_host
 from tidings.inputs.container_network import ContainerNetwork
-from tidings.inputs.zones import ZoneSubnet
+from tidings.inputs.zones import ZoneSubnet, read_zone_subnets
+from tidings.kafka.connection_limits import read_overrides
+from tidings.kafka.declarations import (
+    ANY_INT,
+    ANY_LONG,
+    INT_MAX,
+    LONG_MAX,
+    Declaration,
+    assembled,
+    declarations_of,
+    setting,
+)
 from tidings.kafka.known_brokers import Address, Listener
+from tidings.protocol.security.principal import read_principals
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSettings
+
+PARTITION_COUNT_MAX = 10_000
+"""The maximum number of partitions per topic. It also limits how many one request may create."""
+
+CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024}
+"""Remote stores respond later, so a producer needs more in flight for the same throughput."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,228 +69,610 @@ class DeclaredTopic(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BrokerSettings:
-    """The settings of a broker. docs/reference/settings.md lists their command-line options."""
+    """The settings of a broker. `--help` lists the options in the order of these fields."""
 
-    node_id: int = 1
-    """The broker's id in responses to clients."""
+    # Addresses ------------------------------------------------------------------------------------
 
-    rack: str | None = None
-    """The broker's rack in responses to clients."""
+    host: str = setting(
+        "127.0.0.1",
+        "The address to listen on. Use 0.0.0.0 for all IPv4 interfaces.",
+        read=read_host,
+        metavar="host",
+        fast=True,
+    )
 
-    client_zones: tuple[ZoneSubnet, ...] = ()
-    """The zones of clients by their addresses, the most specific subnet first."""
+    port: int = setting(
+        9092,
+        "The port to listen on; 0 picks a free one, and prints it.",
+        limits=(0, 2**16 - 1),
+        fast=True,
+    )
 
-    host: str = "127.0.0.1"
-    """The address to listen on."""
+    metrics_port: int | None = setting(
+        None,
+        "The port for /metrics (Prometheus), /healthz, /readyz and /servingz; 0 picks a free one. "
+        "Default: metrics are off.",
+        limits=(0, 2**16 - 1),
+        fast=True,
+    )
 
-    port: int = 9092
-    """The port to listen on; 0 for any free port."""
+    metrics_host: str | None = setting(
+        None,
+        "The address for --metrics-port. If a listener uses TLS or SASL, metrics on a "
+        "non-loopback address require a user and password, and use HTTPS if the broker has a "
+        "certificate.",
+        read=read_host,
+        metavar="host",
+        shown_default="--host, or 127.0.0.1 if a listener uses TLS or SASL",
+        fast=True,
+    )
 
-    advertised_host: str | None = None
+    # Topics and their retention -------------------------------------------------------------------
+
+    auto_create_topics: bool = setting(
+        True,
+        "Create a missing topic when a client requests it.",
+        option="--auto-create/--no-auto-create",
+        config="auto.create.topics.enable",
+        is_changeable=True,
+        fast=True,
+    )
+
+    num_partitions: int = setting(
+        1,
+        "Default partition count for new topics.",
+        option="--partitions",
+        config="num.partitions",
+        is_changeable=True,
+        limits=(1, PARTITION_COUNT_MAX),
+        fast=True,
+    )
+
+    retention_ms: int = setting(
+        7 * 24 * 60 * 60 * 1000,
+        topic_config="retention.ms",
+        shown_default="{}, or the stored value if longer",
+        fast=True,
+    )
+
+    retention_bytes: int = setting(
+        -1, topic_config="retention.bytes", shown_default="{}", fast=True
+    )
+
+    topic_defaults: tuple[tuple[str, str], ...] = setting(
+        (),
+        "Defaults for other topic configs, such as max.message.bytes=5000000;compression.type=lz4.",
+        metavar="NAME=VALUE;…",
+        fast=True,
+    )
+
+    retention_check_interval_ms: int = setting(
+        5 * 60 * 1000,
+        "Interval between checks for expired records.",
+        config="log.retention.check.interval.ms",
+        limits=(1, LONG_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    compaction_interval_ms: int = setting(
+        15 * 1000,
+        "Interval between checks for topics to compact.",
+        config="log.cleaner.backoff.ms",
+        is_changeable=True,
+        limits=(0, LONG_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    blob_delete_delay_ms: int = setting(
+        20 * 1000,
+        "How long a cluster keeps blobs that it no longer needs. It must exceed the lag of the "
+        "order store's replicas.",
+        config="blob.delete.delay.ms",
+        is_changeable=True,
+        limits=(0, LONG_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    offsets_retention_minutes: int = setting(
+        7 * 24 * 60,
+        "How long the committed offsets of a consumer group without members are kept.",
+        config="offsets.retention.minutes",
+        shown_default="{}, or the stored value if longer",
+        fast=True,
+    )
+
+    hold_format_level: int | None = setting(
+        None,
+        "Keep the data at this format level, and refuse configs that the previous version lacks, "
+        "so that an upgrade can be undone. Version 0.2.0 has level 10.",
+        limits=(VERIFIED_LEVEL, NEWEST_LEVEL),
+        shown_default="off",
+        fast=True,
+    )
+
+    offsets_topic: bool = setting(
+        False,
+        "Create the topic __consumer_offsets, which mirrors committed offsets for lag monitors.",
+        option="--offsets-topic/--no-offsets-topic",
+        fast=True,
+    )
+
+    # ACLs -----------------------------------------------------------------------------------------
+
+    super_users: tuple[str, ...] = setting(
+        (),
+        "Users with all permissions, such as User:admin;User:ops. Setting this enables ACLs for "
+        "everyone else.",
+        read=read_principals,
+        metavar="User:name;…",
+        fast=True,
+    )
+
+    allow_everyone_if_no_acl_found: bool = setting(
+        False,
+        "Enforce ACLs, but allow all operations on resources that have no ACL.",
+        option="--allow-everyone-if-no-acl-found/--no-allow-everyone-if-no-acl-found",
+        fast=True,
+    )
+
+    # Transactions and producers -------------------------------------------------------------------
+
+    transaction_timeout_max_ms: int = setting(
+        15 * 60 * 1000,
+        "The longest transaction timeout that a producer may request.",
+        config="transaction.max.timeout.ms",
+        shown_default="{}",
+        fast=True,
+    )
+
+    transaction_check_interval_ms: int = setting(
+        1_000,
+        "Interval between checks for transactions that have timed out.",
+        config="transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        shown_default="{}",
+        fast=True,
+    )
+
+    transactional_id_expiration_ms: int = setting(
+        7 * 24 * 60 * 60 * 1000,
+        "How long a transactional id is remembered after its last transaction.",
+        config="transactional.id.expiration.ms",
+        shown_default="{}",
+        fast=True,
+    )
+
+    producer_id_expiration_ms: int = setting(
+        24 * 60 * 60 * 1000,
+        "How long a partition remembers an idle producer, to detect its retries.",
+        config="producer.id.expiration.ms",
+        is_changeable=True,
+        shown_default="{}",
+        fast=True,
+    )
+
+    # Connections and memory -----------------------------------------------------------------------
+
+    shutdown_patience_s: float = setting(
+        0.7,
+        "How long the broker may take to finish in-flight requests after SIGTERM or Ctrl-C. Then "
+        "it closes their connections.",
+        option="--shutdown-timeout",
+        limits=(0, None),
+        fast=True,
+    )
+
+    connections_max: int = setting(
+        20_000,
+        "Maximum number of connections; further ones are closed at once.",
+        config="max.connections",
+        is_changeable=True,
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    connections_per_ip_max: int = setting(
+        2**31 - 1,
+        "Maximum number of connections from one IP address.",
+        config="max.connections.per.ip",
+        is_changeable=True,
+        limits=(0, INT_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    connections_per_ip_overrides: str = setting(
+        "",
+        "Other limits for some IP addresses, such as 10.0.0.7:100,127.0.0.1:200.",
+        config="max.connections.per.ip.overrides",
+        is_changeable=True,
+        read=read_overrides,
+        fast=True,
+    )
+
+    connection_creation_rate_max: int = setting(
+        2**31 - 1,
+        "Maximum number of new connections per second; further ones wait.",
+        config="max.connection.creation.rate",
+        is_changeable=True,
+        limits=(0, INT_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    idle_patience_s: float = setting(
+        600.0,
+        "Idle connections are closed after this time; -1 for never.",
+        option="--idle-timeout",
+        config="connections.max.idle.ms",
+        limits=ANY_LONG,
+        fast=True,
+    )
+
+    stall_patience_s: float = setting(
+        30.0,
+        "How long a client may take to read a response, or to send the rest of a request. "
+        "--stall-bytes-per-s extends it for large ones.",
+        option="--stall-timeout",
+        limits=(1, None),
+        fast=True,
+    )
+
+    stall_bytes_per_s: int = setting(
+        50_000,
+        "The minimum transfer rate. --stall-timeout is extended by the time that a request or "
+        "response takes at this rate.",
+        fast=True,
+    )
+
+    memory_bytes_max: int = setting(
+        256 * 1024 * 1024,
+        "Maximum total memory for requests and responses, across all connections.",
+        limits=(1024 * 1024, None),
+        shown_default="{}, or less under a memory limit",
+        fast=True,
+    )
+
+    cache_bytes_max: int = setting(
+        144 * 1024 * 1024,
+        "Maximum memory for caching records that were written or read recently.",
+        limits=(1024 * 1024, None),
+        shown_default="{}, or less under a memory limit",
+        fast=True,
+    )
+
+    fetch_bytes_max: int = setting(
+        55 * 1024 * 1024,
+        "Maximum size of the records in a fetch response. A larger first batch is still returned.",
+        config="fetch.max.bytes",
+        limits=(1024, INT_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    request_bytes_max: int = setting(
+        100 * 1024 * 1024,
+        "Maximum size of a Produce request.",
+        config="socket.request.max.bytes",
+        shown_default="{}, or less under a memory limit",
+        fast=True,
+    )
+
+    other_request_bytes_max: int = setting(
+        4 * 1024 * 1024,
+        "Maximum size of a request other than Produce.",
+        limits=(1024, INT_MAX),
+        shown_default="{}",
+        fast=True,
+    )
+
+    pipelined_requests_max: int = setting(
+        64,
+        "Maximum number of in-flight requests per connection. The broker reads no further "
+        "requests until one completes. If a topic has blob.linger.ms, up to 16 times as many are "
+        "allowed.",
+        fast=True,
+    )
+
+    pipelined_bytes_max: int = setting(
+        16 * 1024 * 1024,
+        "Maximum total size of the in-flight requests on one connection. The last request "
+        "accepted may exceed the limit.",
+        shown_default=f"{{}}, or {CLUSTER_DEFAULTS['pipelined_bytes_max'] >> 20} MiB in a cluster",
+        fast=True,
+    )
+
+    # Groups ---------------------------------------------------------------------------------------
+
+    group_initial_rebalance_delay_ms: int = setting(
+        0,
+        "How long a new consumer group waits for more members before its first rebalance.",
+        config="group.initial.rebalance.delay.ms",
+        limits=ANY_INT,
+        fast=True,
+    )
+
+    group_session_timeout_min_ms: int = setting(
+        6_000,
+        "The shortest session timeout that a consumer may request.",
+        config="group.min.session.timeout.ms",
+        limits=ANY_INT,
+        shown_default="{}",
+        fast=True,
+    )
+
+    group_session_timeout_max_ms: int = setting(
+        1_800_000,
+        "The longest session timeout that a consumer may request.",
+        config="group.max.session.timeout.ms",
+        limits=ANY_INT,
+        shown_default="{}",
+        fast=True,
+    )
+
+    group_size_max: int = setting(
+        1_000, "Maximum number of members in a group.", config="group.max.size", fast=True
+    )
+
+    group_consumer_migration_policy: str = setting(
+        "bidirectional",
+        "Which protocol migrations a non-empty group allows: upgrade to group.protocol=consumer, "
+        "downgrade from it, or both. Empty groups can always switch.",
+        config="group.consumer.migration.policy",
+        choices=("bidirectional", "upgrade", "downgrade", "disabled"),
+        fast=True,
+    )
+
+    group_consumer_heartbeat_interval_ms: int = setting(
+        5_000,
+        "Time between heartbeats of members with group.protocol=consumer.",
+        config="group.consumer.heartbeat.interval.ms",
+        client_minimum=100,
+        fast=True,
+    )
+
+    group_consumer_max_heartbeat_interval_ms: int = setting(
+        86_400_000,
+        config="group.consumer.max.heartbeat.interval.ms",
+        bounds="consumer.heartbeat.interval.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_consumer_max_session_timeout_ms: int = setting(
+        86_400_000,
+        config="group.consumer.max.session.timeout.ms",
+        bounds="consumer.session.timeout.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_consumer_max_size: int | None = setting(
+        None,
+        "Maximum number of members in a consumer group.",
+        config="group.consumer.max.size",
+        fallback="group.max.size",
+        fast=True,
+    )
+
+    group_consumer_session_timeout_ms: int = setting(
+        45_000,
+        "The session timeout of members with group.protocol=consumer.",
+        config="group.consumer.session.timeout.ms",
+        client_minimum=1_000,
+        fast=True,
+    )
+
+    group_share_delivery_count_limit: int = setting(
+        5,
+        "The maximum number of delivery attempts for a record in a share group.",
+        config="group.share.delivery.count.limit",
+        limits=(2, 10),
+        fast=True,
+    )
+
+    group_share_heartbeat_interval_ms: int | None = setting(
+        None,
+        "Time between heartbeats of share consumers.",
+        config="group.share.heartbeat.interval.ms",
+        client_minimum=100,
+        fallback="group.consumer.heartbeat.interval.ms",
+        fast=True,
+    )
+
+    group_share_max_heartbeat_interval_ms: int = setting(
+        86_400_000,
+        config="group.share.max.heartbeat.interval.ms",
+        bounds="share.heartbeat.interval.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_share_max_record_lock_duration_ms: int = setting(
+        3_600_000,
+        config="group.share.max.record.lock.duration.ms",
+        bounds="share.record.lock.duration.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_share_max_session_timeout_ms: int = setting(
+        86_400_000,
+        config="group.share.max.session.timeout.ms",
+        bounds="share.session.timeout.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_share_max_share_sessions: int = setting(
+        2_000,
+        "Maximum number of share sessions on this broker. Each share consumer opens one.",
+        config="group.share.max.share.sessions",
+        fast=True,
+    )
+
+    group_share_max_size: int | None = setting(
+        None,
+        "Maximum number of members in a share group.",
+        config="group.share.max.size",
+        fallback="group.max.size",
+        fast=True,
+    )
+
+    group_share_partition_max_record_locks: int = setting(
+        2_000,
+        "The maximum number of in-flight records per partition in a share group.",
+        config="group.share.partition.max.record.locks",
+        limits=(100, 10_000),
+        fast=True,
+    )
+
+    group_share_record_lock_duration_ms: int = setting(
+        30_000,
+        "How long a record stays locked for the share consumer that acquired it.",
+        config="group.share.record.lock.duration.ms",
+        client_minimum=100,
+        fast=True,
+    )
+
+    group_share_session_timeout_ms: int | None = setting(
+        None,
+        "The session timeout of share consumers.",
+        config="group.share.session.timeout.ms",
+        client_minimum=1_000,
+        fallback="group.consumer.session.timeout.ms",
+        fast=True,
+    )
+
+    group_streams_heartbeat_interval_ms: int | None = setting(
+        None,
+        "Time between heartbeats of Kafka Streams with group.protocol=streams.",
+        config="group.streams.heartbeat.interval.ms",
+        client_minimum=100,
+        fallback="group.consumer.heartbeat.interval.ms",
+        fast=True,
+    )
+
+    group_streams_initial_rebalance_delay_ms: int | None = setting(
+        None,
+        "How long a streams group waits after its first member before it assigns tasks.",
+        config="group.streams.initial.rebalance.delay.ms",
+        fallback="group.initial.rebalance.delay.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_streams_max_heartbeat_interval_ms: int = setting(
+        86_400_000,
+        config="group.streams.max.heartbeat.interval.ms",
+        bounds="streams.heartbeat.interval.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_streams_max_session_timeout_ms: int = setting(
+        86_400_000,
+        config="group.streams.max.session.timeout.ms",
+        bounds="streams.session.timeout.ms",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_streams_max_size: int | None = setting(
+        None,
+        "Maximum number of members in a streams group.",
+        config="group.streams.max.size",
+        fallback="group.max.size",
+        fast=True,
+    )
+
+    group_streams_max_standby_replicas: int = setting(
+        2,
+        config="group.streams.max.standby.replicas",
+        bounds="streams.num.standby.replicas",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_streams_num_standby_replicas: int = setting(
+        0,
+        "The number of standby replicas of each stateful task.",
+        config="group.streams.num.standby.replicas",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_streams_session_timeout_ms: int | None = setting(
+        None,
+        "The session timeout of Kafka Streams with group.protocol=streams.",
+        config="group.streams.session.timeout.ms",
+        client_minimum=1_000,
+        fallback="group.consumer.session.timeout.ms",
+        fast=True,
+    )
+
+    # The place in a cluster -----------------------------------------------------------------------
+
+    node_id: int = setting(
+        1,
+        "The broker's node id. Default in a cluster: an unused id.",
+        limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    rack: str | None = setting(
+        None,
+        "The rack or availability zone of this broker, as clients see it.",
+        read=str,
+        fast=True,
+    )
+
+    client_zones: tuple[ZoneSubnet, ...] = setting(
+        (),
+        "The subnets of each zone, such as a=10.0.0.0/20;b=10.0.16.0/20. Their clients get "
+        "leaders among the brokers with that --rack. Give all brokers the same value.",
+        read=read_zone_subnets,
+        metavar="ZONE=SUBNET,…;…",
+        shown_default="none",
+        fast=True,
+    )
+
+    # Assembled from several options, or from the environment --------------------------------------
+
+    advertised_host: str | None = assembled(None, fast=True)
     """The advertised host; None to advertise the address that the client connected to."""
 
-    advertised_port: int | None = None
+    advertised_port: int | None = assembled(None, fast=True)
     """The advertised port; None to advertise the port that the client connected to."""
 
-    container_network: ContainerNetwork | None = None
+    container_network: ContainerNetwork | None = assembled(None, fast=True)
     """If set, clients of a published port are sent to localhost, unless a host is advertised."""
 
-    listeners: tuple[ListenerSettings, ...] = ()
+    listeners: tuple[ListenerSettings, ...] = assembled((), fast=True)
     """Additional, named listeners."""
 
-    has_unnamed_listener: bool = True
+    has_unnamed_listener: bool = assembled(True, fast=True)
     """Whether the broker has a plaintext listener on `host` and `port`."""
 
-    tls: TlsSettings | None = None
+    tls: TlsSettings | None = assembled(None, fast=True)
     """The certificate of all TLS listeners that do not have their own.
 
     SASL clients need no certificate, even if `client_auth` requires one.
     """
 
-    login: LoginSettings = field(default_factory=LoginSettings)
+    login: LoginSettings = assembled(LoginSettings(), fast=True)
     """The default SASL settings of all listeners."""
 
-    metrics_port: int | None = None
-    """The port for `/metrics`, `/healthz` and `/readyz`; 0 for any free port, None to disable."""
-
-    metrics_host: str | None = None
-    """The bind address for metrics. Defaults to `host`, or 127.0.0.1 if the broker is secure."""
-
-    auto_create_topics: bool = True
-    """Whether a missing topic is created when a client requests its metadata."""
-
-    num_partitions: int = 1
-    """The default partition count for new topics."""
-
-    declared_topics: tuple[DeclaredTopic, ...] = ()
+    declared_topics: tuple[DeclaredTopic, ...] = assembled((), fast=True)
     """The topics to create at startup. They must be valid."""
 
-    retention_ms: int = 7 * 24 * 60 * 60 * 1000
-    """How long records are kept if their topic has no `retention.ms`; -1 for no limit."""
-
-    retention_bytes: int = -1
-    """The maximum size of a partition whose topic has no `retention.bytes`; -1 for no limit."""
-
-    topic_defaults: tuple[tuple[str, str], ...] = ()
-    """Defaults for other topic configs, as (name, value) pairs. The values must be valid."""
-
-    explicit_fields: frozenset[str] = field(default=frozenset(), compare=False)
+    explicit_fields: frozenset[str] = assembled(frozenset(), fast=True, compare=False)
     """The fields that the user has set. An omitted retention yields to the stored one."""
 
-    hold_format_level: int | None = None
-    """The highest format level that the data may get; None unless an upgrade is on trial."""
-
-    retention_check_interval_ms: int = 5 * 60 * 1000
-    """How often the broker checks for records to delete."""
-
-    compaction_interval_ms: int = 15 * 1000
-    """How often the broker checks for topics to compact."""
-
-    blob_delete_delay_ms: int = 20 * 1000
-    """How long a cluster keeps a blob that has become garbage. A data folder keeps none."""
-
-    request_bytes_max: int = 100 * 1024 * 1024
-    """The maximum size of a Produce request."""
-
-    other_request_bytes_max: int = 4 * 1024 * 1024
-    """The maximum size of any other request."""
-
-    fetch_bytes_max: int = 55 * 1024 * 1024
-    """The maximum size of the records in a fetch response, unless its first batch is larger."""
-
-    pipelined_requests_max: int = 64
-    """The maximum number of in-flight requests per connection. At the limit, reading pauses."""
-
-    pipelined_bytes_max: int = 16 * 1024 * 1024
-    """The maximum in-flight request bytes per connection.
-
-    The request that reaches the limit is still accepted.
-    """
-
-    memory_bytes_max: int = 256 * 1024 * 1024
-    """The memory limit for in-flight requests and unsent responses, across all connections."""
-
-    cache_bytes_max: int = 144 * 1024 * 1024
-    """The total cache size for entries, blobs and index pages. Index pages get one ninth."""
-
-    memory_scale: float = 1.0
+    memory_scale: float = assembled(1.0, fast=True)
     """The factor for the engine's buffers; see `tidings.deployment.memory_budget`."""
-
-    idle_patience_s: float = 600.0
-    """An idle connection is closed after this time; never if it is negative."""
-
-    stall_patience_s: float = 30.0
-    """How long a client may take to read a response, or to send the rest of a request.
-
-    Large requests and responses get more time; see `stall_bytes_per_s`.
-    """
-
-    stall_bytes_per_s: int = 50_000
-    """The minimum transfer rate: a client gets one extra second per this many bytes."""
-
-    connections_max: int = 20_000
-    """The maximum number of open connections. Further ones are closed immediately."""
-
-    connections_per_ip_max: int = 2**31 - 1
-    """The maximum number of open connections from one address."""
-
-    connections_per_ip_overrides: str = ""
-    """Other limits for some addresses, as ADDRESS:COUNT pairs with commas between them."""
-
-    connection_creation_rate_max: int = 2**31 - 1
-    """The maximum number of new connections per second."""
-
-    shutdown_patience_s: float = 0.7
-    """How long in-flight requests may take to finish when the broker stops."""
-
-    group_initial_rebalance_delay_ms: int = 0
-    """How long a group waits for more members before its first rebalance."""
-
-    group_session_timeout_min_ms: int = 6_000
-    """The minimum session timeout that a member may request."""
-
-    group_session_timeout_max_ms: int = 1_800_000
-    """The maximum session timeout that a member may request."""
-
-    group_size_max: int = 1_000
-    """The maximum number of members in a group."""
-
-    group_consumer_session_timeout_ms: int = 45_000
-    """The session timeout of members that use the new consumer protocol."""
-
-    group_consumer_heartbeat_interval_ms: int = 5_000
-    """The heartbeat interval of members that use the new consumer protocol."""
-
-    group_consumer_migration_policy: str = "bidirectional"
-    """Which protocol migrations are allowed while a group has members.
-
-    One of `upgrade` (to the new protocol), `downgrade` (to the classic protocol), `bidirectional`
-    or `disabled`.
-    """
-
-    group_share_session_timeout_ms: int | None = None
-    group_streams_session_timeout_ms: int | None = None
-    """If None, `group_consumer_session_timeout_ms` is used."""
-
-    group_share_heartbeat_interval_ms: int | None = None
-    group_streams_heartbeat_interval_ms: int | None = None
-    """If None, `group_consumer_heartbeat_interval_ms` is used."""
-
-    group_streams_initial_rebalance_delay_ms: int | None = None
-    """If None, `group_initial_rebalance_delay_ms` is used."""
-
-    group_consumer_max_size: int | None = None
-    group_share_max_size: int | None = None
-    group_streams_max_size: int | None = None
-    """If None, `group_size_max` is used."""
-
-    group_share_max_share_sessions: int = 2_000
-    """The maximum number of share sessions on this broker."""
-
-    group_share_record_lock_duration_ms: int = 30_000
-    group_share_delivery_count_limit: int = 5
-    group_share_partition_max_record_locks: int = 2_000
-    group_streams_num_standby_replicas: int = 0
-    """The settings in this block are the defaults for the group configs of the same names."""
-
-    group_consumer_max_session_timeout_ms: int = 86_400_000
-    group_consumer_max_heartbeat_interval_ms: int = 86_400_000
-    group_share_max_session_timeout_ms: int = 86_400_000
-    group_share_max_heartbeat_interval_ms: int = 86_400_000
-    group_share_max_record_lock_duration_ms: int = 3_600_000
-    group_streams_max_session_timeout_ms: int = 86_400_000
-    group_streams_max_heartbeat_interval_ms: int = 86_400_000
-    group_streams_max_standby_replicas: int = 2
-    """The settings in this block are upper bounds for the group configs that clients set.
-
-    If a config's default is higher than its bound, the default is the bound.
-
-    The limits on timeouts and intervals are far above Kafka's.
-    """
-
-    transaction_timeout_max_ms: int = 15 * 60 * 1000
-    """The maximum transaction timeout that a producer may request."""
-
-    transaction_check_interval_ms: int = 1_000
-    """How often the broker checks for transactions that have timed out."""
-
-    transactional_id_expiration_ms: int = 7 * 24 * 60 * 60 * 1000
-    """Transactional ids that are idle for this time are forgotten."""
-
-    producer_id_expiration_ms: int = 24 * 60 * 60 * 1000
-    """How long a partition remembers an idle producer."""
-
-    offsets_topic: bool = False
-    """Whether the broker creates `__consumer_offsets`, into which commits are then mirrored."""
-
-    super_users: tuple[str, ...] = ()
-    """Principals with all permissions. If there are any, all other clients need ACLs."""
-
-    allow_everyone_if_no_acl_found: bool = False
-    """Whether resources without an ACL are open to all clients. Also enables ACLs."""
-
-    offsets_retention_minutes: int = 7 * 24 * 60
-    """How long a group without members keeps its committed offsets."""
 
     @property
     def is_secure(self) -> bool:
@@ -317,3 +719,18 @@ class BrokerSettings:
             return self.listeners
         address = (self.host, self.port, self.advertised_host, self.advertised_port)
         return ListenerSettings("", *address), *self.listeners
+
+
+DECLARATIONS = declarations_of(BrokerSettings)
+"""The settings that users can change, by field."""
+
+DECLARED_CONFIGS = {item.config: item for item in DECLARATIONS.values() if item.config}
+"""The settings that are also broker configs, by the name of the config."""
+
+
+def effective_value(settings: BrokerSettings, declaration: Declaration) -> object:
+    """Return the value of a setting, or that of its fallback if the setting is None."""
+    value = getattr(settings, declaration.field)
+    if value is None and declaration.fallback:
+        return effective_value(settings, DECLARED_CONFIGS[declaration.fallback])
+    return value

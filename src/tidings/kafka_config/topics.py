@@ -2,8 +2,7 @@
 
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
-from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
-from tidings.kafka.settings import DeclaredTopic
+from tidings.kafka.settings import PARTITION_COUNT_MAX, DeclaredTopic
 from tidings.kafka_config.properties import Properties, Property
 from tidings.topics.names import Names, name_refusal
 

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
-from tidings.kafka.configs.broker_configs import BROKER_CONFIGS, Unit
+from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
+from tidings.kafka.declarations import Unit
 from tidings.kafka.settings import DeclaredTopic
 from tidings.kafka_config.cluster_signs import ClusterIndicators, cluster_signs
 from tidings.kafka_config.ignored import Ignored, sort_unused

@@ -40,9 +40,9 @@ from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
-from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups, field_of
+from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups
 from tidings.kafka.configs.held_format import check_held
-from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.settings import CLUSTER_DEFAULTS, DECLARED_CONFIGS, BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
 
@@ -278,9 +278,6 @@ def _without_unnamed(settings: BrokerSettings) -> BrokerSettings:
 _SOURCES = (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP)
 """The sources of settings, in order of precedence."""
 
-CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024}
-"""Remote stores respond later, so a producer needs more in flight for the same throughput."""
-
 
 def _rank(context: click.Context, key: str) -> int:
     source = context.get_parameter_source(key)
@@ -317,9 +314,10 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
     group_defaults = defaults_of_groups(settings)
     for session, heartbeat in SESSION_CONFIGS:
         if int(group_defaults[session]) <= int(group_defaults[heartbeat]):
+            longer, shorter = (DECLARED_CONFIGS[f"group.{name}"] for name in (session, heartbeat))
             raise click.UsageError(
-                f"group_{field_of(session)} must be greater than group_{field_of(heartbeat)}, or "
-                "members are removed between two heartbeats. Change one of them."
+                f"{longer.field} must be greater than {shorter.field}, or members are removed "
+                "between two heartbeats. Change one of them."
             )
     if settings.group_session_timeout_min_ms > settings.group_session_timeout_max_ms:
         raise click.UsageError(

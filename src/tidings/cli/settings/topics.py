@@ -5,8 +5,7 @@ from collections.abc import Mapping
 import click
 
 from tidings.cli.settings.resolution import Setting
-from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
-from tidings.kafka.settings import DeclaredTopic
+from tidings.kafka.settings import PARTITION_COUNT_MAX, DeclaredTopic
 from tidings.topics.names import colliding_name, name_refusal
 
 TOPIC_METAVAR = "NAME[:PARTITIONS]"

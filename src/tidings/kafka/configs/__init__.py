@@ -4,7 +4,6 @@
 - `cluster_configs` stores the broker configs that clients change at run time.
 - `held_format` refuses new configs while an upgrade is on trial.
 - `broker_loggers` exposes log levels as configs.
-- `connection_limits` holds the effective limits on connections.
 - `group_configs` lists the configs of groups, and `client_metrics` those of metrics subscriptions.
 - `config_documents` stores both.
 """

@@ -44,8 +44,8 @@ from tidings.kafka.configs.broker_configs import (
     REPLICATION_FACTOR,
 )
 from tidings.kafka.configs.config_documents import ConfigChange
-from tidings.kafka.configs.connection_limits import ConnectionLimits, read_overrides
 from tidings.kafka.configs.held_format import check_held
+from tidings.kafka.connection_limits import ConnectionLimits, read_overrides
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import OrderStore
 

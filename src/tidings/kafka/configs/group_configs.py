@@ -5,7 +5,7 @@ settings.
 """
 
 from collections.abc import Mapping
-from functools import cache, cached_property
+from functools import cached_property
 
 import msgspec
 
@@ -14,7 +14,8 @@ from tidings.engine.log import Log
 from tidings.inputs.config_type import Config, ConfigType, InvalidConfig, Treatment
 from tidings.inputs.times import read_duration_ms
 from tidings.kafka.configs.config_documents import ConfigDocuments
-from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.declarations import INT_MAX
+from tidings.kafka.settings import DECLARED_CONFIGS, BrokerSettings, effective_value
 
 DOCUMENTS = "group-configs/"
 """The document name prefix. Each document holds one group's configs."""
@@ -66,21 +67,24 @@ def _config(
 
 _DEFAULTS = BrokerSettings()
 
+
+def _of_setting(name: str) -> Config:
+    """Define a group config whose default is a setting."""
+    declaration = DECLARED_CONFIGS[f"group.{name}"]
+    minimum, maximum = declaration.limits
+    return _config(
+        name,
+        str(effective_value(_DEFAULTS, declaration)),
+        declaration.meaning,
+        limits=(declaration.client_minimum or minimum, None if maximum == INT_MAX else maximum),
+    )
+
+
 GROUP_CONFIGS: dict[str, Config] = {
     config.name: config
     for config in (
-        _config(
-            _HEARTBEAT,
-            _DEFAULTS.group_consumer_heartbeat_interval_ms,
-            "Time between heartbeats of members with group.protocol=consumer.",
-            limits=(100, None),
-        ),
-        _config(
-            _SESSION,
-            _DEFAULTS.group_consumer_session_timeout_ms,
-            "The session timeout of members with group.protocol=consumer.",
-            limits=(1_000, None),
-        ),
+        _of_setting(_HEARTBEAT),
+        _of_setting(_SESSION),
         _config(
             _ASSIGNMENT,
             0,
@@ -93,42 +97,12 @@ GROUP_CONFIGS: dict[str, Config] = {
             "How long a share group waits after an assignment before it computes the next one.",
             limits=(0, 3_600_000),
         ),
-        _config(
-            _SHARE_HEARTBEAT,
-            _DEFAULTS.group_consumer_heartbeat_interval_ms,
-            "Time between heartbeats of share consumers.",
-            limits=(100, None),
-        ),
-        _config(
-            _SHARE_SESSION,
-            _DEFAULTS.group_consumer_session_timeout_ms,
-            "The session timeout of share consumers.",
-            limits=(1_000, None),
-        ),
-        _config(
-            _STREAMS_HEARTBEAT,
-            _DEFAULTS.group_consumer_heartbeat_interval_ms,
-            "Time between heartbeats of Kafka Streams with group.protocol=streams.",
-            limits=(100, None),
-        ),
-        _config(
-            _STREAMS_SESSION,
-            _DEFAULTS.group_consumer_session_timeout_ms,
-            "The session timeout of Kafka Streams with group.protocol=streams.",
-            limits=(1_000, None),
-        ),
-        _config(
-            _STANDBYS,
-            _DEFAULTS.group_streams_num_standby_replicas,
-            "The number of standby replicas of each stateful task.",
-            limits=(0, None),
-        ),
-        _config(
-            _INITIAL_DELAY,
-            _DEFAULTS.group_initial_rebalance_delay_ms,
-            "How long a streams group waits after its first member before it assigns tasks.",
-            limits=(0, None),
-        ),
+        _of_setting(_SHARE_HEARTBEAT),
+        _of_setting(_SHARE_SESSION),
+        _of_setting(_STREAMS_HEARTBEAT),
+        _of_setting(_STREAMS_SESSION),
+        _of_setting(_STANDBYS),
+        _of_setting(_INITIAL_DELAY),
         _config(
             _RESET,
             LATEST,
@@ -137,24 +111,9 @@ GROUP_CONFIGS: dict[str, Config] = {
             kind=ConfigType.STRING,
             choices=(LATEST, EARLIEST),
         ),
-        _config(
-            _LOCK,
-            _DEFAULTS.group_share_record_lock_duration_ms,
-            "How long a record stays locked for the share consumer that acquired it.",
-            limits=(100, None),
-        ),
-        _config(
-            _DELIVERIES,
-            _DEFAULTS.group_share_delivery_count_limit,
-            "The maximum number of delivery attempts for a record in a share group.",
-            limits=(2, 10),
-        ),
-        _config(
-            _LOCKS,
-            _DEFAULTS.group_share_partition_max_record_locks,
-            "The maximum number of in-flight records per partition in a share group.",
-            limits=(100, 10_000),
-        ),
+        _of_setting(_LOCK),
+        _of_setting(_DELIVERIES),
+        _of_setting(_LOCKS),
         _config(
             _ISOLATION,
             "read_uncommitted",
@@ -172,34 +131,6 @@ GROUP_CONFIGS: dict[str, Config] = {
 }
 """All group configs."""
 
-
-DEFAULT_SETTINGS: dict[str, str | None] = {
-    _HEARTBEAT: None,
-    _SESSION: None,
-    _SHARE_HEARTBEAT: f"group.{_HEARTBEAT}",
-    _SHARE_SESSION: f"group.{_SESSION}",
-    _LOCK: None,
-    _DELIVERIES: None,
-    _LOCKS: None,
-    _STREAMS_HEARTBEAT: f"group.{_HEARTBEAT}",
-    _STREAMS_SESSION: f"group.{_SESSION}",
-    _STANDBYS: None,
-    _INITIAL_DELAY: "group.initial.rebalance.delay.ms",
-}
-"""Maps each group config that defaults to the setting `group.NAME` to that setting's fallback."""
-
-UPPER_BOUNDS = {
-    _HEARTBEAT: "group.consumer.max.heartbeat.interval.ms",
-    _SESSION: "group.consumer.max.session.timeout.ms",
-    _SHARE_HEARTBEAT: "group.share.max.heartbeat.interval.ms",
-    _SHARE_SESSION: "group.share.max.session.timeout.ms",
-    _LOCK: "group.share.max.record.lock.duration.ms",
-    _STREAMS_HEARTBEAT: "group.streams.max.heartbeat.interval.ms",
-    _STREAMS_SESSION: "group.streams.max.session.timeout.ms",
-    _STANDBYS: "group.streams.max.standby.replicas",
-}
-"""Maps a group config to the broker setting that defines its upper bound."""
-
 SESSION_CONFIGS = (
     (_SESSION, _HEARTBEAT),
     (_SHARE_SESSION, _SHARE_HEARTBEAT),
@@ -208,21 +139,14 @@ SESSION_CONFIGS = (
 """Pairs of session timeout and heartbeat interval configs. The interval must be the shorter."""
 
 
-@cache
-def field_of(broker_config: str) -> str:
-    """Return the name of the `BrokerSettings` field for a group-related broker config."""
-    return broker_config.replace(".", "_")
-
-
 def defaults_of_groups(settings: BrokerSettings) -> dict[str, str]:
     """Return the default group configs."""
-    defaults = {name: config.default for name, config in GROUP_CONFIGS.items()}
-    for name, fallback in DEFAULT_SETTINGS.items():
-        value = getattr(settings, field_of(f"group.{name}"))
-        if value is None and fallback is not None:
-            value = getattr(settings, field_of(fallback))
-        defaults[name] = str(value)
-    return defaults
+    return {
+        name: str(effective_value(settings, declaration))
+        if (declaration := DECLARED_CONFIGS.get(f"group.{name}"))
+        else config.default
+        for name, config in GROUP_CONFIGS.items()
+    }
 
 
 class GroupSettings(msgspec.Struct, frozen=True):
@@ -275,12 +199,15 @@ class GroupConfigs(ConfigDocuments):
             InvalidConfig: A config is unknown, invalid, or above this broker's maximum.
         """
         parsed = parse_group_configs(configs)
-        for name, bound in UPPER_BOUNDS.items():
-            maximum = max(getattr(self._settings, field_of(bound)), int(self.defaults[name]))
-            if int(parsed.get(name, 0)) > maximum:
+        for bound in DECLARED_CONFIGS.values():
+            if (name := bound.bounds) not in parsed:
+                continue
+            # If the default exceeds the bound, clients may still set the default.
+            maximum = max(getattr(self._settings, bound.field), int(self.defaults[name]))
+            if int(parsed[name]) > maximum:
                 raise InvalidConfig(
                     f"{name} must be at most {maximum}. For a higher value, start the brokers with "
-                    f"a higher {bound}."
+                    f"a higher {bound.config}."
                 )
         return parsed
 

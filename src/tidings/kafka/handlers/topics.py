@@ -33,7 +33,6 @@ from tidings.core.membership.topology import InternalTopic
 from tidings.core.topics import Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.configs.broker_configs import PARTITION_COUNT_MAX
 from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.handlers.configs import describe_topic_configs
@@ -57,6 +56,7 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TOPIC,
     DESCRIBE_TOPIC_CONFIGS,
 )
+from tidings.kafka.settings import PARTITION_COUNT_MAX
 from tidings.kafka.state.assignments import PLACES_MAX
 from tidings.pacing import Pace
 from tidings.protocol.wire.codec import field

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
-from tidings.kafka.configs.connection_limits import ConnectionLimits
+from tidings.kafka.connection_limits import ConnectionLimits
 from tidings.kafka.server.departures import Departures
 from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.kafka.settings import BrokerSettings

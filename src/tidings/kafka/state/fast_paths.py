@@ -17,6 +17,7 @@ import msgspec
 from tidings.core.topics import Topic
 from tidings.engine.log import Log
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS
+from tidings.kafka.declarations import fast_fields
 from tidings.kafka.settings import BrokerSettings
 from tidings.topics.append_rules import AppendRules, rules_of
 
@@ -72,36 +73,7 @@ GROUP_CONFIGS_OF_BURSTS: Final = _names("""
 """)
 """The group configs that `offsets.offset_commits` handles."""
 
-SETTINGS: Final = _names("""
-    node_id rack host port advertised_host advertised_port container_network listeners
-    has_unnamed_listener tls login metrics_port metrics_host super_users
-    allow_everyone_if_no_acl_found client_zones
-
-    auto_create_topics num_partitions default.replication.factor declared_topics topic_defaults
-    retention_ms retention_bytes retention_check_interval_ms compaction_interval_ms
-    blob_delete_delay_ms explicit_fields hold_format_level
-
-    request_bytes_max other_request_bytes_max fetch_bytes_max pipelined_requests_max
-    pipelined_bytes_max memory_bytes_max cache_bytes_max idle_patience_s stall_patience_s
-    stall_bytes_per_s shutdown_patience_s connections_max connections_per_ip_max
-    connections_per_ip_overrides connection_creation_rate_max memory_scale
-
-    transaction_timeout_max_ms transaction_check_interval_ms transactional_id_expiration_ms
-    producer_id_expiration_ms offsets_topic offsets_retention_minutes
-
-    group_initial_rebalance_delay_ms group_session_timeout_min_ms group_session_timeout_max_ms
-    group_size_max group_consumer_heartbeat_interval_ms group_consumer_max_heartbeat_interval_ms
-    group_consumer_max_session_timeout_ms group_consumer_max_size group_consumer_migration_policy
-    group_consumer_session_timeout_ms group_share_delivery_count_limit
-    group_share_heartbeat_interval_ms group_share_max_heartbeat_interval_ms
-    group_share_max_record_lock_duration_ms group_share_max_session_timeout_ms
-    group_share_max_share_sessions group_share_max_size group_share_partition_max_record_locks
-    group_share_record_lock_duration_ms group_share_session_timeout_ms
-    group_streams_heartbeat_interval_ms group_streams_initial_rebalance_delay_ms
-    group_streams_max_heartbeat_interval_ms group_streams_max_session_timeout_ms
-    group_streams_max_size group_streams_max_standby_replicas group_streams_num_standby_replicas
-    group_streams_session_timeout_ms
-""")
+SETTINGS: Final = fast_fields(BrokerSettings) | {"default.replication.factor"}
 """The fields of `BrokerSettings`, and the dynamic configs without one, that all paths handle."""
 
 
