@@ -2,7 +2,7 @@
 
 A request enters through a front end: `kafka` (the broker), `embedded` (the library behind `open`)
 or the Maelstrom node in `challenge`. It becomes a call to the `engine`, which folds the journal
-with `core` and reaches its `stores` through `ports`.
+with `core` and reaches its `stores` through `ports`. `store_wrappers` wraps any store.
 
 - `cli` has the commands, and `client` is the Kafka client that they use.
 - `services` has the console, the schema registry, the REST proxy and Iceberg tables.

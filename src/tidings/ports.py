@@ -2,7 +2,8 @@
 
 Each store applies a timeout to every call, so no call waits forever. A store object serves one
 journal, whose name is part of every key that the store uses. `tidings.testing.contract` tests any
-implementation, and quotes these sentences when one is violated.
+implementation, and quotes these sentences when one is violated. A store has an optional ability if
+it has its method. `tidings.store_wrappers` keeps these abilities when a store is wrapped.
 """
 
 from collections.abc import Coroutine, Sequence
@@ -316,11 +317,9 @@ class RoomyOrderStore(OrderStore, Protocol):
 
 async def room_of(store: OrderStore) -> Room | None:
     """Return a store's disk space, or None if the store does not report it."""
-    # Check the type: `store` may be a proxy that forwards any attribute, even a missing one.
-    if not hasattr(type(store), "room"):
+    if not hasattr(store, "room"):
         return None
-    room: Room | None = await store.room()  # type: ignore[attr-defined]  # see `RoomyOrderStore`
-    return room
+    return await cast("RoomyOrderStore", store).room()
 
 
 class BlobStore(Protocol):

@@ -40,6 +40,9 @@ from tidings.deployment.proof import (
 from tidings.deployment.retrying_stores import retrying
 from tidings.errors import Unavailable
 from tidings.ports import AccessDenied, BlobStore
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -213,16 +216,16 @@ class Admission:
         return listed + user.order if finding.is_original or (is_upgrade and is_listed) else listed
 
 
-class _GuardedBlobStore:
+class _GuardedBlobStore(BlobStoreWrapper):
     """A blob store whose puts and deletions succeed only for a member of the generation."""
 
     def __init__(self, blobs: BlobStore, admission: Admission, guard: DeletionGuard) -> None:
-        self._blobs, self._admission, self._guard = blobs, admission, guard
-        self.can_delete, self.get, self.get_range = blobs.can_delete, blobs.get, blobs.get_range
+        super().__init__(blobs)
+        self._admission, self._guard = admission, guard
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        await self._blobs.put(name, data)
+        await super().put(name, data)
         await self._admission.check()
 
     async def delete(self, name: str) -> None:
@@ -230,4 +233,4 @@ class _GuardedBlobStore:
         await self._admission.check()
         await self._guard.wait()
         await self._admission.check()
-        await self._blobs.delete(name)
+        await super().delete(name)

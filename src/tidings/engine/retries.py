@@ -20,6 +20,12 @@ from tidings.engine.settings import Settings
 from tidings.engine.write.backoff import Backoff
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import AccessDenied, BlobStore
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+    Call,
+    Pending,
+    Send,
+)
 
 T = TypeVar("T")
 
@@ -64,30 +70,14 @@ class Retries:
                     raise
             await backoff.pause()
 
+    def around(self, call: Call, send: Send[T]) -> Pending[T]:
+        """Retry a call to a wrapped store, unless it is an append, which its caller must settle."""
+        return send() if call is Call.APPEND else self.call(send)
 
-class RetryingBlobStore:
+
+class RetryingBlobStore(BlobStoreWrapper):
     """A blob store whose calls fail only if their retries do."""
 
     def __init__(self, blobs: BlobStore, retries: Retries) -> None:
-        self.inner = blobs
+        super().__init__(blobs, retries.around)
         self.retries = retries
-        self.can_delete = blobs.can_delete
-
-    async def put(self, name: str, data: bytes) -> None:
-        """See `BlobStore`."""
-        await self.retries.call(lambda: self.inner.put(name, data))
-
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
-        return await self.retries.call(lambda: self.inner.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        return await self.retries.call(lambda: self.inner.get_range(name, position, size_bytes))
-
-    async def delete(self, name: str) -> None:
-        """See `BlobStore`."""
-        await self.retries.call(lambda: self.inner.delete(name))
-
-
-_blob_store: type[BlobStore] = RetryingBlobStore

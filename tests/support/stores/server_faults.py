@@ -11,9 +11,12 @@ from typing import TypeVar
 
 from tests.support.servers import databases
 from tidings.errors import Indeterminate, Unavailable
-from tidings.ports import AppendOutcome, BlobStore, OrderStore, Trimmed, Unsettled
+from tidings.ports import BlobStore, OrderStore, Unsettled
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+    OrderStoreWrapper,
+)
 from tidings.testing.contract.check import Make
-from tidings.types import Slot
 
 T = TypeVar("T")
 
@@ -97,65 +100,26 @@ class FaultInjector:
             self._wakeup.notify_all()
 
 
-class FaultyOrderStore:
+class FaultyOrderStore(OrderStoreWrapper):
     """An order store client whose server is under faults."""
 
     def __init__(self, inner: OrderStore, injector: FaultInjector) -> None:
-        self.entry_bytes_max = inner.entry_bytes_max
-        self.inline_bytes_max = inner.inline_bytes_max
-        self.can_trim = inner.can_trim
-        self.is_exclusive = inner.is_exclusive
-        self._inner = inner
-        self._injector = injector
+        super().__init__(inner, lambda _call, send: injector.call(send))
 
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        """See `OrderStore`. Retries after a definite failure."""
+    async def around_append(self, _slot, _entry, send):
+        """Retry after a definite failure."""
         while True:
             try:
-                return await self._injector.call(lambda: self._inner.append(slot, entry))
+                return await send()
             except Unavailable:
                 continue
 
-    async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        """See `OrderStore`."""
-        return await self._injector.call(lambda: self._inner.read(start, count_max))
 
-    async def trim(self, below: Slot) -> None:
-        """See `OrderStore`."""
-        await self._injector.call(lambda: self._inner.trim(below))
-
-    async def read_cell(self, name: str) -> bytes | None:
-        """See `OrderStore`."""
-        return await self._injector.call(lambda: self._inner.read_cell(name))
-
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        """See `OrderStore`."""
-        return await self._injector.call(lambda: self._inner.swap_cell(name, old, new))
-
-
-class FaultyBlobStore:
+class FaultyBlobStore(BlobStoreWrapper):
     """A blob store client whose server is under faults."""
 
     def __init__(self, inner: BlobStore, injector: FaultInjector) -> None:
-        self.can_delete = inner.can_delete
-        self._inner = inner
-        self._injector = injector
-
-    async def put(self, name: str, data: bytes) -> None:
-        """See `BlobStore`."""
-        await self._injector.call(lambda: self._inner.put(name, data))
-
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._injector.call(lambda: self._inner.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._injector.call(lambda: self._inner.get_range(name, position, size_bytes))
-
-    async def delete(self, name: str) -> None:
-        """See `BlobStore`."""
-        await self._injector.call(lambda: self._inner.delete(name))
+        super().__init__(inner, lambda _call, send: injector.call(send))
 
 
 def with_faults(

@@ -3,30 +3,29 @@
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from tidings.deployment.standalone import Storage, Stores
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
 from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.metrics.requests import DURATIONS_S
 from tidings.ports import (
-    Anchor,
-    AppendOutcome,
-    BlobsLost,
     BlobStore,
     CellSwap,
     OrderStore,
     Room,
     Trimmed,
     Unsettled,
-    append_after,
-    append_anchored,
-    append_with_blobs,
-    room_of,
-    swap_and_trim,
+)
+from tidings.store_wrappers import (
+    AnyAppendOutcome,
+    BlobStoreWrapper,
+    Call,
+    OrderStoreWrapper,
+    Send,
 )
 from tidings.system.log_throttle import LogThrottle
 from tidings.types import Slot
@@ -45,7 +44,7 @@ _Key = tuple[str, str]
 
 _APPEND = "order", "append"
 
-_Outcome = TypeVar("_Outcome", bound=AppendOutcome | BlobsLost)
+T = TypeVar("T")
 
 _ALERTED = (_APPEND, ("blob", "put"), ("blob", "get"), ("blob", "get_range"))
 """The calls whose failure counters start at 0, so that Prometheus sees the first increase."""
@@ -77,9 +76,8 @@ class StoreMetrics:
 
     def around(self, storage: Storage) -> Storage:
         """Wrap a storage so that calls to its stores are counted."""
-        is_joint = hasattr(storage.order, "append_with_blobs")
         return Stores(
-            (CountedJointStore if is_joint else CountedOrderStore)(storage.order, self),
+            CountedOrderStore(storage.order, self),
             CountedBlobStore(storage.blobs, self),
             storage.cluster_id,
         )
@@ -173,34 +171,18 @@ class StoreMetrics:
             )
 
 
-class CountedOrderStore:
-    """An order store whose calls are counted."""
+class CountedOrderStore(OrderStoreWrapper):
+    """An order store whose calls are counted. A swap with a trim counts as both calls."""
 
     def __init__(self, store: OrderStore, metrics: StoreMetrics) -> None:
-        self._store = store
+        super().__init__(store)
         self._metrics = metrics
-        self.entry_bytes_max = store.entry_bytes_max
-        self.can_trim = store.can_trim
-        self.is_exclusive = store.is_exclusive
-        self.inline_bytes_max = store.inline_bytes_max
 
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        """See `OrderStore`."""
-        return await self.append_after(slot, entry, b"")
-
-    def append_after(
-        self, slot: Slot, entry: bytes, before: bytes
-    ) -> Coroutine[Any, Any, AppendOutcome]:
-        """See `ChainedOrderStore`."""
-        return self._count(entry, append_after(self._store, slot, entry, before))
-
-    async def append_anchored(
-        self, slot: Slot, entry: bytes, anchor: Anchor, blobs: Sequence[str]
-    ) -> AppendOutcome | BlobsLost:
-        """See `AnchoredOrderStore`."""
-        return await self._count(entry, append_anchored(self._store, slot, entry, anchor, blobs))
-
-    async def _count(self, entry: bytes, append: Awaitable[_Outcome]) -> _Outcome:
+    async def around_append(
+        self, slot: Slot, entry: bytes, send: Send[AnyAppendOutcome]
+    ) -> AnyAppendOutcome:
+        """See `OrderStoreWrapper`."""
+        del slot
         metrics, now_s = self._metrics, self._metrics.now_s
         outcome_name, begun_s = "refused", now_s()
         unsettled_s = metrics.append_begun_s
@@ -208,7 +190,7 @@ class CountedOrderStore:
             metrics.append_begun_s = begun_s
         # This runs for every entry, so it avoids the overhead of the context manager `call`.
         try:
-            outcome = await append
+            outcome = await send()
             outcome_name = type(outcome).__name__.lower()
             if type(outcome) is not Unsettled:
                 metrics.append_begun_s = None
@@ -224,120 +206,82 @@ class CountedOrderStore:
             metrics.publishes[outcome_name] += 1
         return outcome
 
-    async def room(self) -> Room | None:
-        """See `RoomyOrderStore`."""
-        self._metrics.room = await room_of(self._store)
+    async def _room(self) -> Room:
+        self._metrics.room = await super()._room()
         return self._metrics.room
 
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`."""
         with self._metrics.call("order", "read"):
-            entries = await self._store.read(start, count_max)
+            entries = await super().read(start, count_max)
         if not isinstance(entries, Trimmed):
             self._metrics.carried("order", "read", sum(map(len, entries)))
         return entries
 
-    async def trim(self, below: Slot) -> None:
-        """See `OrderStore`."""
+    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+        """See `OrderStoreWrapper`."""
+        del below
         with self._metrics.call("order", "trim"):
-            await self._store.trim(below)
+            return await send()
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
         with self._metrics.call("order", "read_cell"):
-            value = await self._store.read_cell(name)
+            value = await super().read_cell(name)
         self._metrics.carried("order", "read_cell", len(value or b""))
         if name == CHECKPOINT_CELL:
             self._metrics.checkpoint_slot = checkpoint_slot(value)
         return value
 
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        """See `OrderStore`."""
-        self._metrics.carried("order", "swap_cell", len(new))
-        with self._metrics.call("order", "swap_cell"):
-            is_set = await self._store.swap_cell(name, old, new)
-        if is_set and name == CHECKPOINT_CELL:
-            self._metrics.checkpointed(new)
-        return is_set
-
-    async def swap_and_trim(self, swap: CellSwap, below: Slot, anchor: Anchor) -> bool:
-        """See `AnchoredOrderStore`. It counts as both calls."""
-        if not hasattr(self._store, "swap_and_trim"):
-            return await swap_and_trim(self, swap, below, None)
+    async def around_swap(self, swap: CellSwap, send: Send[bool]) -> bool:
+        """See `OrderStoreWrapper`."""
         self._metrics.carried("order", "swap_cell", len(swap.new))
-        with self._metrics.call("order", "swap_cell"), self._metrics.call("order", "trim"):
-            is_set = await swap_and_trim(self._store, swap, below, anchor)
+        with self._metrics.call("order", "swap_cell"):
+            is_set = await send()
         if is_set and swap.name == CHECKPOINT_CELL:
             self._metrics.checkpointed(swap.new)
         return is_set
 
 
-class CountedJointStore(CountedOrderStore):
-    """An order store that also holds the blobs, and whose calls are counted."""
-
-    async def append_with_blobs(
-        self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
-    ) -> AppendOutcome | BlobsLost:
-        """See `JointStore`."""
-        return await self._count(entry, append_with_blobs(self._store, slot, entry, before, blobs))
-
-
-class CountedBlobStore:
+class CountedBlobStore(BlobStoreWrapper):
     """A blob store whose calls are counted, and whose failures are logged."""
 
     def __init__(self, store: BlobStore, metrics: StoreMetrics) -> None:
-        self._store = store
+        super().__init__(store, self._count)
         self._metrics = metrics
-        self.can_delete = store.can_delete
         self._throttle = LogThrottle()
 
-    @contextmanager
-    def _call(self, name: str) -> Iterator[None]:
+    async def _count(self, call: Call, send: Send[T]) -> T:
         try:
-            with self._metrics.call("blob", name):
-                yield
+            with self._metrics.call("blob", call.value):
+                return await send()
         except TidingsError as error:
-            problem = name, type(error)
+            problem = call, type(error)
             if (since := self._throttle.suffix(problem, self._metrics.now_s())) is not None:
-                logger.warning("a %s in the blob store failed: %s%s", name, error, since)
+                logger.warning("a %s in the blob store failed: %s%s", call, error, since)
             raise
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
         self._metrics.carried("blob", "put", len(data))
         begun_s = self._metrics.now_s()
-        with self._call("put"):
-            try:
-                await self._store.put(name, data)
-            except Unavailable as error:
-                self._metrics.put_failure = str(error)
-                raise
-            except asyncio.CancelledError:
-                if self._metrics.now_s() - begun_s >= HUNG_S:
-                    self._metrics.failures["blob", "put"] += 1
-                    self._metrics.put_failure = "a put did not complete"
-                raise
+        try:
+            await super().put(name, data)
+        except Unavailable as error:
+            self._metrics.put_failure = str(error)
+            raise
+        except asyncio.CancelledError:
+            if self._metrics.now_s() - begun_s >= HUNG_S:
+                self._metrics.failures["blob", "put"] += 1
+                self._metrics.put_failure = "a put did not complete"
+            raise
         self._metrics.put_failure = None
 
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
-        with self._call("get"):
-            data = await self._store.get(name)
-        self._metrics.carried("blob", "get", len(data or b""))
+    async def around_get(
+        self, name: str, span: slice | None, send: Send[bytes | None]
+    ) -> bytes | None:
+        """See `BlobStoreWrapper`."""
+        del name
+        data = await send()
+        self._metrics.carried("blob", "get" if span is None else "get_range", len(data or b""))
         return data
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        with self._call("get_range"):
-            data = await self._store.get_range(name, position, size_bytes)
-        self._metrics.carried("blob", "get_range", len(data or b""))
-        return data
-
-    async def delete(self, name: str) -> None:
-        """See `BlobStore`."""
-        with self._call("delete"):
-            await self._store.delete(name)
-
-
-_order_store: type[OrderStore] = CountedOrderStore
-_blob_store: type[BlobStore] = CountedBlobStore

@@ -17,7 +17,10 @@ from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, TidingsError
 from tidings.maintenance.copy.stores import CONCURRENT_BLOBS_MAX, Destination, for_each
 from tidings.maintenance.kafka_copy.snapshot import describe
-from tidings.ports import BlobStore, Clock
+from tidings.ports import Clock
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+)
 from tidings.types import Offset, TopicPartition
 
 T = TypeVar("T")
@@ -90,16 +93,11 @@ async def concurrently(items: Iterable[T], call: Callable[[T], Awaitable[object]
     await for_each(list(items), call, CONCURRENT_CALLS_MAX)
 
 
-class _ComparedBlobs:
+class _ComparedBlobs(BlobStoreWrapper):
     """Reads each blob back before an entry names it. The log's own reads may come from a cache."""
-
-    def __init__(self, blobs: BlobStore) -> None:
-        self._blobs = blobs
-        self.can_delete, self.delete = blobs.can_delete, blobs.delete
-        self.get, self.get_range = blobs.get, blobs.get_range
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
-        await self._blobs.put(name, data)
-        if await self._blobs.get(name) != data:
+        await super().put(name, data)
+        if await self.get(name) != data:
             raise Corrupt(f"the destination does not return blob {name} as it was written")

@@ -12,13 +12,14 @@ from typing import Final
 from tidings.deployment.registrations import CELL as BROKERS_CELL
 from tidings.deployment.shared import FollowedOrderStore, OnEntry
 from tidings.errors import Indeterminate, Unavailable
-from tidings.ports import Appended, AppendOutcome
+from tidings.ports import Appended, AppendOutcome, CellSwap
 from tidings.simulator.brokers.process import ProcessLoop, SimulatedProcess
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
 from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
+from tidings.store_wrappers import Send
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Slot
 
@@ -141,12 +142,12 @@ class WatchedOrderStore(FaultyOrderStore):
             raise Unavailable("no answer")
         return await super().read_cell(name)
 
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        """See `OrderStore`."""
-        if self._is_unheard(name):
+    async def around_swap(self, swap: CellSwap, send: Send[bool]) -> bool:
+        """See `OrderStoreWrapper`."""
+        if self._is_unheard(swap.name):
             await asyncio.sleep(self._life.call_timeout_s)
             raise Indeterminate("no answer")
-        return await super().swap_cell(name, old, new)
+        return await super().around_swap(swap, send)
 
     def _is_unheard(self, name: str) -> bool:
         return name == BROKERS_CELL and self._process in self._watches.unheard

@@ -1,17 +1,22 @@
 """In-memory stores that inject faults into `tidings copy`: delays, failed calls and kills."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from random import Random
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar, cast
 
 from tidings.deployment.identity import Identity
-from tidings.errors import Indeterminate, Unavailable
+from tidings.errors import Unavailable
 from tidings.maintenance.copy.stores import CopySource, Destination, ReadOnlyStores, WritableStores
-from tidings.ports import AppendOutcome, Trimmed, Unsettled
+from tidings.ports import LoadableOrderStore, SearchableBlobStore
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+    Call,
+    OrderStoreWrapper,
+    Send,
+)
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
-from tidings.types import Slot
 
 T = TypeVar("T")
 
@@ -56,63 +61,12 @@ class CopyFaults:
             raise Unavailable("the response was lost")
         return result
 
-
-class _Order:
-    can_trim = True
-    is_exclusive = False
-
-    def __init__(self, inner: MemoryOrderStore, faults: CopyFaults) -> None:
-        self._inner = inner
-        self._call = faults.call
-        self.entry_bytes_max = inner.entry_bytes_max
-        self.inline_bytes_max = inner.inline_bytes_max
-
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
+    async def around(self, call: Call, send: Send[T]) -> T:
+        """Like `call`, for a store wrapper: a failure is reported as the port prescribes."""
         try:
-            return await self._call(lambda: self._inner.append(slot, entry))
+            return await self.call(send)
         except Unavailable as error:
-            return Unsettled(str(error))
-
-    async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        return await self._call(lambda: self._inner.read(start, count_max))
-
-    async def trim(self, below: Slot) -> None:
-        await self._call(lambda: self._inner.trim(below))
-
-    async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
-        await self._call(lambda: self._inner.load(start, entries))
-
-    async def read_cell(self, name: str) -> bytes | None:
-        return await self._call(lambda: self._inner.read_cell(name))
-
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        try:
-            return await self._call(lambda: self._inner.swap_cell(name, old, new))
-        except Unavailable as error:
-            raise Indeterminate(str(error)) from error
-
-
-class _Blobs:
-    can_delete = True
-
-    def __init__(self, inner: MemoryBlobStore, faults: CopyFaults) -> None:
-        self._inner = inner
-        self._call = faults.call
-
-    async def put(self, name: str, data: bytes) -> None:
-        await self._call(lambda: self._inner.put(name, data))
-
-    async def get(self, name: str) -> bytes | None:
-        return await self._call(lambda: self._inner.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        return await self._call(lambda: self._inner.get_range(name, position, size_bytes))
-
-    async def delete(self, name: str) -> None:
-        await self._call(lambda: self._inner.delete(name))
-
-    async def is_empty(self) -> bool:
-        return await self._call(self._inner.is_empty)
+            return call.without_response(str(error), send)
 
 
 class CopyEndpoint:
@@ -120,7 +74,8 @@ class CopyEndpoint:
 
     def __init__(self, place: str, stores: MemoryStores, faults: CopyFaults) -> None:
         self.place = place
-        self.order, self.blobs = _Order(stores.order, faults), _Blobs(stores.blobs, faults)
+        self.order = cast("LoadableOrderStore", OrderStoreWrapper(stores.order, faults.around))
+        self.blobs = cast("SearchableBlobStore", BlobStoreWrapper(stores.blobs, faults.around))
         self.identity = Identity("c" * 22, b"s" * 32)
         self.stores = ReadOnlyStores(self.order, self.blobs)
 

@@ -5,25 +5,23 @@ from collections.abc import Callable, Container, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from tidings.core.blob_numbers import DATA_BLOBS
-from tidings.errors import Corrupt, Indeterminate, Unavailable
+from tidings.errors import Corrupt, Unavailable
 from tidings.ports import (
     Anchor,
     Appended,
-    AppendOutcome,
-    BlobsLost,
-    BlobStore,
     CellSwap,
     Occupied,
-    OrderStore,
-    Room,
-    Trimmed,
-    Unsettled,
-    append_anchored,
-    append_with_blobs,
-    room_of,
 )
 from tidings.simulator.nodes.incarnation import Callback, Incarnation
 from tidings.simulator.trace import Trace
+from tidings.store_wrappers import (
+    AnyAppendOutcome,
+    BlobStoreWrapper,
+    Call,
+    OrderStoreWrapper,
+    Pending,
+    Send,
+)
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore, at_once
 from tidings.types import Slot
 
@@ -35,6 +33,10 @@ REFUSAL_S: Final = 0.001
 
 class _Lost(Exception):
     """The call timed out."""
+
+
+class _NoResponse(Unavailable):
+    """A call to the blob store timed out, which is not the same as a refusal."""
 
 
 async def _ask(
@@ -75,53 +77,33 @@ def _time_out(response: asyncio.Future[T]) -> None:
         response.set_exception(_Lost())
 
 
-class FaultyOrderStore:
+class FaultyOrderStore(OrderStoreWrapper):
     """One node's view of the order store, with injected faults."""
 
     def __init__(self, inner: MemoryOrderStore, life: Incarnation, trace: Trace) -> None:
-        self._inner = inner
+        super().__init__(inner, self._call)
         self._life = life
         self._trace = trace
-        self.entry_bytes_max = inner.entry_bytes_max
-        self.inline_bytes_max = inner.inline_bytes_max
-        self.can_trim = inner.can_trim
-        self.is_exclusive = inner.is_exclusive
 
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        """See `OrderStore`."""
-        return await self.append_after(slot, entry, b"")
-
-    async def append_after(self, slot: Slot, entry: bytes, before: bytes) -> AppendOutcome:
-        """See `ChainedOrderStore`."""
-        outcome = await self.append_with_blobs(slot, entry, before, ())
-        assert not isinstance(outcome, BlobsLost), "no blobs were requested"
-        return outcome
-
-    async def append_with_blobs(
-        self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
-    ) -> AppendOutcome | BlobsLost:
-        """See `JointStore`; the wrapped store need not implement that protocol."""
-        return await self._append(
-            slot, lambda: append_with_blobs(self._inner, slot, entry, before, blobs)
-        )
-
-    async def append_anchored(
-        self, slot: Slot, entry: bytes, anchor: Anchor, blobs: Sequence[str]
-    ) -> AppendOutcome | BlobsLost:
-        """See `AnchoredOrderStore`."""
-        self._trace.count("append after unread slots")
-        return await self._append(
-            slot, lambda: append_anchored(self._inner, slot, entry, anchor, blobs)
-        )
-
-    async def _append(
-        self, slot: Slot, append: Callable[[], Coroutine[Any, Any, AppendOutcome | BlobsLost]]
-    ) -> AppendOutcome | BlobsLost:
-        outcome: AppendOutcome | BlobsLost
+    async def _call(self, call: Call, send: Send[T]) -> T:
         try:
-            outcome = await _ask(self._life, "append", append)
+            return await _ask(self._life, "append" if call is Call.APPEND else "call", send)
         except _Lost:
-            outcome = Unsettled("no answer")
+            return call.without_response("no answer", send)
+
+    def _append_anchored(
+        self, slot: Slot, entry: bytes, anchor: Anchor, blobs: Sequence[str]
+    ) -> Pending[AnyAppendOutcome]:
+        self._trace.count("append after unread slots")
+        return super()._append_anchored(slot, entry, anchor, blobs)
+
+    async def around_append(
+        self, slot: Slot, entry: bytes, send: Send[AnyAppendOutcome]
+    ) -> AnyAppendOutcome:
+        """See `OrderStoreWrapper`."""
+        del entry
+        try:
+            outcome = await send()
         except Unavailable:
             self._trace.count("append refused")
             self._trace.add(self._life.node_id, "append refused", f"slot {slot}")
@@ -133,61 +115,25 @@ class FaultyOrderStore:
         tells = slot % 2 or outcome == Appended()
         return outcome if tells or not isinstance(outcome, Occupied) else Occupied()
 
-    async def room(self) -> Room | None:
-        """See `RoomyOrderStore`."""
+    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+        """See `OrderStoreWrapper`."""
+        result = await send()
+        if result is None or (result and below):
+            self._trace.count("trimmed")
+            self._trace.add(self._life.node_id, "trimmed", f"below {below}")
+        return result
+
+    async def around_swap(self, swap: CellSwap, send: Send[bool]) -> bool:
+        """See `OrderStoreWrapper`."""
+        del swap
         try:
-            return await _ask(self._life, "call", lambda: room_of(self._inner))
-        except _Lost:
-            raise Unavailable("no answer") from None
-
-    async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
-        """See `OrderStore`."""
-        try:
-            return await _ask(self._life, "call", lambda: self._inner.read(start, count_max))
-        except _Lost:
-            raise Unavailable("no answer") from None
-
-    async def trim(self, below: Slot) -> None:
-        """See `OrderStore`."""
-        try:
-            await _ask(self._life, "call", lambda: self._inner.trim(below))
-        except _Lost:
-            raise Unavailable("no answer") from None
-        self._note_trimmed(below)
-
-    def _note_trimmed(self, below: Slot) -> None:
-        self._trace.count("trimmed")
-        self._trace.add(self._life.node_id, "trimmed", f"below {below}")
-
-    async def read_cell(self, name: str) -> bytes | None:
-        """See `OrderStore`."""
-        try:
-            return await _ask(self._life, "call", lambda: self._inner.read_cell(name))
-        except _Lost:
-            raise Unavailable("no answer") from None
-
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        """See `OrderStore`."""
-        return await self._swap(lambda: self._inner.swap_cell(name, old, new))
-
-    async def swap_and_trim(self, swap: CellSwap, below: Slot, anchor: Anchor) -> bool:
-        """See `AnchoredOrderStore`."""
-        is_set = await self._swap(lambda: self._inner.swap_and_trim(swap, below, anchor))
-        if is_set and below:
-            self._note_trimmed(below)
-        return is_set
-
-    async def _swap(self, swap: Callable[[], Coroutine[Any, Any, bool]]) -> bool:
-        try:
-            return await _ask(self._life, "call", swap)
-        except _Lost:
-            raise Indeterminate("no answer") from None
+            return await send()
         except Unavailable:
             self._trace.count("swap refused")
             raise
 
 
-class FaultyBlobStore:
+class FaultyBlobStore(BlobStoreWrapper):
     """One node's view of the blob store, with injected faults."""
 
     def __init__(
@@ -204,22 +150,28 @@ class FaultyBlobStore:
         `owners` maps each blob to the life whose put was acknowledged, until that life deletes it.
         Blobs in `damaged` are unreadable.
         """
-        self._inner = inner
+        super().__init__(inner, self._call)
         self._life = life
         self._trace = trace
         self._owners = owners
         self._damaged = damaged
         # The numbers of the latest put that has begun, and of the latest that has completed.
         self._begun_puts = self._completed_puts = 0
-        self.can_delete = inner.can_delete
+
+    async def _call(self, call: Call, send: Send[T]) -> T:
+        del call
+        try:
+            return await _ask(self._life, "call", send, "blobs-away")
+        except _Lost:
+            raise _NoResponse("no answer") from None
 
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
         number = self._begun_puts = self._begun_puts + 1
         try:
-            await _ask(self._life, "call", lambda: self._inner.put(name, data), "blobs-away")
-        except _Lost:
-            raise Unavailable("no answer") from None
+            await super().put(name, data)
+        except _NoResponse:
+            raise
         except Unavailable:
             self._trace.count("blob refused")
             self._trace.add(self._life.node_id, "blob refused", name)
@@ -231,26 +183,17 @@ class FaultyBlobStore:
         self._owners[name] = self._life
         self._trace.add(self._life.node_id, "blob stored", name)
 
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._read(name, lambda: self._inner.get(name))
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        return await self._read(name, lambda: self._inner.get_range(name, position, size_bytes))
-
-    async def _read(
-        self, name: str, read: Callable[[], Coroutine[Any, Any, bytes | None]]
+    async def around_get(
+        self, name: str, span: slice | None, send: Send[bytes | None]
     ) -> bytes | None:
+        """See `BlobStoreWrapper`."""
+        del span
         if name in self._damaged:
             raise Corrupt(f"blob {name} is damaged")
-        try:
-            data = await _ask(self._life, "call", read, "blobs-away")
-        except _Lost:
-            raise Unavailable("no answer") from None
+        data = await send()
         if pause_s := self._life.read_pause_s():
             await asyncio.sleep(pause_s)
-        if data is not None and at_once(self._inner.get(name)) is None:
+        if data is not None and at_once(self.inner.get(name)) is None:
             self._trace.count("read beside a delete")
             raise Corrupt(f"blob {name} was deleted while it was read, and looks damaged")
         return data
@@ -259,12 +202,5 @@ class FaultyBlobStore:
         """See `BlobStore`."""
         if self._owners.get(name) is self._life:
             del self._owners[name]
-        try:
-            await _ask(self._life, "call", lambda: self._inner.delete(name), "blobs-away")
-        except _Lost:
-            raise Unavailable("no answer") from None
+        await super().delete(name)
         self._trace.add(self._life.node_id, "blob deleted", name)
-
-
-_order_store: type[OrderStore] = FaultyOrderStore
-_blob_store: type[BlobStore] = FaultyBlobStore

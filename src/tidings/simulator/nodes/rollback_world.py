@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from random import Random
-from typing import Final
+from typing import Final, TypeVar
 
 from tidings.core.entry import Entry, mark_of
 from tidings.core.pages import PageFormat
@@ -19,11 +19,18 @@ from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+    Call,
+    Send,
+)
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.types import Offset, Slot, TopicPartition
 
 RESTART_S_MAX: Final = 3.0
+
+T = TypeVar("T")
 
 
 class RecordedSlots:
@@ -143,7 +150,7 @@ class RestartingNode:
             )
             self.log = Log(
                 _StallingSlots(self, world.storage.order, life, world.trace),
-                _StallingBlobs(self, world.storage.blobs_of(life, world.trace)),
+                _stalling_blobs(self, world.storage.blobs_of(life, world.trace)),
                 peers=self,
                 clock=SimClock(asyncio.get_running_loop().time),
                 rng=Random(f"{world.plan.seed}/{self.node_id}/{self.life_count}"),
@@ -192,30 +199,15 @@ class _StallingSlots(FaultyOrderStore):
         return await super().read(start, count_max)
 
 
-class _StallingBlobs:
-    """A node's blob store, whose calls may hang across a rollback of the order store."""
+def _stalling_blobs(node: RestartingNode, blobs: BlobStore) -> BlobStore:
+    """Return a node's blob store, whose calls may hang across a rollback of the order store."""
 
-    can_delete = True
+    async def stall(call: Call, send: Send[T]) -> T:
+        del call
+        await _sleep_until(node.blobs_stall_until_s)
+        return await send()
 
-    def __init__(self, node: RestartingNode, blobs: BlobStore) -> None:
-        self._node = node
-        self._blobs = blobs
-
-    async def put(self, name: str, data: bytes) -> None:
-        await _sleep_until(self._node.blobs_stall_until_s)
-        await self._blobs.put(name, data)
-
-    async def get(self, name: str) -> bytes | None:
-        await _sleep_until(self._node.blobs_stall_until_s)
-        return await self._blobs.get(name)
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        await _sleep_until(self._node.blobs_stall_until_s)
-        return await self._blobs.get_range(name, position, size_bytes)
-
-    async def delete(self, name: str) -> None:
-        await _sleep_until(self._node.blobs_stall_until_s)
-        await self._blobs.delete(name)
+    return BlobStoreWrapper(blobs, stall)
 
 
 class RollbackWorld:

@@ -8,6 +8,9 @@ from random import Random
 
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import NAME_CHARACTERS_MAX, BlobStore, SearchableBlobStore
+from tidings.store_wrappers import (
+    BlobStoreWrapper,
+)
 from tidings.testing.contract.check import (
     Check,
     ContractError,
@@ -19,7 +22,7 @@ from tidings.testing.contract.check import (
     require_equal,
 )
 from tidings.testing.contract.history import History, RecordingBlobStore
-from tidings.testing.contract.unreliable_stores import FaultyLink, UnreliableBlobStore, retry_read
+from tidings.testing.contract.unreliable_stores import FaultyLink, retry_read
 
 ROUNDS = 20
 """The number of blobs per visibility check, since a stale read does not occur every time."""
@@ -258,7 +261,7 @@ async def puts_and_gets_that_race_are_linearizable(trial: BlobTrial) -> None:
             for part in (_put_all, _get_any):
                 rng = trial.random(f"{part.__name__} {number}")
                 link = FaultyLink(rng, tasks)
-                client = RecordingBlobStore(UnreliableBlobStore(store, link), history)
+                client = RecordingBlobStore(BlobStoreWrapper(store, link.call), history)
                 tasks.create_task(part(client, rng))
     for store in trial.clients:
         client = RecordingBlobStore(store, history)
@@ -291,7 +294,7 @@ async def deletes_that_race_are_linearizable(trial: BlobTrial) -> None:
             for part in (_put_all, _get_any, _delete_all):
                 rng = trial.random(f"{part.__name__} {number}")
                 link = FaultyLink(rng, tasks)
-                client = RecordingBlobStore(UnreliableBlobStore(store, link), history)
+                client = RecordingBlobStore(BlobStoreWrapper(store, link.call), history)
                 tasks.create_task(part(client, rng))
     for store in trial.clients:
         client = RecordingBlobStore(store, history)

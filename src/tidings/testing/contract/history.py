@@ -1,16 +1,25 @@
 """Records the calls to stores and their results, and checks them for linearizability."""
 
 from itertools import count
+from typing import TypeVar
 
 from tidings.errors import Indeterminate
 from tidings.ports import (
     Appended,
     AppendOutcome,
+    BlobsLost,
     BlobStore,
+    CellSwap,
     Occupied,
     OrderStore,
     Trimmed,
     Unsettled,
+)
+from tidings.store_wrappers import (
+    AnyAppendOutcome,
+    BlobStoreWrapper,
+    OrderStoreWrapper,
+    Send,
 )
 from tidings.testing.contract.check import require
 from tidings.testing.contract.linearizability import (
@@ -21,6 +30,8 @@ from tidings.testing.contract.linearizability import (
     only_if,
 )
 from tidings.types import Slot
+
+T = TypeVar("T")
 
 
 class History:
@@ -56,21 +67,21 @@ class History:
             )
 
 
-class RecordingOrderStore:
+class RecordingOrderStore(OrderStoreWrapper):
     """An order store wrapper that records all calls."""
 
     def __init__(self, inner: OrderStore, history: History) -> None:
-        self.entry_bytes_max = inner.entry_bytes_max
-        self.inline_bytes_max = inner.inline_bytes_max
-        self.can_trim = inner.can_trim
-        self.is_exclusive = inner.is_exclusive
-        self._inner = inner
+        super().__init__(inner)
         self._history = history
 
-    async def append(self, slot: Slot, entry: bytes) -> AppendOutcome:
-        """See `OrderStore`."""
+    async def around_append(
+        self, slot: Slot, entry: bytes, send: Send[AnyAppendOutcome]
+    ) -> AnyAppendOutcome:
+        """See `OrderStoreWrapper`."""
         began = self._history.timestamp()
-        outcome = await self._inner.append(slot, entry)
+        outcome = await send()
+        if isinstance(outcome, BlobsLost):
+            return outcome  # The call had no effect.
         ended = None if isinstance(outcome, Unsettled) else self._history.timestamp()
         text = f"append {entry!r:.40}: {outcome!r:.60}"
         self._history.add(f"slot {slot}", text, _appended(entry, outcome), began, ended)
@@ -79,7 +90,7 @@ class RecordingOrderStore:
     async def read(self, start: Slot, count_max: int) -> list[bytes] | Trimmed:
         """See `OrderStore`. Each slot is a separate register."""
         began = self._history.timestamp()
-        entries = await self._inner.read(start, count_max)
+        entries = await super().read(start, count_max)
         ended = self._history.timestamp()
 
         def add(slot: int, value: RegisterValue) -> None:
@@ -95,31 +106,36 @@ class RecordingOrderStore:
                 add(start + len(entries), None)
         return entries
 
-    async def trim(self, below: Slot) -> None:
-        """See `OrderStore`."""
+    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+        """See `OrderStoreWrapper`."""
         began = self._history.timestamp()
         ended: int | None = None
+        end = below if self.can_trim else 0
         try:
-            await self._inner.trim(below)
+            result = await send()
             ended = self._history.timestamp()
+            if result is False:
+                end = 0
+            return result
         finally:
-            for slot in range(below if self.can_trim else 0):
+            for slot in range(end):
                 self._history.add(f"slot {slot}", f"trim {below}", _trimmed, began, ended)
 
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
         began = self._history.timestamp()
-        value = await self._inner.read_cell(name)
+        value = await super().read_cell(name)
         ended = self._history.timestamp()
         self._history.add(f"cell {name}", f"read: {value!r:.40}", _holds(value), began, ended)
         return value
 
-    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
-        """See `OrderStore`."""
+    async def around_swap(self, swap: CellSwap, send: Send[bool]) -> bool:
+        """See `OrderStoreWrapper`."""
+        name, old, new = swap
         began = self._history.timestamp()
         register, text = f"cell {name}", f"swap {old!r:.40} to {new!r:.40}"
         try:
-            is_set = await self._inner.swap_cell(name, old, new)
+            is_set = await send()
         except Indeterminate:
             self._history.add(register, f"{text}: no response", _swapped(old, new), began, None)
             raise
@@ -130,12 +146,11 @@ class RecordingOrderStore:
         return is_set
 
 
-class RecordingBlobStore:
+class RecordingBlobStore(BlobStoreWrapper):
     """A blob store wrapper that records all calls."""
 
     def __init__(self, inner: BlobStore, history: History) -> None:
-        self.can_delete = inner.can_delete
-        self._inner = inner
+        super().__init__(inner)
         self._history = history
 
     async def put(self, name: str, data: bytes) -> None:
@@ -143,27 +158,24 @@ class RecordingBlobStore:
         began = self._history.timestamp()
         ended: int | None = None
         try:
-            await self._inner.put(name, data)
+            await super().put(name, data)
             ended = self._history.timestamp()
         finally:
             self._history.add(f"blob {name}", f"put {data!r:.40}", _fills(data), began, ended)
 
-    async def get(self, name: str) -> bytes | None:
-        """See `BlobStore`."""
+    async def around_get(
+        self, name: str, span: slice | None, send: Send[bytes | None]
+    ) -> bytes | None:
+        """See `BlobStoreWrapper`."""
         began = self._history.timestamp()
-        data = await self._inner.get(name)
+        data = await send()
         ended = self._history.timestamp()
-        self._history.add(f"blob {name}", f"get: {data!r:.40}", _holds(data), began, ended)
-        return data
-
-    async def get_range(self, name: str, position: int, size_bytes: int) -> bytes | None:
-        """See `BlobStore`."""
-        began = self._history.timestamp()
-        data = await self._inner.get_range(name, position, size_bytes)
-        ended = self._history.timestamp()
-        text = f"get_range {position}, {size_bytes}: {data!r:.40}"
-        span = slice(position, position + size_bytes)
-        self._history.add(f"blob {name}", text, _holds_part(data, span), began, ended)
+        if span is None:
+            text, transition = "get", _holds(data)
+        else:
+            text = f"get_range {span.start}, {span.stop - span.start}"
+            transition = _holds_part(data, span)
+        self._history.add(f"blob {name}", f"{text}: {data!r:.40}", transition, began, ended)
         return data
 
     async def delete(self, name: str) -> None:
@@ -171,7 +183,7 @@ class RecordingBlobStore:
         began = self._history.timestamp()
         ended: int | None = None
         try:
-            await self._inner.delete(name)
+            await super().delete(name)
             ended = self._history.timestamp()
         finally:
             if self.can_delete:

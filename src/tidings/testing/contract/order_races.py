@@ -9,13 +9,15 @@ from typing import Any
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import OrderStore, Trimmed, Unsettled
+from tidings.store_wrappers import (
+    OrderStoreWrapper,
+)
 from tidings.testing.contract.check import require
 from tidings.testing.contract.history import History, RecordingOrderStore
 from tidings.testing.contract.order_assertions import OrderPromise, OrderTrial
 from tidings.testing.contract.unreliable_stores import (
     TRIES_MAX,
     FaultyLink,
-    UnreliableOrderStore,
     retry_read,
 )
 from tidings.types import Slot
@@ -75,7 +77,7 @@ async def _race_for_slots(trial: OrderTrial, promise: str, *workers: RaceClient)
 
 
 def _recorded(store: OrderStore, history: History, link: FaultyLink) -> RecordingOrderStore:
-    return RecordingOrderStore(UnreliableOrderStore(store, link), history)
+    return RecordingOrderStore(OrderStoreWrapper(store, link.call), history)
 
 
 async def _write(store: RecordingOrderStore, rng: Random, name: str) -> None:
