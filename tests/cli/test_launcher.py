@@ -19,7 +19,7 @@ from tidings.cli import main
 from tidings.cli.applications import missing_client
 from tidings.cli.applications.missing_client import describe_missing_client
 from tidings.cli.applications.procfile import Procfile
-from tidings.cli.applications.wrappers import advice_on
+from tidings.cli.applications.search_launcher import advice_on
 from tidings.errors import InvalidRequest
 from tidings.testing import broker
 from tidings.trouble.cluster import instances

@@ -9,7 +9,7 @@ from tidings.simulator.batch import EXPECTED, VACUOUS_RUNS_MIN, Batch, run_batch
 from tidings.simulator.clients import clients
 from tidings.simulator.clone_simulation import CLONES
 from tidings.simulator.cluster_plan import CLUSTER, CLUSTER_FAULTS
-from tidings.simulator.command import INTERRUPTED, change, command_for, replay, run_many
+from tidings.simulator.command import INTERRUPTED, change, command_for, replay, run_many, shrink
 from tidings.simulator.delivery_simulation import DELIVERY
 from tidings.simulator.group_simulation import GROUPS
 from tidings.simulator.liveness_simulation import LIVENESS
@@ -25,7 +25,6 @@ from tidings.simulator.plan import (
 from tidings.simulator.resend_simulation import RESENDS
 from tidings.simulator.rollback_simulation import FAILOVER
 from tidings.simulator.runs import KINDS, draw_plan, simulate
-from tidings.simulator.shrink import shrink
 from tidings.simulator.zone_simulation import ZONES
 
 READ_S = 3.0

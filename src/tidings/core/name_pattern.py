@@ -176,7 +176,8 @@ class _Parser:
     def _take(self, text: str) -> bool:
         """Consume `text` if it comes next."""
         is_next = self._pattern.startswith(text, self._at)
-        self._at += len(text) * is_next
+        if is_next:
+            self._at += len(text)
         return is_next
 
     def _match(self, regex: re.Pattern[str]) -> re.Match[str] | None:

@@ -99,7 +99,7 @@ class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):
 
         That is the latest one, or the next if the operation would begin it.
         """
-        return self.number + (claim.joins and self.status is not _OPEN)
+        return self.number + 1 if claim.joins and self.status is not _OPEN else self.number
 
 
 class Transactions:

@@ -82,7 +82,7 @@ class Liveness:
         """
         passed_s, self.noted_at = min(now_s - self.noted_at, self._gap_s_max), now_s
         readable_s, writable_s = self.now
-        self.now = Moment(readable_s + passed_s, writable_s + passed_s * can_write)
+        self.now = Moment(readable_s + passed_s, writable_s + passed_s if can_write else writable_s)
         is_fresh, self._has_looked = self._has_looked and is_current, True
         seen = {}
         for broker in brokers:

@@ -221,13 +221,13 @@ class RetentionDefaults:
             return None
         is_held = self._broker.settings.hold_format_level is not None
         return (
-            (
-                f"the data was kept with {name}={value}, and this broker has no such option. "
-                f"It deletes only what the built-in {BUILT_IN[name]} would delete too: "
-                f"{applied}. To confirm or change that, start all brokers with {option}"
-            )
-            + f". Do so before a downgrade, because {PREVIOUS_VERSION} ignores the stored value"
-            * is_held
+            f"the data was kept with {name}={value}, and this broker has no such option. "
+            f"It deletes only what the built-in {BUILT_IN[name]} would delete too: "
+            f"{applied}. To confirm or change that, start all brokers with {option}"
+        ) + (
+            f". Do so before a downgrade, because {PREVIOUS_VERSION} ignores the stored value"
+            if is_held
+            else ""
         )
 
     # Data of earlier versions -------------------------------------------------------------------

@@ -1,6 +1,6 @@
 """`tidings sim`: simulates whole clusters on virtual time, reproducibly from a seed.
 
-`command` runs a `batch` of seeds, or replays one and can `shrink` it. A seed determines a `plan`,
+`command` runs a `batch` of seeds, or replays one and can shrink it. A seed determines a `plan`,
 and `trace` records what happens. `runs` lists the kinds of runs:
 
 - `node_simulation` runs Maelstrom nodes, also with `focused_plans`.

@@ -3,7 +3,7 @@
 - `child_process` runs a module in another process, and exchanges messages with it.
 - `extras` detects optional dependencies, and explains how to install them.
 - `fair_clock` leaves out the time for which other processes wait for a CPU.
-- `fence` keeps a user's command away from some servers and files, or arranges an `interception`.
+- `fence` keeps a user's command away from some servers and files, or intercepts its connections.
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
 - `local_ports` finds out which addresses are local, and which ports are in use.
 - `log_throttle` limits how often a recurring problem is logged.

@@ -21,7 +21,7 @@ HTTP clients may use half of them, so that health checks still work.
 def is_reserved(descriptor: int, *, is_http: bool = False) -> bool:
     """Whether a new client's socket uses a reserved descriptor, and must be closed."""
     limit = open_files_max()
-    return limit is not None and descriptor >= limit - reserve_of(limit) // (1 + is_http)
+    return limit is not None and descriptor >= limit - reserve_of(limit) // (2 if is_http else 1)
 
 
 def reserve_of(limit: int) -> int:

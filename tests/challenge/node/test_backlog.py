@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tidings.challenge.node.client_clock import ClientClock
+from tidings.challenge.node.launch import ClientClock
 from tidings.challenge.node.stdio import LineInput, Output
 
 LARGE_LINE = b"x" * 300_000 + b"\n"

@@ -20,7 +20,7 @@ from tests.support.servers.private_network import private_network
 from tidings.deployment.standalone import new_memory
 from tidings.engine.log import Log
 from tidings.kafka import serve
-from tidings.kafka.server.departures import CLOSED_AT_ONCE
+from tidings.kafka.server.connections import CLOSED_AT_ONCE
 from tidings.kafka.server.listeners import Listening, open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.types import TopicPartition

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.cli.compose_files import COMPOSE_FILES
 from tidings.cli.applications.compose import settings_of
-from tidings.cli.applications.wrappers import advice_on
+from tidings.cli.applications.search_launcher import advice_on
 from tidings.errors import InvalidRequest
 from tidings.trouble.compose.databases import is_store, login_of, protocol_of
 from tidings.trouble.compose.isolation import LABEL, Isolation

@@ -2,8 +2,7 @@
 
 `launch` imports a design and starts a node. `stdio` reads each request, and `protocol` decodes it.
 `node` passes it to the design, enforces the deadline and replies. `design` is the interface of the
-`designs`. `client_clock` measures how long a client has waited, even while this process is paused.
-`posix` wraps the calls that Windows lacks: non-blocking pipes.
+`designs`. `posix` wraps the calls that Windows lacks: non-blocking pipes.
 
 The designs that do not use the engine share these modules:
 

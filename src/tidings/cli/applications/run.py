@@ -111,7 +111,7 @@ def run(
     suite = _Suite(command, variables, registry_variables)
     if not (lasting := lasting_option(context, values)):
         _with_temporary_broker(context, values, suite, has_three_nodes=three_nodes)
-    elif option := chosen_system(context).option or "--three-nodes" * three_nodes:
+    elif option := chosen_system(context).option or ("--three-nodes" if three_nodes else ""):
         raise click.UsageError(f"{option} needs a temporary broker: omit {lasting}.")
     else:
         _with_lasting_broker(context, values, suite)

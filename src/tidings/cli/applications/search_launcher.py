@@ -5,12 +5,14 @@ the names are equal. Trouble does not read the variables of `serve`.
 """
 
 import os
+import re
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import islice
+from pathlib import PurePath
 from typing import IO
 
 import click
@@ -24,18 +26,18 @@ from tidings.cli.applications.temporary_broker import (
     default_to_memory,
     lasting_option,
 )
-from tidings.cli.applications.wrappers import advice_on
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
+from tidings.errors import InvalidRequest
 from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.real_broker import TEST_SETTINGS
 from tidings.trouble.environment import BROKER_VARIABLES, SPRING_REFERENCES
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.services import Service
+from tidings.trouble.supervision.services import Service, engine_arguments
 from tidings.trouble.supervision.task import Task
 
 SILENCE_NOTICE_S = 20.0
@@ -44,6 +46,41 @@ SILENCE_NOTICE_S = 20.0
 _BROKER_WORDS = f"{__name__}.broker_words"
 
 _SETTINGS = Serving("trouble", params=list(broker_options(DEFAULTS | TEST_SETTINGS)))
+
+
+_HOST_NETWORK = re.compile(r"--net(?:work)?[= ](?:host|container:)")
+
+_BACKGROUND_JOBS = re.compile(r"(?<![&>])&(?![&>]).*\bwait\b(?! -n)", re.DOTALL)
+
+
+def advice_on(
+    command: Sequence[str], *, is_broker_local: bool, has_compose_file: bool = False
+) -> str:
+    """Return a warning about a command, or an empty string.
+
+    Raises:
+        InvalidRequest: The command starts a container that cannot reach the broker.
+    """
+    words = engine_arguments(command) or command
+    program = PurePath(words[0]).stem
+    if engine_arguments(command):
+        is_plain_run = "compose" not in program and list(words[1:2]) == ["run"]
+        if is_plain_run and is_broker_local and not _HOST_NETWORK.search(" ".join(words)):
+            raise InvalidRequest(
+                "a container on a bridge network cannot reach the broker. Describe it in a compose "
+                "file, and use --compose FILE. For a test suite, --network host is enough."
+            )
+        return (
+            f"Signals reach only {program}, not its containers. To test services in containers, "
+            "use --compose FILE."
+        )
+    if program in ("sh", "bash", "dash", "zsh") and any(map(_BACKGROUND_JOBS.search, words)):
+        return "If the command starts several services, one that exits is not restarted. " + (
+            "End it with `wait -n` in Bash."
+            if has_compose_file
+            else "Name them in a Procfile, and use --procfile FILE."
+        )
+    return ""
 
 
 class TakesBrokerSettings(CommandBySection):

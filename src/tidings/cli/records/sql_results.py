@@ -148,7 +148,7 @@ def _progress(session: QuerySession) -> Iterator[None]:
 
 
 def _count(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'s' * (count != 1)}"
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _report(session: QuerySession, rows: str, took_s: float) -> None:

@@ -101,7 +101,7 @@ def _end_transaction(
     # Since level 7, a topic that the transaction wrote to may have been deleted.
     partitions = tuple(filter(state.has_partition, found.partitions))
     groups = tuple(found.groups)
-    epoch = operation.epoch + operation.raises_epoch
+    epoch = operation.epoch + 1 if operation.raises_epoch else operation.epoch
     where = state.in_entry(*place, operation.marker.data)
     for name in partitions:
         partition = state.partition_of(name)

@@ -48,7 +48,7 @@ def range_(subscribers: Sequence[Subscriber]) -> list[Assignment]:
         size, longer = divmod(count, len(readers))
         first = 0
         for number, at in enumerate(readers):
-            end = first + size + (number < longer)
+            end = first + (size + 1 if number < longer else size)
             assignments[at].update({(topic_id, partition): None for partition in range(first, end)})
             first = end
     return assignments
@@ -69,8 +69,9 @@ def _uniform_homogeneous(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     for subscriber in subscribers:
         previous = [name for name in subscriber.before if name in partitions]
         has_one_more = len(previous) > size and longer > 0
-        longer -= has_one_more
-        kept = dict.fromkeys(previous[: size + has_one_more])
+        if has_one_more:
+            longer -= 1
+        kept = dict.fromkeys(previous[: size + 1 if has_one_more else size])
         for name in kept:
             del partitions[name]
         assignments.append(kept)

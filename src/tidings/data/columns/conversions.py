@@ -90,5 +90,5 @@ def _count(cell: date | str, unit: str) -> float:
 
 
 def _base64(unscaled: int) -> str:
-    size = (unscaled + (unscaled < 0)).bit_length() // 8 + 1
+    size = (~unscaled if unscaled < 0 else unscaled).bit_length() // 8 + 1
     return b64encode(unscaled.to_bytes(size, signed=True)).decode()

@@ -156,9 +156,9 @@ class Converter:
     def warnings(self, topic: str) -> list[str]:
         """Return a warning for each column with type mismatches in this pass."""
         misfits = [
-            f"{count:,} {name}{'s' * (count != 1)} of {topic} did not fit the column's type"
+            f"{count:,} {name}{'' if count == 1 else 's'} of {topic} did not fit the column's type"
             f"{_listed(self._misfit_fields[name], name)}. "
-            f"The column {RAW_COLUMNS[name]} has the original{'s' * (count != 1)}."
+            f"The column {RAW_COLUMNS[name]} has the original{'' if count == 1 else 's'}."
             for name, count in self.misfits.items()
         ]
         ambiguities = [

@@ -179,7 +179,8 @@ class TypeCounts:
         # Arrow's C interface cannot represent a name that contains NUL.
         if self.entries or is_full or "\0" in name or not is_unicode(name):
             return self.as_map()
-        self.declared_fields += is_declared
+        if is_declared:
+            self.declared_fields += 1
         self.fields[name] = TypeCounts()
         return self.fields[name]
 

@@ -11,10 +11,10 @@
 - `json_schema`: `json_loader` parses schemas into `json_parts`, using `json_classic` for early
   drafts and `json_modern` for later ones; both share `json_reader` and `java_patterns`.
   `json_rules` compares schemas as other registries do. `json_containment` proves that every old
-  value is still valid, using `json_node`, `json_limits` and `json_equality`. `json_patterns`
+  value is still valid, using `json_node` and `json_equality`. `json_patterns`
   matches regular expressions.
-- `protobuf`: `proto_compiler` runs protoc, `proto_text` writes .proto files, and `proto_builtins`
-  provides the files that can be imported without a reference. `proto_compatibility` compares
+- `protobuf`: `proto_compiler` runs protoc, and `proto_text` writes .proto files.
+  `proto_compatibility` compares
   schemas, `proto_order` normalizes their order, and `varints` reads message indexes.
   `proto_reader` decodes messages, `proto_writer` encodes them, and `proto_scalars` describes those
   that stand for a decimal, date or time.

@@ -226,7 +226,8 @@ class Catalog:
         before = versions.pop(version, None)
         if before is not None:
             self._forget(before)
-            self.removals += schema is None or schema.content != before.content
+            if schema is None or schema.content != before.content:
+                self.removals += 1
         if schema is not None:
             schema = msgspec.structs.replace(schema, subject=subject, version=version)
             is_last = not versions or version > next(reversed(versions))

@@ -38,7 +38,8 @@ def _problem(pattern: str) -> str:
             index += pattern.startswith("^", index)
             index += pattern.startswith("]", index)
         elif classes:
-            classes -= character == "]"
+            if character == "]":
+                classes -= 1
             continue
         elif character == "(":
             groups += 1

@@ -52,5 +52,5 @@ def _decimal(value: Json) -> tuple[bytes, int, int]:
     if not isinstance(exponent, int) or max(abs(exponent), len(digits)) > DIGITS_MAX:
         raise ValueError(f"expected a finite number of at most {DIGITS_MAX} digits")
     unscaled = int(Decimal((sign, digits, 0)))
-    size = (unscaled + (unscaled < 0)).bit_length() // 8 + 1
+    size = (~unscaled if unscaled < 0 else unscaled).bit_length() // 8 + 1
     return unscaled.to_bytes(size, signed=True), len(digits), -exponent

@@ -5,6 +5,7 @@ import binascii
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
+from importlib import import_module
 
 from google.protobuf.descriptor_pb2 import DESCRIPTOR as DESCRIPTOR_FILE
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto, FileDescriptorSet
@@ -22,7 +23,6 @@ from tidings.data.schemas.parsed_schema import (
     SchemaSource,
     identity_of,
 )
-from tidings.data.schemas.proto_builtins import CONFLUENT, google_file
 from tidings.data.schemas.proto_compatibility import incompatibilities
 from tidings.data.schemas.proto_compiler import FILE_NAME, Job, compile_all
 from tidings.data.schemas.proto_order import in_order
@@ -37,6 +37,56 @@ _IMPORT = re.compile(r"""\bimport\s+(?:public\s+|weak\s+)?["']([^"']+)["']""")
 
 _FIRST = b"\0"
 """The encoded message indexes that select the first message."""
+
+
+_GOOGLE = re.compile(r"google/(protobuf|type)/(\w+)\.proto")
+
+CONFLUENT = {
+    "confluent/meta.proto": """
+syntax = "proto3";
+package confluent;
+import "google/protobuf/descriptor.proto";
+message Meta {
+  string doc = 1;
+  map<string, string> params = 2;
+  repeated string tags = 3;
+  repeated Rule rules = 4;
+}
+message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
+extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }
+""",
+    "confluent/type/decimal.proto": """
+syntax = "proto3";
+package confluent.type;
+message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }
+""",
+    "confluent/types/decimal.proto": """
+syntax = "proto3";
+import public "confluent/type/decimal.proto";
+""",
+    "confluent/type/variant.proto": """
+syntax = "proto3";
+package confluent.type;
+message Variant { bytes metadata = 1; bytes value = 2; }
+""",
+}
+"""The .proto files that serializers import, other than Google's."""
+
+
+def google_file(name: str) -> FileDescriptorProto | None:
+    """Load a Google .proto file from the protobuf package, or return None if it does not exist."""
+    match = _GOOGLE.fullmatch(name)
+    if match is None:
+        return None
+    try:
+        module = import_module(f"google.{match[1]}.{match[2]}_pb2")
+    except ImportError:
+        return None
+    return FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
 
 
 class ProtobufSchema:

@@ -57,7 +57,7 @@ def scalar_bytes(name: str, text: str) -> bytes:
         if name in _FLOATS and (type(value) in (int, float) or value in [*NON_FINITE]):
             return _FLOATS[name].pack(stored_as(value, name))
         if name not in (*_FLOATS, "string") and type(value) is (bool if name == "boolean" else int):
-            shortest = (value + (value < 0)).bit_length() // 8 + 1
+            shortest = (~value if value < 0 else value).bit_length() // 8 + 1
             size = SIZES.get(name, min(shortest, BIGINT_BYTES_MAX))
             return int.to_bytes(value, size, signed=True)
     except (OverflowError, ValueError):

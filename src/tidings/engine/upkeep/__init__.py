@@ -7,7 +7,7 @@
 - `compactor` chooses partitions, and `compaction` compacts them.
 - `gatherer` consolidates the records of low-traffic topics, so that their pages can be deleted.
 - `merger` replaces small blobs by large ones, which are sorted by partition.
-- `collector`, `rewriter` and `orphans` delete garbage, in `rounds`. `dead_sections` finds garbage
+- `collector`, `rewriter` and `orphans` delete garbage. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs. `delete_delay` keeps garbage long enough for a failover.
 - `padding` completes a page whose garbage would otherwise wait for more records.

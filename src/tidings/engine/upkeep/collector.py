@@ -18,6 +18,8 @@ nodes may collect concurrently, because every step is idempotent.
 
 import asyncio
 import logging
+from collections.abc import Sequence
+from typing import Generic, TypeVar
 
 from tidings.core.entry import ForgetPages, Operation, ReleaseSections
 from tidings.core.results import Done
@@ -32,7 +34,6 @@ from tidings.engine.upkeep.deletion import Deleter
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.rewriter import Rewriter
-from tidings.engine.upkeep.rounds import Rounds
 from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
@@ -53,6 +54,27 @@ RECORDED_WITHIN_S = 0.5
 """The maximum time that the collector works before it records its progress in the journal. Without
 this limit, a short-lived program would repeat the same work on every run.
 """
+
+
+T = TypeVar("T")
+
+
+class Rounds(Generic[T]):
+    """Cycles through a sequence in chunks."""
+
+    def __init__(self, count_max: int) -> None:
+        self._count_max = count_max
+        self._next = 0
+
+    def take(self, everything: Sequence[T]) -> Sequence[T]:
+        """Return the next chunk of the sequence, round-robin.
+
+        The sequence may change between calls.
+        """
+        start = self._next if self._next < len(everything) else 0
+        part = everything[start : start + self._count_max]
+        self._next = start + len(part)
+        return part
 
 
 class Collector:

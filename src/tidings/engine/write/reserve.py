@@ -110,8 +110,10 @@ class Reserve:
         if room is not None:
             self._shortfall = _QUOTA if room.is_quota else _DISK
             self._reserve_bytes = min(RESERVE_BYTES, int(RESERVE_SHARE * room.total_bytes))
-            is_very_short = room.free_bytes < self._reserve_bytes // 2
-            self._shortage = (room.free_bytes < self._reserve_bytes) + is_very_short
+            if room.free_bytes < self._reserve_bytes // 2:
+                self._shortage = 2
+            else:
+                self._shortage = 1 if room.free_bytes < self._reserve_bytes else 0
             self._log_change(room, now)
         return room
 

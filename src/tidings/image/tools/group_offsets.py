@@ -135,7 +135,9 @@ async def reset(cluster: Cluster, groups: Sequence[str], *, plan: ResetPlan) -> 
     if plan.exports:
         is_single = len(groups) == 1 and "--all-groups" not in given_options()
         text = io.StringIO()
-        csv.writer(text, lineterminator="\n").writerows(row[is_single:] for row in rows)
+        csv.writer(text, lineterminator="\n").writerows(
+            row[1:] if is_single else row for row in rows
+        )
         for line in text.getvalue().split("\n"):
             say(line)
     else:

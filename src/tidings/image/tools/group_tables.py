@@ -51,7 +51,9 @@ def say_groups(groups: Sequence[ListedGroup], *, has_type: bool, has_state: bool
     width = max([_WIDTH, *(len(group.group) for group in groups)]) + 10
     rows = [(group.group, (group.type or "classic").title(), group.state) for group in groups]
     for name, kind, state in [("GROUP", "TYPE", "STATE"), *rows]:
-        say(f"{name:{width}}" + f" {kind:20}" * has_type + f" {state:20}" * has_state)
+        kind_cell = f" {kind:20}" if has_type else ""
+        state_cell = f" {state:20}" if has_state else ""
+        say(f"{name:{width}}{kind_cell}{state_cell}")
 
 
 def say_activity(description: Entity) -> None:

@@ -156,4 +156,5 @@ async def _describe(cluster: Cluster, topic: str, options: Collection[str]) -> N
 def _faults(partition: Entity) -> list[str]:
     """Return the options that select a partition because of its state."""
     is_lagging = len(partition.isr_nodes) < len(partition.replica_nodes)
-    return [_UNAVAILABLE] * (partition.leader_id < 0) + [_UNDER_REPLICATED] * is_lagging
+    problems = [_UNAVAILABLE] if partition.leader_id < 0 else []
+    return [*problems, _UNDER_REPLICATED] if is_lagging else problems

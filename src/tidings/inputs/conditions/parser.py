@@ -284,7 +284,7 @@ class _Parser:
         index = self._take(_INDEX)
         if index and int(index[0]) == 0:
             self._fail(start + 1, "indexes in brackets start at 1, as in SQL.")
-        step = int(index[0]) - (int(index[0]) > 0) if index else self._string()
+        step = _from_zero(int(index[0])) if index else self._string()
         self._require("]")
         return step
 
@@ -439,3 +439,8 @@ class _Parser:
     @staticmethod
     def _fail(position: int, reason: str) -> NoReturn:
         raise InvalidRequest(f"Invalid condition at position {position + 1}: {reason}")
+
+
+def _from_zero(index: int) -> int:
+    """Convert an SQL index, which starts at 1. A negative index counts from the end in both."""
+    return index - 1 if index > 0 else index

@@ -178,7 +178,8 @@ class _Documents:
     def _accept(self, symbol: str) -> bool:
         self._skip_space()
         is_next = self._text.startswith(symbol, self._position)
-        self._position += is_next
+        if is_next:
+            self._position += 1
         return is_next
 
     def _skip_space(self) -> int:

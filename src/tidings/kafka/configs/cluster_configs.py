@@ -64,7 +64,9 @@ def parse_cluster_configs(configs: Mapping[str, str]) -> dict[str, str]:
     fixed = [name for name in configs if name not in CLUSTER_CONFIGS]
     if fixed:
         is_tls = any("ssl." in name for name in fixed)
-        hint = ". To change a certificate, replace its file; the broker reloads it" * is_tls
+        hint = (
+            ". To change a certificate, replace its file; the broker reloads it" if is_tls else ""
+        )
         raise InvalidConfig(f"Cannot update these configs dynamically: {', '.join(fixed)}{hint}")
     return {name: CLUSTER_CONFIGS[name].parse(value) for name, value in configs.items()}
 

@@ -65,7 +65,7 @@ def distinguished_name(certificate: bytes) -> str:
     """
     (outer,) = _values(certificate)
     fields = list(_values(next(_values(outer.content)).content))
-    index = _BEFORE_SUBJECT + (fields[0].kind == _VERSION)
+    index = _BEFORE_SUBJECT + 1 if fields[0].kind == _VERSION else _BEFORE_SUBJECT
     return name_of(fields[index].encoded)
 
 

@@ -10,8 +10,7 @@ instead, which batches their appends across all connections.
   were refused. `secure_listeners` has the certificates that each listener needs.
 - `unsupported` builds the error message for an API or version that the broker does not support.
 - `user_watch` logs added and deleted users, and disconnects deleted users.
-- `connections` bounds the total memory of all connections.
-- `departures` limits how many connections are closed at once.
+- `connections` bounds the total memory of all connections, and how many are closed at once.
 - `socket_shutdown` drains a client's socket and shuts it down.
 - `encrypted_output` sends large responses over TLS in parts.
 - `throttling` delays clients that exceed their quotas.

@@ -12,12 +12,11 @@ to send is disconnected.
 import asyncio
 import logging
 import math
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Mapping, Sequence
 from typing import Protocol
 
 from tidings.kafka.connection_limits import ConnectionLimits
-from tidings.kafka.server.departures import Departures
 from tidings.kafka.server.produce_rounds import ProduceRounds
 from tidings.kafka.settings import BrokerSettings
 from tidings.pacing import slices
@@ -40,6 +39,35 @@ UNSERVED_MAX = 1000
 
 SWEEP_INTERVAL_S = 5.0
 """The interval between checks for idle or stalled connections."""
+
+
+CLOSED_AT_ONCE = 20
+"""The number of connections closed per iteration. A request waits for about five iterations."""
+
+
+class Departures:
+    """The transports whose clients have disconnected, and that wait to be closed."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[asyncio.BaseTransport] = deque()
+        self._closed_count = 0
+
+    def postpone(self, transport: asyncio.BaseTransport) -> bool:
+        """Return False if the caller may close the transport now. Otherwise close it soon."""
+        if self._closed_count >= CLOSED_AT_ONCE:
+            self._waiting.append(transport)
+            return True
+        if not self._closed_count:
+            asyncio.get_running_loop().call_soon(self._close_next)
+        self._closed_count += 1
+        return False
+
+    def _close_next(self) -> None:
+        self._closed_count = min(len(self._waiting), CLOSED_AT_ONCE)
+        for _ in range(self._closed_count):
+            self._waiting.popleft().close()
+        if self._closed_count:
+            asyncio.get_running_loop().call_soon(self._close_next)
 
 
 class TrackedConnection(Protocol):

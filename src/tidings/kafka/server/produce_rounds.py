@@ -399,7 +399,9 @@ def _responses(
             data = produce_codec.response_with(request, results)
         buffers: Buffers = (data,)
         if charging is not None:
-            head_bytes = SIZE_BYTES + _CORRELATION_ID_BYTES + (request.version >= FLEXIBLE_FROM)
+            head_bytes = (
+                SIZE_BYTES + _CORRELATION_ID_BYTES + (1 if request.version >= FLEXIBLE_FROM else 0)
+            )
             buffers = charging(Encoded([data[head_bytes:]]))
         responses.append(buffers)
         # A throttle time does not change the size.

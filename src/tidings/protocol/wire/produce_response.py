@@ -77,7 +77,7 @@ def encode(version: int, topics: Sequence[ProducedTopic]) -> bytes:
 def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -> list[bytes]:
     """Set the throttle time in a response body returned by `encode`."""
     data = b"".join(body)
-    end = len(data) - (version >= FLEXIBLE_FROM)
+    end = len(data) - 1 if version >= FLEXIBLE_FROM else len(data)
     return [data[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + data[end:]]
 
 

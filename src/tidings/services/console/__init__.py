@@ -10,6 +10,6 @@
   values. `schema_decoding` decodes keys and values that have a schema.
 - `producer` sends one record, and `upload` sends the rows of a file.
 - `cache` caches slow results, and `lag_history` samples consumer lag while the console is open.
-- `middleware` adds security headers, and `responses` has helpers for requests and responses.
+- `responses` has helpers for requests and responses.
 - `page` has the static files, and `files` serves them.
 """

@@ -4,11 +4,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from starlette.applications import Starlette
+from starlette.datastructures import MutableHeaders
 from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Match, Route
-from starlette.types import ASGIApp, Scope
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import tidings
 from tidings.data.sql.query_process import Queries
@@ -28,11 +29,47 @@ from tidings.services.console import (
     users,
 )
 from tidings.services.console.lag_history import LagHistory
-from tidings.services.console.middleware import RequestContext
 from tidings.services.console.responses import FAILURES, JsonResponse, explain
 from tidings.services.console.sql import queries as sql
-from tidings.services.visitors import visitor
+from tidings.services.visitors import visitor, visitor_of
+from tidings.web.forwarding import without_prefix
 from tidings.web.supervision import supervised
+
+_HEADERS = {
+    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
+    "img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'none'",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Referrer-Policy": "no-referrer",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class RequestContext:
+    """Middleware that records each request's sender and stops other sites embedding responses."""
+
+    def __init__(self, application: ASGIApp, *, knows_visitors: bool) -> None:
+        """If `knows_visitors` is false, all visitors have the same permissions."""
+        self._application = application
+        self._knows_visitors = knows_visitors
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handle a request."""
+        if scope["type"] != "http":
+            await self._application(scope, receive, send)
+            return
+
+        async def send_with_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                for name, value in _HEADERS.items():
+                    headers.setdefault(name, value)
+            await send(message)
+
+        if self._knows_visitors:
+            visitor.set(visitor_of(scope))
+        await self._application(without_prefix(scope), receive, send_with_headers)
 
 
 class _PageRoute(Route):

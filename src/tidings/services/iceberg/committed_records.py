@@ -40,7 +40,8 @@ class CommittedRecords:
             if self.offsets[name.partition] < start:
                 # Records that were deleted before the table existed do not count as missed.
                 is_known = name.partition < len(offsets)
-                self.missed += is_known * (start - self.offsets[name.partition])
+                if is_known:
+                    self.missed += start - self.offsets[name.partition]
                 self.offsets[name.partition] = start
         self._partition = 0
 

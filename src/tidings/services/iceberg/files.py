@@ -160,7 +160,7 @@ class Files:
         self._updated[reservation] = replace(
             files,
             checksums=files.checksums | {number: crc32c(data)},
-            metadata_files=files.metadata_files + [number] * is_metadata,
+            metadata_files=files.metadata_files + ([number] if is_metadata else []),
         )
 
     async def delete(self, name: str) -> None:

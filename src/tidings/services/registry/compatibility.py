@@ -78,8 +78,9 @@ def compare(
         elif isinstance(old, InvalidSchema):
             findings.problems.append(f"version {other.version} cannot be compared: {old}")
         else:
-            pairs = [(parsed, old, "cannot read")] * level.reads_old
-            pairs += [(old, parsed, "cannot be read by")] * level.is_read
+            pairs = [(parsed, old, "cannot read")] if level.reads_old else []
+            if level.is_read:
+                pairs.append((old, parsed, "cannot be read by"))
             for reader, writer, relation in pairs:
                 _add(
                     findings,

@@ -94,7 +94,8 @@ class LoopProducer:
                     raise
             else:
                 break
-        self._next_number += is_commit
+        if is_commit:
+            self._next_number += 1
         self._sequence = 0 if self._is_new else self._sequence + 1
 
     async def ask_to_end(self, log: Log, clock: Clock, *, is_commit: bool) -> ProducerIdentity:

@@ -101,7 +101,7 @@ class FaultModel:
         if not self._chances:
             return [self._delay_s(rng)]
         delays_s: list[float] = []
-        for _ in range(1 + self._strikes(rng, "message-doubled")):
+        for _ in range(2 if self._strikes(rng, "message-doubled") else 1):
             if not self._strikes(rng, "message-lost"):
                 slow_s = rng.uniform(0, 1) if self._strikes(rng, "message-slow") else 0.0
                 delays_s.append(self._delay_s(rng) + slow_s)

@@ -249,7 +249,8 @@ def _form_chain(log: Wal, frames: int, lost: list[int]) -> bool:
             checksums = {_checksum(frame[:8] + frame[24:], magic, previous) for previous in before}
             if stored not in checksums:
                 chain = 0
-            chain += number in lost
+            if number in lost:
+                chain += 1
             if chain > TORN_COMMITS_MAX:
                 return True
             before = {stored, *checksums} if len(checksums) == 1 else {stored}

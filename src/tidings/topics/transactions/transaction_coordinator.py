@@ -360,7 +360,7 @@ class TransactionCoordinator:
     ) -> EndTransaction:
         producer_id, epoch = holder
         # A client may claim any epoch. An impossible one is rejected, so its marker is never used.
-        marked_epoch = min(epoch, EPOCH_MAX) + raises_epoch
+        marked_epoch = min(epoch, EPOCH_MAX) + (1 if raises_epoch else 0)
         data = marker(producer_id, marked_epoch, is_commit=is_commit, now_ms=self._clock.now_ms())
         return EndTransaction(
             transactional_id, producer_id, epoch, is_commit, Inline(data), raises_epoch, number

@@ -176,7 +176,7 @@ class Differences:
         if mismatch.kind is Breach.DIFFERENT and names.is_for_dead_letters(output.name):
             return "its name suggests a log of errors"
         if column in output.following if column else output.following or output.link:
-            return _NOT_PROMISED * (mismatch.is_additional and self._rules.only_sinks)
+            return _NOT_PROMISED if mismatch.is_additional and self._rules.only_sinks else ""
         is_further = mismatch.is_additional and column and medium_of(output.name).is_stream
         reasons = (
             (column and column not in output.columns, "without trouble, that is always null"),

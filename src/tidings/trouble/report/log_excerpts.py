@@ -52,7 +52,7 @@ def read_excerpt(path: Path, line_count: int, *, includes_end: bool) -> Excerpt:
         while len(events) < EVENTS_MAX and (position := log.rfind(_TROUBLE_MARK, 0, position)) >= 0:
             events.insert(0, position)
         includes_end |= not events
-        share = line_count // (len(events) + includes_end)
+        share = line_count // (len(events) + 1 if includes_end else len(events))
         spans = [
             (_before(log, position, share // 4), _after(log, position, share - share // 4, end))
             for position in events

@@ -4,5 +4,5 @@
 for Protobuf's scalar messages, and `declared_types` derives column types from those. `bulk` binds
 the parts to a column's type: `wire` splits many payloads into arrays, and `casts` converts them.
 `groups` finds the records that share a schema, and `serdes` maps the formats that need none.
-`versions` compares a subject's schemas, and `renames` gives fields their latest names.
+`versions` compares a subject's schemas, and gives fields their latest names.
 """

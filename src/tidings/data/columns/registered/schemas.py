@@ -12,11 +12,11 @@ from tidings.data.columns import connect
 from tidings.data.columns.registered import serdes
 from tidings.data.columns.registered.declared_types import declare, declare_json
 from tidings.data.columns.registered.parts import Open, Root
-from tidings.data.columns.registered.renames import renamed_profile
 from tidings.data.columns.registered.versions import (
     History,
     history_of_rows,
     history_of_version,
+    renamed_profile,
 )
 from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.schemas.catalog import Catalog

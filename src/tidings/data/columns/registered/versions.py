@@ -7,12 +7,25 @@ from typing import NamedTuple
 import msgspec
 
 from tidings.data.columns import connect
+from tidings.data.columns.type_counts import TypeCounts
 from tidings.data.schemas.decoding import Decoder
 from tidings.data.schemas.lookup import WriterSchema
 from tidings.data.schemas.record_types import RecordType
 from tidings.data.schemas.renames import Renames, latest_names
 from tidings.data.schemas.topic_records import SchemaVersion
-from tidings.inputs.type_hints import Hint, Path
+from tidings.inputs.type_hints import Hint, ItemStep, Path
+
+
+def renamed_profile(renames: Renames, profile: TypeCounts) -> TypeCounts:
+    """Return a schema's declared types with the fields renamed."""
+    renamed = TypeCounts()
+    renamed.merge(profile)
+    renamed.fields = renames.fields(renamed.fields, renamed_profile)
+    if renamed.items and ItemStep.LIST in renames.inner:
+        renamed.items = renamed_profile(renames.inner[ItemStep.LIST], renamed.items)
+    if renamed.entries and ItemStep.MAP in renames.inner:
+        renamed.entries = renamed_profile(renames.inner[ItemStep.MAP], renamed.entries)
+    return renamed
 
 
 class History(NamedTuple):
