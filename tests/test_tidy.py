@@ -240,3 +240,14 @@ def test_helpers_are_separate_from_tests() -> None:
         and path.name.startswith("test_") == (folder == "support")
     ]
     assert misplaced == []
+
+
+def test_folders_of_tests_mirror_the_packages() -> None:
+    without_package = {"benchmarks", "docs", "platforms", "programs", "released", "support"}
+    folders = {
+        path.parent.relative_to(ROOT / "tests") for path in ROOT.glob("tests/*/**/test_*.py")
+    }
+    strays = [folder for folder in folders if not (SOURCE / folder).is_dir()]
+    assert {folder.parts[0] for folder in strays} <= without_package
+    packages = {path.parent.name for path in SOURCE.glob("*/__init__.py")}
+    assert packages <= {folder.parts[0] for folder in folders}

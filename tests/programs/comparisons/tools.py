@@ -2,7 +2,7 @@
 
 The exit status is 1 if the recording has changed, or if the image's stand-ins would overlook one
 of Kafka's client properties. The options that they refuse are printed.
-tests/programs/image/test_kafka_parity.py compares the stand-ins with the recording.
+tests/image/tools/test_kafka_parity.py compares the stand-ins with the recording.
 """
 
 # ruff: noqa: T201 -- a command

@@ -10,6 +10,9 @@ from tests.programs.distribution.environments import ROOT, TOOLS, create, instal
 
 TESTS = [
     "tests/cli",
+    "tests/client",
+    "tests/kafka_config",
+    "tests/testing/contract",
     "tests/data",
     "tests/embedded",
     "tests/protocol",

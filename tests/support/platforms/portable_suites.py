@@ -2,7 +2,7 @@
 
 SUITES = {
     "stores": [
-        "stores/test_contract.py",
+        "testing/contract/test_contract.py",
         "stores/test_folder.py",
         "stores/files/test_store.py::test_blob_can_be_deleted_during_concurrent_reads",
         "-k",
