@@ -20,7 +20,7 @@ def test_slow_service_that_listens_is_awaited_only_briefly_as_a_consumer(is_list
     service, thread = Service("api", Mock(), start_s=100, is_listening=lambda: is_listening), Mock()
     thread.trouble.cluster.instances.has_fetched.return_value = False
     run = RunContext(thread, Application(()), resources=Resources(services=[service]))
-    deployment = Deployment(run, Mock(), Mock(), Mock())
+    deployment = Deployment(run, Mock(), Mock(), Mock(), Mock())
     deployment.now_s = Mock(return_value=0)
     deployment.start(0)
     for now_s in (100, 101 + FIRST_FETCH_WAIT_S):

@@ -1,11 +1,14 @@
 """Each run gets a scratch copy of a database, and the original is left alone."""
 
 import asyncio
+import gc
 import json
 import os
+import signal
 import sqlite3
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -61,7 +64,9 @@ def sql(address: str, *statements: str) -> list[tuple]:
 
 @pytest.fixture(scope="module")
 def postgres_url() -> Iterator[str]:
-    with start_or_skip(lambda: databases.postgres("fsync=off")) as server:
+    with start_or_skip(
+        lambda: databases.postgres("fsync=off", "max_prepared_transactions=2")
+    ) as server:
         yield f"postgres://tidings@{server.address}/postgres"
 
 
@@ -209,6 +214,78 @@ def test_each_sequence_and_step_has_its_own_ids(shop, sequence, key, unshiftable
     assert len(set(ids)) == 4
     assert min(ids) > 1000
     assert sql(shop, "insert into a (n) values (0)", "select id from a") == [(1,)]
+
+
+@pytest.mark.parametrize(
+    ("shop", "default"),
+    [("postgres", "pg_backend_pid()"), ("mysql", "(connection_id())")],
+    indirect=["shop"],
+)
+def test_number_of_a_connection_counts_as_an_id(shop: str, default: str, tmp_path: Path) -> None:
+    sql(shop, f"create table audit (writer int default {default}, attempts int default 0)")
+    with ExitStack() as stack:
+        assert copy_of(shop, stack, tmp_path).advance_sequences(1000) == [("audit", "writer")]
+
+
+def test_transaction_ids_of_a_new_server_are_shifted(tmp_path: Path) -> None:
+    with start_or_skip(lambda: databases.postgres("fsync=off")) as server, ExitStack() as stack:
+        url = f"postgres://tidings@{server.address}/postgres"
+
+        def next_id() -> int:
+            return sql(url, "select txid_current()")[0][0]
+
+        copy = copy_of(url, stack, tmp_path)
+        assert next_id() < 1000
+        copy.advance_sequences(3000)
+        assert 1000 <= next_id() < 1100  # The user's server loses no more ids than necessary.
+        disposable = Database("URL", url, relay_variable="URL")
+        stack.enter_context(disposable.copy(1, tmp_path, lambda _: False)).advance_sequences(3000)
+        assert next_id() > 4000
+
+
+@pytest.mark.parametrize("shop", ["postgres"], indirect=True)
+def test_copy_with_a_prepared_transaction_is_removed(shop: str, tmp_path: Path) -> None:
+    sql(shop, "begin", "select 1", "prepare transaction 'of the user'")
+    with ExitStack() as stack:
+        stack.callback(sql, shop, "rollback prepared 'of the user'")
+        with ExitStack() as search:
+            url = copy_of(shop, search, tmp_path).variables["URL"]
+            sql(url, "begin", "delete from accounts", "prepare transaction 'of the service'")
+        assert sql(shop, "select gid from pg_prepared_xacts") == [("of the user",)]
+    assert not sql(shop, f"select from pg_database where datname = '{urlsplit(url).path[1:]}'")
+
+
+@SERVERS
+def test_ctrl_c_during_a_reading_raises_nothing_else(shop: str, tmp_path: Path, caplog) -> None:
+    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    with ExitStack() as stack:
+        stack.callback(signal.signal, signal.SIGUSR1, previous)
+        copy = copy_of(shop, stack, tmp_path)
+        service = connect(copy.variables["URL"], stack)
+        is_postgres = "postgres:" in shop
+        service("begin")
+        service("lock table accounts" if is_postgres else "lock tables accounts write")
+        waiting = (
+            "select 1 from pg_locks where not granted"
+            if is_postgres
+            else "select 1 from information_schema.processlist where state like 'Waiting for t%'"
+        )
+
+        def interrupt() -> None:
+            while not sql(shop, waiting):
+                pass
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        def read_forever() -> None:
+            threading.Thread(target=interrupt, daemon=True).start()
+            while True:
+                with suppress(InvalidRequest):  # A reading yields to a lock.
+                    copy.changes()
+
+        with pytest.raises(KeyboardInterrupt):
+            read_forever()
+    gc.collect()
+    assert not caplog.records
 
 
 @SERVERS

@@ -9,7 +9,7 @@ from decimal import Decimal
 from pathlib import Path
 
 import pytest
-from bson import Decimal128, Int64
+from bson import Binary, Decimal128, Int64, encode
 from click.testing import CliRunner
 from pymongo import MongoClient
 from pymongo.errors import DuplicateKeyError
@@ -24,6 +24,7 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.certificate_authority import CertificateAuthority
 from tidings.trouble.databases import Database, RunDatabase, changes_of, engine
+from tidings.trouble.databases.mongodb.gate import _own_session
 
 pytestmark = pytest.mark.real
 
@@ -201,3 +202,51 @@ def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, 
         assert (result.exit_code, "--ignore STORE" in result.output) == (3, True), result.output
         result = CliRunner().invoke(main, [*line, "--ignore", "STORE", *service])
         assert result.exit_code == 0, result.output
+
+
+KILLED_IN_A_TRANSACTION = """
+import os, pymongo
+from confluent_kafka import Consumer
+client = pymongo.MongoClient(os.environ["URL"])
+shop = client.get_default_database()
+group = {"group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"], **group})
+consumer.subscribe(["orders"])
+while True:
+    if (order := consumer.poll(0.1)) is not None and not order.error():
+        with client.start_session() as session, session.start_transaction():
+            shop.orders.update_one({"_id": 1}, {"$set": {"paid": 1}}, session=session)
+            if not os.path.exists(mark := os.environ["TROUBLE_FOLDER"] + "/killed"):
+                open(mark, "w").close()
+                os.kill(os.getpid(), 9)
+        consumer.commit(order, asynchronous=False)
+"""
+
+
+def test_transaction_of_a_killed_process_is_ended_and_no_other(mongodb_server, tmp_path) -> None:
+    client, url = mongodb_server
+    (tmp_path / "orders").write_text("1\n")
+    options = [f"--input=orders={tmp_path}/orders", f"--database=URL={url}", "--runs=1"]
+    options += ["--idle-timeout=3", f"--output={tmp_path}"]
+    with client.start_session() as session:
+        client.admin.command("setParameter", transactionLifetimeLimitSeconds=3600)
+        session.start_transaction()
+        client.shop.orders.find_one(session=session)
+        command = sys.executable, "-c", KILLED_IN_A_TRANSACTION
+        result = CliRunner().invoke(main, ["trouble", *options, *command])
+        session.commit_transaction()
+    assert result.exit_code == 0, result.output
+    assert "restarted after 1 exit" in (tmp_path / "search.log").read_text()
+
+
+def test_session_id_in_a_document_is_not_taken_for_the_clients_own() -> None:
+    def fields(id_: bytes) -> dict:
+        return {"lsid": {"id": Binary(id_, 4)}, "startTransaction": True}
+
+    def message(command: dict) -> bytes:
+        documents = b"documents\0" + encode(fields(b"f" * 16))
+        sequence = b"\1" + (4 + len(documents)).to_bytes(4, "little") + documents
+        return bytes(20) + sequence + b"\0" + encode({"insert": "a", **command})
+
+    assert _own_session(message(fields(b"o" * 16))) == [b"o" * 16]
+    assert _own_session(message({"nested": fields(b"f" * 16)})) == []

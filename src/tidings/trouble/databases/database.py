@@ -3,7 +3,7 @@
 import os
 import re
 from collections import ChainMap, Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from itertools import permutations, starmap
 from pathlib import Path
@@ -230,6 +230,14 @@ class RunDatabase:
             InvalidRequest: The schema cannot be read.
         """
         return self._engine.advance_sequences(self._location, step)
+
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Abort the transactions that a process has left behind in some of its sessions.
+
+        Raises:
+            InvalidRequest: The server has refused that.
+        """
+        self._engine.end_sessions(ids)
 
     def watch_original(self) -> None:
         """Note the original's sessions and rows, for `has_original_changed`."""

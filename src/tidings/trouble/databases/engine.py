@@ -96,7 +96,13 @@ class Engine(Protocol):
         """Provide a function that reads all tables at one point in time, in any one thread."""
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:
-        """Make a copy skip generated ids by `shift_of`; return the columns that cannot."""
+        """Make a copy skip generated ids by `shift_of`; return the columns that cannot.
+
+        That includes the columns whose default is the number of a connection.
+        """
+
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Abort the transactions of a process that has ended; see `Session.server_sessions`."""
 
     def is_at(self, target: Path | Server) -> bool:
         """Whether a target is the original's file, or one of its server's sockets."""

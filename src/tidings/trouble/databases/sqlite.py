@@ -149,6 +149,9 @@ class Sqlite:
             counted = []
         return [(table, column) for table, column, _ in aliases if table not in counted]
 
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Do nothing: a transaction ends with its process."""
+
     def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""
         return str(target) in (f"{self._path.resolve()}{suffix}" for suffix in _SUFFIXES)

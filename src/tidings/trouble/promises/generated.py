@@ -28,8 +28,13 @@ def is_time(values: Collection[str]) -> bool:
     return all(map(_TIME.fullmatch, values))
 
 
-def find_generated(output: Output, samples: Sequence[Results]) -> dict[str, list[str]]:
-    """Return the columns in which baselines share no values, apart from those of old rows."""
+def find_generated(
+    output: Output, samples: Sequence[Results], unshifted: Collection[Column]
+) -> dict[str, list[str]]:
+    """Return the columns in which baselines share no values, apart from the values of old rows.
+
+    Small integers count only in the `unshifted` columns, whose schema shows that they are ids.
+    """
     generated: dict[str, list[str]] = {}
     inputs = set.intersection(*(set(chain(*sample.fields.values())) for sample in samples))
     given_times = {_digits(value) for value in inputs if is_time([value])}
@@ -38,7 +43,8 @@ def find_generated(output: Output, samples: Sequence[Results]) -> dict[str, list
         shared = set.intersection(*values)
         new = set.union(*values) - shared
         own = [len(entry - shared) for entry in values]
-        if new <= inputs or all(map(_SMALL_INTEGER.fullmatch, new)):
+        is_id = (output.name, column) in unshifted
+        if not new or (not is_id and (new <= inputs or all(map(_SMALL_INTEGER.fullmatch, new)))):
             continue
         if is_time(new | shared):  # Two runs may fall into the same second, or the same day.
             generated |= {} if set(map(_digits, new)) <= given_times else {column: []}

@@ -46,7 +46,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
     for name in dict.fromkeys(chain(*(sample.rows for sample in samples))):
         known = dict.fromkeys(c for sample in samples for row in sample.rows[name] for c in row)
         outputs[name] = output = Output(name=name, columns=list(known))
-        output.generated = generated.find_generated(output, samples)
+        output.generated = generated.find_generated(output, samples, evidence.unshifted)
         output.precedes_input = _had_no_input(full, name)
         if reason := _uncertainty(output, full, rules, evidence.restless):
             uncertain[name] = reason

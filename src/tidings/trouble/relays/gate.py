@@ -64,6 +64,8 @@ class Session(ABC):
         self._server = server
         # The original for whose sake the session is read-only.
         self._visited = ""
+        self.server_sessions: set[bytes] = set()
+        """The ids of the client's sessions that have had a transaction, and outlive connections."""
 
     @abstractmethod
     async def log_in(self, *, passes_tls: bool) -> bool:

@@ -99,6 +99,11 @@ class Link:
         self._server.end()
 
     @property
+    def server_sessions(self) -> set[bytes]:
+        """See `Session`."""
+        return self._session.server_sessions if self._session else set()
+
+    @property
     def has_client_left(self) -> bool:
         """Whether the client has closed its connection."""
         return self._client.has_peer_left

@@ -7,7 +7,9 @@ responded. `request_shapes` tells requests apart.
 import asyncio
 import re
 import zlib
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from http import HTTPStatus
 from typing import NamedTuple
 from urllib.parse import unquote_plus
@@ -31,6 +33,11 @@ REPEATS_MAX = 3
 """After this many consecutive requests that were seen before, the application is only polling."""
 
 FINGERPRINTS_MAX = 100_000
+
+LAST_REQUEST_TIMEOUT_S = 5.0
+"""How long the last requests of a process that has ended may take."""
+
+_POLL_S = 0.02
 
 _QUERY = re.compile(r"(?i)/_(?:m?search|count|mget)\b|(?:^|\bquery=)\s*(?:select|show)\b")
 """Matches the target or body of a POST that only reads Elasticsearch or ClickHouse."""
@@ -76,7 +83,8 @@ class Relay(Forwarder):
         self._startup_shapes = {""}
         self._repeats = 0
         self._position = 0
-        self._links: list[Link] = []
+        self._links: dict[Link, int] = {}
+        self._server_sessions: dict[int, set[bytes]] = defaultdict(set)
         self.concurrent_requests = 0
         """The most requests that were in progress at once, while the application was at work."""
 
@@ -89,7 +97,7 @@ class Relay(Forwarder):
         self, instance: int, client: Channel, server: Channel, session: Session | None
     ) -> None:
         link = Link(client, server, session, self._note_answered)
-        self._links.append(link)
+        self._links[link] = instance
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(link.forward_responses())
@@ -100,7 +108,23 @@ class Relay(Forwarder):
                     raise
         finally:
             self._note_unread(link)
-            self._links.remove(link)
+            del self._links[link]
+            self._server_sessions[instance] |= link.server_sessions
+
+    async def take_server_sessions(self, instance: int) -> set[bytes]:
+        """Return the `Session.server_sessions` of an instance whose process has ended."""
+
+        def open_links() -> list[Link]:
+            links = [link for link, owner in self._links.items() if owner == instance]
+            return [link for link in links if link.server_sessions]
+
+        # A request that trouble has delayed may still begin a transaction.
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LAST_REQUEST_TIMEOUT_S):
+                while open_links():  # noqa: ASYNC110 -- links have no event
+                    await asyncio.sleep(_POLL_S)
+        ids = self._server_sessions.pop(instance, set())
+        return ids.union(*(link.server_sessions for link in open_links()))
 
     async def _forward_requests(self, instance: int, link: Link) -> None:
         variable = self.dependency.variable

@@ -78,7 +78,9 @@ class Deployment:
         variables_of: Callable[[int], Mapping[str, str]],
         output: IO[bytes],
         launch: Callable[[Callable[[], Running]], Running],
+        on_stopped: Callable[[int], None],
     ) -> None:
+        """`on_stopped` gets the number of each instance whose process has ended."""
         self.instances: dict[int, Instance] = {}
         """The running instances, by number."""
         self.was_killed = False
@@ -90,6 +92,7 @@ class Deployment:
         self._variables_of = variables_of
         self._output = output
         self._launch = launch
+        self._on_stopped = on_stopped
         self._clock = FairClock()
         self.now_s = self._clock.now_s
         """The clock for all timeouts of a run."""
@@ -240,6 +243,7 @@ class Deployment:
         if left_count and instance.killed_with and left_count >= instance.killed_with - 1:
             name = self._name(instance.number) or "The application"
             raise InvalidRequest(_SURVIVED.format(name=name))
+        self._on_stopped(instance.number)
         if self._services[instance.number].is_suite and not instance.is_interrupted:
             self.stop_all()
 

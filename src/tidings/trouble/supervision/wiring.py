@@ -5,6 +5,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import IO
 
+from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
 from tidings.system.process import Process
 from tidings.trouble.relays.gate import Gate
@@ -33,6 +34,7 @@ class Wiring:
         self.relays: list[Relay] = []
         self.guard = DatabaseGuard(run, self.relays, self._note_transaction)
         self._errors_at_start: dict[str, str] = {}
+        self._session_errors: dict[str, str] = {}
         self.deployment: Deployment
 
     def deploy(self, output: IO[bytes], stack: ExitStack) -> None:
@@ -47,7 +49,9 @@ class Wiring:
             self.relays.append(relay)
         self.guard.prepare(stack, lambda: bool(thread.trouble.events))
         variables = [self._variables_of(number) for number in range(application.instance_count)]
-        self.deployment = Deployment(self._run, variables.__getitem__, output, self.guard.launch)
+        self.deployment = Deployment(
+            self._run, variables.__getitem__, output, self.guard.launch, self._end_sessions
+        )
         stack.callback(self.deployment.kill_all)  # after a second Ctrl-C
         stack.callback(self.deployment.stop_all)
 
@@ -94,6 +98,17 @@ class Wiring:
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}
 
+    def _end_sessions(self, number: int) -> None:
+        """Skip the timeout after which a server would abort the transactions of a dead process."""
+        for relay in self.relays:
+            variable = relay.dependency.variable
+            if ids := self._thread.with_log(partial(_take_sessions, relay, number)):
+                database = next(db for db in self.databases if db.relay_variable == variable)
+                try:
+                    database.end_sessions(ids)
+                except InvalidRequest as error:
+                    self._session_errors[variable] = str(error)
+
     def _note_transaction(self, variable: str, process_group: int) -> None:
         for number, instance in list(self.deployment.instances.items()):
             if isinstance(instance.process, Process) and instance.process.pid == process_group:
@@ -107,6 +122,11 @@ class Wiring:
             f"The relay for {relay.dependency.variable} {relay.error or 'got no connection'}."
             for relay in self.relays
             if relay.error or not (relay.connection_count or may_be_unused)
+        ]
+        hints += [
+            f"The transactions of a stopped process may have kept their locks in {variable}, "
+            f"because ending its sessions failed: {error}."
+            for variable, error in self._session_errors.items()
         ]
         hints += [] if self._thread.trouble.events else self.database_errors()
         return [*hints, self.guard.hint] if self.guard.hint else hints
@@ -153,3 +173,7 @@ class Wiring:
             if (error := gate.database_error or self._errors_at_start.get(variable))
             and (variable not in changed or variable in self._schema_errors())
         ]
+
+
+async def _take_sessions(relay: Relay, number: int, _log: object) -> set[bytes]:
+    return await relay.take_server_sessions(number)

@@ -13,11 +13,12 @@ from typing import Any
 from urllib.parse import quote
 
 import msgspec
-from bson import CodecOptions, Int64
+from bson import Binary, CodecOptions, Int64
+from bson.binary import UUID_SUBTYPE
 from bson.errors import BSONError
 from bson.raw_bson import RawBSONDocument
 from pymongo import MongoClient
-from pymongo.errors import PyMongoError
+from pymongo.errors import OperationFailure, PyMongoError
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address
@@ -171,6 +172,20 @@ class Mongodb:
 
     def create(self, name: str) -> None:
         """Do nothing: a database can be read before it exists."""
+
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """See `Engine`. The server would keep their locks for at least a minute."""
+        uuids = [Binary(id_, UUID_SUBTYPE) for id_ in ids]
+        with self._connect() as client:
+            client.admin.command("killSessions", [{"id": uuid} for uuid in uuids])
+            # In a compose stack, the sessions may belong to another user than ours.
+            with suppress(OperationFailure):
+                stages: list[dict[str, Any]] = [
+                    {"$currentOp": {"allUsers": True}},
+                    {"$match": {"lsid.id": {"$in": uuids}}},
+                ]
+                if left := [{"lsid": entry["lsid"]} for entry in client.admin.aggregate(stages)]:
+                    client.admin.command("killAllSessionsByPattern", left)
 
     def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""

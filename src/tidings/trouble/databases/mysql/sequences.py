@@ -26,6 +26,11 @@ select table_name, column_name, data_type, column_default from information_schem
 where table_schema = database() and column_default like '%nextval(`%'
 """
 
+_CONNECTION_COLUMNS = """
+select table_name, column_name from information_schema.columns
+where table_schema = database() and lower(column_default) like '%connection_id()%'
+"""
+
 
 def advance_sequences(session: Session, database: str, step: int) -> list[Column]:
     """See `Engine`."""
@@ -44,7 +49,7 @@ def advance_sequences(session: Session, database: str, step: int) -> list[Column
         kinds = [row[2] for row in own]
         if _advance_sequence(session, name, kinds, partial(shift_of, step, rank, count)):
             defaults = [row for row in defaults if row not in own]
-    return unshifted + [row[:2] for row in defaults]
+    return unshifted + [row[:2] for row in (*defaults, *session.fetch(_CONNECTION_COLUMNS))]
 
 
 def _advance_counter(

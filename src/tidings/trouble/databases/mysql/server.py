@@ -249,6 +249,9 @@ class Mysql:
         with closing(Session(self._server, location.name)) as session:
             return advance_sequences(session, location.name, step)
 
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Do nothing: a transaction ends with its connection."""
+
     def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""
         if isinstance(target, Path):

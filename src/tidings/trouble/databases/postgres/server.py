@@ -19,6 +19,7 @@ from tidings.trouble.databases.engine import (
     CONNECT_TIMEOUT_S,
     COPY_NAME,
     MARK,
+    SEQUENCE_GAP,
     Column,
     IsIgnored,
     Location,
@@ -59,6 +60,24 @@ where (attrelid, attnum) in (
     union select adrelid, adnum from pg_attrdef d join pg_depend on objid = d.oid
     where classid = 'pg_attrdef'::regclass and refobjid = $1::text::regclass)
 """
+
+_CONNECTION_COLUMNS = """
+select case nspname when 'public' then relname else nspname || '.' || relname end, attname
+from pg_attrdef join pg_attribute on (attrelid, attnum) = (adrelid, adnum)
+    join pg_class c on c.oid = adrelid join pg_namespace n on n.oid = relnamespace
+where pg_get_expr(adbin, adrelid) ~ 'pg_backend_pid\\(' order by 1, 2
+"""
+
+_USE_TRANSACTION_IDS = """
+do $$ begin
+    for i in 1..{count} loop perform txid_current(); commit; end loop;
+end $$
+"""
+
+TRANSACTION_SHIFT_MAX = 100_000
+"""The most transaction ids that one baseline skips."""
+
+_ROLLBACKS = "select format('rollback prepared %L', gid) from pg_prepared_xacts where database = $1"
 
 _SETTINGS = """
 select unnest(setconfig) from pg_db_role_setting join pg_database d on d.oid = setdatabase
@@ -206,6 +225,11 @@ class Postgres:
         assert COPY_NAME.fullmatch(name), "only scratch copies are dropped"
         # If this fails, the next search removes the copy.
         with suppress(InvalidRequest), self._administer() as session:
+            # A killed client's prepared transactions outlive its connection, and prevent the drop.
+            if statements := session.column(_ROLLBACKS, name):
+                with self._connect(name) as copy:
+                    for statement in statements:
+                        copy.fetch(statement)
             session.fetch(f"drop database if exists {name} with (force)")
 
     @contextmanager
@@ -269,7 +293,20 @@ class Postgres:
                         session.fetch("select setval($1::text, $2)", name, value)
                         continue
                 unshifted += [(table, column) for table, column, _ in columns]
-        return unshifted
+            self._advance_transaction_ids(session, location, step)
+            return unshifted + [tuple(row) for row in session.fetch(_CONNECTION_COLUMNS)]
+
+    def _advance_transaction_ids(self, session: Session, location: Location, step: int) -> None:
+        """Make transaction ids look generated on a new server too, where they have three digits."""
+        (current,) = session.column("select txid_current()")
+        # The user's server never repeats an id, whereas a disposable one starts anew in each run.
+        is_shared = location.name.startswith(self._name)
+        count = max(SEQUENCE_GAP - current, 0 if is_shared else min(step, TRANSACTION_SHIFT_MAX))
+        if count > 0:
+            session.fetch(_USE_TRANSACTION_IDS.format(count=count))
+
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Do nothing: a transaction ends with its connection."""
 
     def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""

@@ -1,7 +1,7 @@
 """A blocking connection to PostgreSQL."""
 
 import asyncio
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Any, TypeVar
 
@@ -20,17 +20,34 @@ class Session:
 
     def __init__(self, **arguments: object) -> None:
         self._loop = asyncio.new_event_loop()
+        self._terminate: Callable[[], None] = lambda: None
         try:
             self._connection = self._run(asyncpg.connect(**arguments))
         except BaseException:
             self._loop.close()
             raise
+        self._terminate = self._connection.terminate
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+        task = self._loop.create_task(coroutine)
         try:
-            return self._loop.run_until_complete(coroutine)
+            return self._loop.run_until_complete(task)
+        except KeyboardInterrupt:
+            # The driver would wait for the statement, and then complain about its abandoned tasks.
+            self._abandon(task)
+            raise
         except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
             raise InvalidRequest(f"PostgreSQL: {str(error) or 'no response'}") from error
+
+    def _abandon(self, task: "asyncio.Task[T]") -> None:
+        """Drop the connection, and let all tasks of the driver end."""
+        self._terminate()
+        for pending in (task, *asyncio.all_tasks(self._loop)):
+            pending.cancel()
+            with suppress(asyncio.CancelledError, Exception):
+                if not pending.done():
+                    self._loop.run_until_complete(pending)
+                pending.exception()
 
     def fetch(self, statement: str, *arguments: object) -> list[Any]:
         """Return the rows of a statement."""

@@ -163,6 +163,9 @@ class Redis:
     def create(self, name: str) -> None:
         """Do nothing: all databases exist."""
 
+    def end_sessions(self, ids: Collection[bytes]) -> None:
+        """Do nothing: a transaction ends with its connection."""
+
     def is_at(self, target: Path | Server) -> bool:
         """See `Engine`."""
         if isinstance(target, Path):
