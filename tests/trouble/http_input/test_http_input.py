@@ -180,7 +180,7 @@ def test_foreign_address_stops_the_search_before_the_start(stranger, host, probl
         ("< {% request.variables.set('a', 1) %}\nGET http://a", "line 1: scripts are not run"),
         ("GET http://a\n\nGET http://b", "line 3: separate requests"),
         ("POST http://a\n{}", "line 2: expected a header"),
-        ("curl http://a", "line 1: expected a request"),
+        ("wget http://a", "line 1: expected a request"),
         ("# @prompt otp\nGET http://a", "line 1: @prompt is not supported"),
         ("\nGET http://{{host}}", "line 2: {{host}} is undefined"),
         ("@a = {{a}}\nGET {{a}}", "refer to each other"),

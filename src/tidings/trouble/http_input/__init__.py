@@ -1,5 +1,6 @@
 """HTTP requests as an application's input, from the `.http` files of IntelliJ and VS Code.
 
-`syntax` parses a file, and `variables` fills in its placeholders, partly from earlier `responses`.
+`syntax` parses a file, and `curl` its command lines. `variables` fills in the placeholders, partly
+from earlier `responses`.
 The `sender` of a run sends each request once, and only to `listeners` that the search has started.
 """

@@ -2,10 +2,12 @@
 
 import re
 from collections import deque
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
+from tidings.trouble.http_input import curl
 from tidings.trouble.http_input.responses import SELECTOR
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
@@ -25,6 +27,11 @@ _CAPTURE = re.compile(
     rf"""client\.global\.set\(\s*["']([^"']+)["']\s*,\s*response\.({SELECTOR})\s*\)"""
 )
 _JSON_PATH = re.compile(r"""jsonPath\(\s*response\.body\s*,\s*["']\$([^"']*)["']\s*\)""")
+
+_WITH_COMMENTS = re.compile("json|graphql|x-www-form-urlencoded|form-data")
+"""The media types of the bodies from which lines with comments are removed."""
+
+GRAPHQL_HEADER = "x-request-type"
 
 _HARMLESS_TAGS = ("name", "no-redirect", "no-cookie-jar", "no-log", "note")
 
@@ -73,7 +80,7 @@ def parse_file(path: Path) -> list[Request]:
         else:
             blocks[-1].append((number, line))
     parser = _Parser(path)
-    requests = [request for request in map(parser.request, blocks) if request is not None]
+    requests = [request for block in blocks for request in parser.requests(block)]
     if not 0 < len(requests) <= REQUESTS_MAX:
         raise InvalidRequest(
             f"{path} has {len(requests):,} requests (allowed: 1 to {REQUESTS_MAX:,})"
@@ -90,10 +97,26 @@ class _Parser:
     def _error(self, number: int, problem: str) -> InvalidRequest:
         return InvalidRequest(f"{self._path}, line {number}: {problem}")
 
-    def request(self, lines: Lines) -> Request | None:
+    def requests(self, lines: Lines) -> Iterator[Request]:
+        """Yield the requests of a block. Only `curl` lines need no separator."""
         tags = self._preamble(lines)
-        if not lines:
-            return None
+        while lines and curl.START.match(lines[0][1]):
+            yield self._curl_request(lines, tags)
+            tags = self._preamble(lines)
+        if lines:
+            yield self._request(lines, tags)
+
+    def _curl_request(self, lines: Lines, tags: dict[str, str]) -> Request:
+        number = lines[0][0]
+        try:
+            call = curl.read_call(lines, lambda name: read_text(self._path.parent / name))
+        except InvalidRequest as error:
+            raise self._error(number, str(error)) from error
+        variables, following = dict(self.variables), (line for _, line in lines if line.strip())
+        captures = self._captures(lines) if _AFTERWORD.match(next(following, "")) else {}
+        return Request(f"{self._path}, line {number}", *call, tags, variables, captures)
+
+    def _request(self, lines: Lines, tags: dict[str, str]) -> Request:
         number, line = lines.popleft()
         if not (start := _REQUEST.fullmatch(line.strip())):
             is_script = line.lstrip().startswith("<")
@@ -108,7 +131,8 @@ class _Parser:
             url = _VERSION.sub("", url) + lines.popleft()[1].strip()
         headers = self._headers(lines)
         media_type = next((v.lower() for name, v in headers if name.lower() == "content-type"), "")
-        variables, body = dict(self.variables), self._body(lines, media_type)
+        variables = dict(self.variables)
+        body = self._body(lines, "application/graphql" if is_graphql(headers) else media_type)
         place, method = f"{self._path}, line {number}", (start[1] or "GET").upper()
         return Request(
             place,
@@ -153,15 +177,16 @@ class _Parser:
             lines.appendleft(body.pop())
         parts = []
         for number, line in body:
-            if re.match(r"[A-Z]{3,7} (https?://|\{\{)", line):
+            if re.match(r"[A-Z]{3,7} (https?://|\{\{)|curl +(-|['\"]?https?://)", line):
                 raise self._error(number, "separate requests by a line with ###")
             if include := _INCLUDE.fullmatch(line):
                 parts.append(read_text(self._path.parent / include[1].strip()))
-            elif not ("json" in media_type and _COMMENT.fullmatch(line)):
+            elif not (_WITH_COMMENTS.search(media_type) and _COMMENT.fullmatch(line)):
                 parts.append(line)
         if "x-www-form-urlencoded" in media_type:
             return re.sub(r"\s*([&=])\s*", r"\1", "".join(parts).strip())
-        return ("\r\n" if "multipart" in media_type else "\n").join(parts).strip()
+        text = ("\r\n" if "multipart" in media_type else "\n").join(parts).strip()
+        return f"{text}\n" if "ndjson" in media_type and text else text
 
     def _captures(self, lines: Lines) -> dict[str, str]:
         """Read the script after a request. `<>` only names a response that the IDE has saved."""
@@ -176,6 +201,11 @@ class _Parser:
                 raise self._error(number, _SCRIPT)
             self._preamble(lines)
         return captures
+
+
+def is_graphql(headers: list[tuple[str, str]]) -> bool:
+    """Whether a request's body is a GraphQL document, which variables may follow."""
+    return (GRAPHQL_HEADER, "graphql") in ((name.lower(), text.lower()) for name, text in headers)
 
 
 def _continues(url: str, line: str) -> bool:

@@ -1,9 +1,11 @@
 """Fills in the placeholders of requests.
 
-Random values and times are drawn once, so that every run has the same input. A value from an
-earlier response remains, as `{{#INDEX SELECTOR}}`, until the request is sent.
+Random values and times are drawn once, so that every run has the same input. A variable has one
+value within a request. A value from an earlier response remains a placeholder of the form
+`{{#INDEX SELECTOR}}` until the request is sent.
 """
 
+import io
 import json
 import os
 import re
@@ -15,11 +17,21 @@ from datetime import UTC, datetime
 from email.utils import format_datetime
 from functools import partial
 from pathlib import Path
+from urllib.parse import quote
+
+from dotenv import dotenv_values
 
 from tidings.errors import InvalidRequest
 from tidings.trouble.http_input.listeners import LOCALHOST, endpoint_of
 from tidings.trouble.http_input.responses import SELECTOR, Response
-from tidings.trouble.http_input.syntax import FILE_BYTES_MAX, Request, parse_file, read_text
+from tidings.trouble.http_input.syntax import (
+    FILE_BYTES_MAX,
+    GRAPHQL_HEADER,
+    Request,
+    is_graphql,
+    parse_file,
+    read_text,
+)
 
 EXPANSIONS_MAX = 100_000
 DEPTH_MAX = 16
@@ -52,7 +64,7 @@ def read_requests(paths: Sequence[Path], say: Callable[[str], None]) -> list[Req
         parsed, choices, errors = parse_file(path), {}, []
         for name, environment in _environments(path.parent).items():
             try:
-                choices[name] = _Expansion(requests, environment, path.parent).of(parsed)
+                choices[name] = _Expansion(requests, name, environment, path.parent).of(parsed)
             except InvalidRequest as error:
                 errors.append(error)
         if not choices:
@@ -103,6 +115,31 @@ def _mapped(request: Request, fill: Callable[[str], str]) -> Request:
     return request._replace(url=url, headers=headers, body=fill(request.body))
 
 
+def _as_graphql(request: Request) -> Request:
+    """Wrap a GraphQL document in JSON, with the variables that follow its first empty line."""
+    query, *rest = re.split(r"\n\s*\n", request.body, maxsplit=1)
+    variables = rest[0] if rest else "{}"
+    try:
+        json.loads(_PENDING.sub("0", variables))
+    except (ValueError, RecursionError) as error:
+        raise InvalidRequest(
+            f"{request.place}: only GraphQL variables in JSON may follow the first empty line"
+        ) from error
+    # Values from earlier responses are filled in later, so their placeholders must stay intact.
+    escaped = re.sub(
+        rf"{_PENDING.pattern}|[^ -~]|[\"\\]",
+        lambda match: match[0] if match[1] else json.dumps(match[0])[1:-1],
+        query,
+    )
+    operation = re.match(r"\s*query\s+(\w+)", query, re.IGNORECASE)
+    name = f'"operationName":"{operation[1]}",' if operation else ""
+    headers = [header for header in request.headers if header[0].lower() != GRAPHQL_HEADER]
+    if all(header.lower() != "content-type" for header, _ in headers):
+        headers.append(("Content-Type", "application/json"))
+    body = f'{{"query":"{escaped}",{name}"variables":{variables}}}'
+    return request._replace(headers=headers, body=body)
+
+
 def _environments(folder: Path) -> dict[str, dict[str, object]]:
     """Read IntelliJ's environments beside a file, and those in the settings of VS Code."""
     environments: dict[str, dict[str, object]] = {}
@@ -126,27 +163,35 @@ def _environments(folder: Path) -> dict[str, dict[str, object]]:
 
 class _Expansion:
     def __init__(
-        self, earlier: Sequence[Request], environment: Mapping[str, object], folder: Path
+        self, earlier: Sequence[Request], name: str, environment: Mapping[str, object], folder: Path
     ) -> None:
         self._requests = list(earlier)
         self._environment = {
             n: v if isinstance(v, str) else json.dumps(v) for n, v in environment.items()
         }
         self._folder = folder
+        self._dotenv_names = (f".env.{name}", ".env") if name else (".env",)
+        # The values of the variables that the current request has used.
+        self._values: dict[str, str] = {}
         self._count = self._size = 0
 
     def of(self, parsed: Sequence[Request]) -> list[Request]:
         for request in parsed:
-            self._requests.append(_mapped(request, partial(self._fill, request, 0)))
+            self._values = {}
+            filled = _mapped(request, partial(self._fill, request, 0))
+            self._requests.append(_as_graphql(filled) if is_graphql(filled.headers) else filled)
         return self._requests
 
     def _fill(self, request: Request, depth: int, text: str) -> str:
         self._count, self._size = self._count + 1, self._size + len(text)
+        self._check_size(request, depth)
+        return _PLACEHOLDER.sub(lambda match: self._value(request, depth, match[1]), text)
+
+    def _check_size(self, request: Request, depth: int) -> None:
         if depth > DEPTH_MAX or self._count > EXPANSIONS_MAX or self._size > 2 * FILE_BYTES_MAX:
             raise InvalidRequest(
                 f"{request.place}: its variables refer to each other, or are too many"
             )
-        return _PLACEHOLDER.sub(lambda match: self._value(request, depth, match[1]), text)
 
     def _value(self, request: Request, depth: int, name: str) -> str:
         part = _OF_RESPONSE.fullmatch(name)
@@ -155,9 +200,17 @@ class _Expansion:
             if selector := part[2] if part and is_named else earlier.captures.get(name):
                 return f"{{{{#{index} {selector}}}}}"
         if (text := request.variables.get(name, self._environment.get(name))) is not None:
-            return self._fill(request, depth + 1, text)
-        if name.startswith("$") and (value := self._system_value(name)) is not None:
-            return value
+            if name not in self._values:
+                self._values[name] = self._fill(request, depth + 1, text)
+            self._size += len(self._values[name])
+            self._check_size(request, depth)
+            return self._values[name]
+        if re.fullmatch("%[^%]+", name) and "{{" not in (
+            value := self._value(request, depth, name[1:])
+        ):
+            return quote(value, safe="!'()*")
+        if name.startswith("$") and (system_value := self._system_value(name)) is not None:
+            return system_value
         raise InvalidRequest(
             f"{request.place}: {{{{{name}}}}} is undefined or not supported. Define it with a "
             "line such as @name = value, or take it from an earlier response. If another file "
@@ -186,9 +239,13 @@ class _Expansion:
             case ["$processEnv", variable]:
                 return os.environ.get(variable)
             case ["$dotenv", variable]:
-                line = re.search(
-                    rf"(?m)^{re.escape(variable)}\s*=(.*)", read_text(self._folder / ".env")
-                )
-                return line[1].strip().strip("\"'") if line else None
+                return self._dotenv().get(variable)
             case _:
                 return None
+
+    def _dotenv(self) -> Mapping[str, str | None]:
+        """Read the nearest `.env` file, beside the request file or in a folder above it."""
+        folder = self._folder.absolute()
+        paths = (at / name for at in (folder, *folder.parents) for name in self._dotenv_names)
+        path = next(filter(Path.is_file, paths), self._folder / ".env")
+        return dotenv_values(stream=io.StringIO(read_text(path)), interpolate=False)

@@ -1,0 +1,220 @@
+"""Parses the `curl` lines of a request file. They are never run.
+
+A shell would split a line into words, and `shlex` could do that too. But it would split
+`{{placeholders}}`, and would not tell which `$` or `|` the shell would have acted on.
+"""
+
+import base64
+import re
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+from urllib.parse import quote_plus
+
+from tidings.errors import InvalidRequest
+
+START = re.compile(r"\s*(?:\$\s+)?curl(?:\.exe)?(?=\s|$)", re.IGNORECASE)
+
+_PLACEHOLDER = re.compile(r"(\{\{[^{}]+\}\})")
+_PART = re.compile(
+    r"""(?P<space>\s+|\\\n|(?<!\S)\#[^\n]*)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.)*)\""""
+    r"""|\\(?P<escaped>.)|(?P<plain>(?:\{\{[^{}]+\}\}|[^\s'"\\])+)""",
+    re.DOTALL,
+)
+_EXPANSION = re.compile(r"\$\w+|\$[({]|`")
+_OPERATOR = re.compile(r"[|;<>]+|^&+|&&")
+_DOUBLE_ESCAPE = re.compile(r'\\(?:\n|([$`"\\]))')
+
+_LONG_NAMES = {
+    "-A": "--user-agent",
+    "-b": "--cookie",
+    "-d": "--data",
+    "-e": "--referer",
+    "-f": "--fail",
+    "-G": "--get",
+    "-g": "--globoff",
+    "-H": "--header",
+    "-I": "--head",
+    "-i": "--include",
+    "-k": "--insecure",
+    "-L": "--location",
+    "-S": "--show-error",
+    "-s": "--silent",
+    "-u": "--user",
+    "-v": "--verbose",
+    "-X": "--request",
+}
+
+_HEADER_OPTIONS = {"--cookie": "Cookie", "--referer": "Referer", "--user-agent": "User-Agent"}
+_DATA_OPTIONS = ("--data", "--data-ascii", "--data-binary", "--data-raw", "--data-urlencode")
+_WITH_VALUE = (
+    *_HEADER_OPTIONS,
+    *_DATA_OPTIONS,
+    "--header",
+    "--json",
+    "--request",
+    "--url",
+    "--user",
+)
+
+_WITHOUT_EFFECT = (
+    *("--compressed", "--fail", "--globoff", "--include", "--insecure", "--location"),
+    *("--show-error", "--silent", "--verbose"),
+)
+"""These options concern only curl's output, or ask for what happens to every request."""
+
+
+class Call(NamedTuple):
+    """The request of one `curl` command."""
+
+    method: str
+    url: str
+    headers: list[tuple[str, str]]
+    body: str
+
+
+def read_call(lines: deque[tuple[int, str]], read_file: Callable[[str], str]) -> Call:
+    """Remove a command from the start of some numbered lines, and return its request.
+
+    Raises:
+        InvalidRequest: The command needs a shell, or has an option that is not supported.
+    """
+    options = list(_options(deque(_words(_take_command(lines)))))
+    values = dict(options)
+    urls = [value for name, value in options if name == "--url"]
+    if len(urls) != 1:
+        raise InvalidRequest(f"curl needs exactly one URL, but has {len(urls)}")
+    headers = [_header(*option) for option in options if _is_header(option[0])]
+    data = [_data(*option, read_file) for option in options if option[0] in _DATA_OPTIONS]
+    documents = [_data(*option, read_file) for option in options if option[0] == "--json"]
+    url, body = urls[0], "&".join(data) + "".join(documents)
+    defaults = {}
+    if documents:
+        defaults = {"Content-Type": "application/json", "Accept": "application/json"}
+    elif data and "--get" in values:
+        url, body = f"{url}{'&' if '?' in url else '?'}{body}", ""
+    elif data:
+        defaults = {"Content-Type": "application/x-www-form-urlencoded"}
+    given = {name.lower() for name, _ in headers}
+    headers += [header for header in defaults.items() if header[0].lower() not in given]
+    method = "HEAD" if "--head" in values else "POST" if defaults else "GET"
+    method = values.get("--request", method).upper()
+    if not method.isalpha():
+        raise InvalidRequest(f"{method!r} is not an HTTP method")
+    # To curl, a header without a value means that it is not sent.
+    return Call(method, url, [(name, value) for name, value in headers if value], body)
+
+
+def _take_command(lines: deque[tuple[int, str]]) -> str:
+    """A command continues after a backslash, within quotes, and on a line that has an option."""
+    parts = [START.sub("", lines.popleft()[1], count=1)]
+    unclosed = _unclosed(parts[0])
+    while lines and (unclosed or lines[0][1].lstrip().startswith("-")):
+        parts.append(lines.popleft()[1])
+        unclosed = _unclosed(unclosed[:1].strip("\\") + parts[-1])
+    # Editors leave spaces after a backslash, which nobody means as an argument.
+    return re.sub(r"\\[ \t]+\n", "\\\\\n", "\n".join(parts)).rstrip()
+
+
+def _unclosed(line: str) -> str:
+    """Return the end of a line from an open quote on, or the backslash that continues the line."""
+    line, position = line.rstrip(), 0
+    while match := _PART.match(line, position):
+        position = match.end()
+    return line[position:]
+
+
+def _words(command: str) -> Iterator[str]:
+    word, position = None, 0
+    while position < len(command):
+        if not (part := _PART.match(command, position)):
+            raise InvalidRequest("curl's line has an unclosed quote, or ends with a backslash")
+        position = part.end()
+        if part.lastgroup != "space":
+            word = (word or "") + _literal(part)
+        elif word is not None and part[0] != "\\\n":
+            yield word
+            word = None
+    if word is not None:
+        yield word
+
+
+def _literal(part: re.Match[str]) -> str:
+    """Return the value of a part of a word, unless a shell would change it."""
+    assert part.lastgroup is not None
+    text = part[part.lastgroup]
+    if part.lastgroup in ("single", "escaped"):
+        return text
+    bare = _PLACEHOLDER.sub("_", _DOUBLE_ESCAPE.sub("_", text))
+    if expansion := _EXPANSION.search(bare):
+        raise InvalidRequest(
+            f"no shell runs this line, so {expansion[0]} would not be expanded. Use a variable of "
+            "the file, or {{$processEnv NAME}}"
+        )
+    if part.lastgroup == "double":
+        return _DOUBLE_ESCAPE.sub(lambda escape: escape[1] or "", text)
+    if text.endswith("$") and part.string.startswith("'", part.end()):
+        raise InvalidRequest("quotes of the form $'…' are not supported: use '…'")
+    if operator := _OPERATOR.search(bare):
+        raise InvalidRequest(f"no shell runs this line: remove {operator[0]} and what follows it")
+    return text
+
+
+def _options(words: deque[str]) -> Iterator[tuple[str, str]]:
+    """Yield each option by its long name, with its value. A plain word is the URL."""
+    while words:
+        word, attached = words.popleft(), ""
+        if not word.startswith("-"):
+            yield "--url", word
+            continue
+        if not word.startswith("--"):
+            word, attached = word[:2], word[2:]
+        name = _LONG_NAMES.get(word, word)
+        if name in _WITH_VALUE:
+            if not (attached or words):
+                raise InvalidRequest(f"curl's option {word} needs a value")
+            yield name, attached or words.popleft()
+        elif name in (*_WITHOUT_EFFECT, "--get", "--head"):
+            yield name, ""
+            if attached:
+                words.appendleft(f"-{attached}")
+        else:
+            raise InvalidRequest(
+                f"curl's option {word.partition('=')[0]} is not supported. Remove it, or write the "
+                "request in the syntax of HTTP"
+            )
+
+
+def _is_header(option: str) -> bool:
+    return option in (*_HEADER_OPTIONS, "--header", "--user")
+
+
+def _header(option: str, value: str) -> tuple[str, str]:
+    if option == "--user":
+        if ":" not in value:
+            raise InvalidRequest("curl's option --user needs USER:PASSWORD")
+        # The sender encodes a login that has yet to be filled in.
+        login = value if "{{" in value else base64.b64encode(value.encode()).decode()
+        return "Authorization", f"Basic {login}"
+    if option == "--cookie" and "=" not in value:
+        raise InvalidRequest("curl's option --cookie needs NAME=VALUE: files are not supported")
+    if option in _HEADER_OPTIONS:
+        return _HEADER_OPTIONS[option], value
+    name, colon, text = value.partition(":")
+    if not colon or name.startswith("@"):
+        raise InvalidRequest("curl's option --header needs NAME: VALUE")
+    return name.strip(), text.strip()
+
+
+def _data(option: str, value: str, read_file: Callable[[str], str]) -> str:
+    if option == "--data-urlencode":
+        name, equals, text = value.partition("=")
+        if "@" in name or "{{" in value:
+            raise InvalidRequest(f"curl's option {option} takes no files or variables: use --data")
+        return f"{name}={quote_plus(text)}" if name and equals else quote_plus(text or name)
+    if option == "--data-raw" or not value.startswith("@"):
+        return value
+    if value == "@-":
+        raise InvalidRequest(f"curl's option {option} cannot read standard input: name a file")
+    text = read_file(value[1:])
+    return re.sub("[\r\n]", "", text) if option in ("--data", "--data-ascii") else text
