@@ -1,11 +1,13 @@
 """Reads records in the background, so that a slow read outlives the request that began it.
 
-A request polls each of its partitions, and never waits for one of them. A read that ends wakes the
-partition's watchers, as a new record would. A stream keeps its result for that request or the next.
+A request polls each of its partitions, and never waits for a single partition. When a read ends, it
+wakes the partition's watchers, as a new record would. A stream keeps the result of the read for the
+same request or for the next request.
 
-Nothing is queued. A read asks for memory once it has found its batches. While that is taken, it
-goes on only if its request has nothing else, so every consumer makes progress. A read that is
-overdue no longer counts, or reads that hang would keep out all others.
+Reads are not queued. A read asks for memory once it has found its batches. If no memory is free,
+the read continues only if it is *urgent*, which means that its request has nothing else to return.
+So every consumer makes progress. The memory of an overdue read is no longer counted, because
+otherwise reads that hang would keep out all other reads.
 """
 
 import asyncio
@@ -19,12 +21,15 @@ from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.types import Offset, TopicPartition
 
 READS_MAX: Final = 1024
-"""The maximum number of reads in progress, even overdue ones. Urgent ones have `HEADROOM`."""
+"""The maximum number of reads in progress, including overdue reads.
+
+Urgent reads may exceed this limit by the factor `HEADROOM`.
+"""
 
 OVERDUE_S: Final = 1.0
 
 GATHER_S: Final = 0.005
-"""How long a result waits for other reads, so that one response holds them all."""
+"""How long a result waits for other reads, so that one response holds all of their results."""
 
 
 class BackgroundReads:
@@ -73,10 +78,11 @@ class BackgroundReads:
     def begin(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, is_urgent: bool
     ) -> bool:
-        """Begin a read unless there is one already; return whether it began.
+        """Begin a read unless the same read is in progress. Return whether a read began.
 
-        Only an urgent read may exceed the memory limit. A read that has yet to ask for memory
-        becomes urgent and counts as begun, or it might end without waking the request.
+        Only an urgent read may exceed the memory limit. If the read in progress has not asked for
+        memory yet, that read becomes urgent and counts as begun. Otherwise it might end without
+        waking the request.
         """
         if is_urgent and self._running.get((name, offset)) is False:
             self._running[name, offset] = True
@@ -92,9 +98,10 @@ class BackgroundReads:
         return True
 
     def note_held(self, name: TopicPartition, offset: Offset) -> None:
-        """Note that a request has found batches in memory, and will not poll for them.
+        """Note that a request has found its batches in memory, and will not poll for a result.
 
-        A result that nobody takes would pin its stream, and the consumer would lose its read-ahead.
+        A result that no request takes would pin its stream, and the consumer would lose its
+        read-ahead.
         """
         if (name, offset) in self._running:
             self._overtaken.add((name, offset))
@@ -102,7 +109,7 @@ class BackgroundReads:
     def poll(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
-        """Return the result of `Reader.fetch`, or None if no read has one.
+        """Return the result of `Reader.fetch`, or None if no read has a result yet.
 
         Raises:
             Unavailable, Corrupt: The read failed. Only one poll gets this error.

@@ -24,10 +24,10 @@ class RecordBatch(msgspec.Struct, frozen=True, gc=False):
 def batches_of(
     index: Sequence[IndexEntry], read: Sequence[bytes], *, joins: bool = False
 ) -> list[RecordBatch]:
-    """Pair consecutive entries with their bytes.
+    """Pair consecutive index entries with their bytes.
 
-    With `joins`, many small batches from the journal become one item. Unlike those in a blob, they
-    could not be joined before they were read.
+    With `joins`, many small batches from the journal become one item. Batches in a blob are joined
+    before they are read, but batches in the journal can be joined only afterwards.
     """
     if len(index) == 1:
         # The common case for consumers that keep up.

@@ -1,17 +1,19 @@
 """Caches byte ranges of blobs for all readers, and chooses the ranges to read.
 
-A lone partition reads exactly its batches. But a blob may hold a small *piece* of each of hundreds
-of partitions, and a remote store charges by the request. So when a second partition misses a piece
-in the same *block* of a blob, the whole block is read for all of them. If the first
-piece has been requested by then, partitions are leading others, and their next misses read blocks.
+If only one partition is being read, the cache reads exactly that partition's batches. But a blob
+may hold a small *piece* of each of hundreds of partitions, and a remote store charges for each
+request. So when a second partition misses a piece in the same *block* of a blob, the cache reads
+the whole block for all partitions. If the first piece has already been requested by then, some
+partitions are ahead of the others. The next few misses therefore read their blocks immediately.
 
-A *fresh* blob is one that a node has just stored. It is cached whole, and no replay evicts it. The
-copy of most comes from their writer. A blob that must stay in its zone is only *announced* to the
-other zones. There, the first read of a batch loads it, through one node of the zone.
+A *fresh* blob is a blob that a node has just stored. A fresh blob is cached whole, and a replay of
+old records does not evict it. Usually, the node that wrote the blob sends a copy to the other
+nodes. If a blob must stay in its zone, the writer only *announces* it to the other zones. In those
+zones, the first read of a batch loads the blob, through one node of the zone.
 
-The oldest range is evicted first, even if it was just used: readers move on, and what was read
-ahead of them has not been used yet. Only fresh blobs are verified here, because a block has batches
-whose checksums nobody has looked up.
+The oldest range is evicted first, even if it was just used. Readers move on, and the ranges that
+were read ahead of the readers have not been used yet. This module verifies only fresh blobs,
+because a block contains batches whose checksums no reader has looked up.
 """
 
 import asyncio
@@ -37,10 +39,13 @@ from tidings.types import TopicPartition
 BLOCK_BYTES_MAX: Final = 4 * MIB
 
 BLOCKS_MIN: Final = 12
-"""Blocks are small enough that the cache holds about this many."""
+"""The block size is chosen so that the cache holds at least about this many blocks."""
 
 PIECES_PER_BLOCK_MIN: Final = 8
-"""Larger pieces are not worth sharing. Blocks overlap by one such piece, so none is cut in two."""
+"""A piece is shared only if this many pieces of its size fit into a block.
+
+Blocks overlap by the size of the largest shared piece, so no shared piece is cut in two.
+"""
 
 BLOCK_READS_MAX: Final = 16
 """The maximum number of concurrent reads of blocks."""
@@ -50,19 +55,24 @@ MISSES_MAX: Final = 4096
 
 EAGER_BLOCKS: Final = 4
 EAGER_BLOCKS_MAX: Final = 32
-"""Each piece that was read again with its block lets this many blocks be read at their first miss.
-So few are read in vain once partitions stop sharing.
+"""The number of blocks that are read at their first miss, and the limit for that number.
+
+The cache adds `EAGER_BLOCKS` whenever it has to read a piece a second time, as part of a block. The
+limit ensures that few blocks are read in vain after partitions stop sharing blocks.
 """
 
 ANNOUNCED_MAX: Final = 1024
 ANNOUNCED_CACHES: Final = 4
-"""Unread announcements are remembered up to this number, and this many times the memory for fresh
-blobs. The readers of older ones lag.
+"""The limits for announced blobs that no reader has asked for yet.
+
+The cache remembers `ANNOUNCED_MAX` blobs, with a total size of `ANNOUNCED_CACHES` times the memory
+for fresh blobs. A reader of an older blob is lagging, so it needs no fresh copy.
 """
 
 SLOW_READ_S: Final = 2.0
-"""After a read that takes longer, fewer bytes may be in flight. On a slow link they would
-delay each other until all time out.
+"""After a read that takes longer than this, the cache allows fewer bytes in flight.
+
+On a slow link, concurrent reads would delay each other until all of them time out.
 """
 
 FLYING_BYTES_MIN: Final = MIB
@@ -104,11 +114,11 @@ class BlobRange:
         self.data: bytes | None = None
         self.error: TidingsError | None = None
         self.lock = asyncio.Lock()
-        """Held by the task that reads the range. If that is cancelled, the next one takes over."""
+        """Held by the task that reads the range. If the task is cancelled, the next task reads."""
 
 
 class BlobCache:
-    """The ranges that a node has, or is reading."""
+    """The ranges that a node has cached, or is currently reading."""
 
     def __init__(self, store: BlobStore, settings: Settings) -> None:
         self._store = store
@@ -122,7 +132,7 @@ class BlobCache:
         if settings.has_remote_blobs:
             self._block_bytes = min(BLOCK_BYTES_MAX, settings.blob_cache_bytes // BLOCKS_MIN)
         self.recent_block_bytes: int | None = None
-        """The size that recent blocks turned out to have. The index has no sizes of blobs."""
+        """The size that recent blocks turned out to have. The index lacks the sizes of blobs."""
         # No range of a blob contains another, so they are sorted by both start and end.
         self._by_blob: dict[str, list[BlobRange]] = {}
         self._misses: Cache[tuple[str, int], tuple[TopicPartition, InBlob]] = Cache(MISSES_MAX)
@@ -152,11 +162,11 @@ class BlobCache:
 
     @property
     def spare_link_bytes(self) -> int:
-        """How many more bytes the link to the store can carry in good time."""
+        """How many more bytes may be in flight without making the reads slow."""
         return self._flying_bytes_max - self._flying_bytes
 
     def find(self, where: InBlob) -> BlobRange | None:
-        """Return a range that contains a location. It may not have been read yet."""
+        """Return a range that contains a location. The range may not have been read yet."""
         ranges = self._by_blob.get(where.name)
         if ranges and (count := bisect_right(ranges, where.position, key=_start_of)):
             found = ranges[count - 1]
@@ -168,7 +178,7 @@ class BlobCache:
         return piece.name, piece.position // (self._block_bytes or BLOCK_BYTES_MAX)
 
     def is_fresh(self, where: InBlob) -> bool:
-        """Whether a location is in a fresh blob. It may only be announced."""
+        """Whether a location is in a fresh blob, even if that blob is only announced."""
         found = self.find(where)
         return found is not None and found.pool is not self._old
 
@@ -187,7 +197,7 @@ class BlobCache:
             self._insert(blob, pool, max(size_bytes, pool.size_bytes_max // ANNOUNCED_MAX))
 
     async def load_fresh(self, name: str) -> bytes | None:
-        """Return a fresh blob without asking another node; None if it is unknown or unreadable."""
+        """Return a fresh blob without asking another node, or None if that is impossible."""
         if (blob := self.find(_whole(name))) is None:
             return None
         await self._read_once(blob, is_live=True, may_ask=False)
@@ -196,9 +206,10 @@ class BlobCache:
     def add(
         self, piece: InBlob, sharer: TopicPartition | None, *, is_scattered: bool = False
     ) -> BlobRange:
-        """Return a range for a piece. It may be a block if the piece's partition is given.
+        """Return a range that contains a piece. If `sharer` is given, the range may be a block.
 
-        `is_scattered` says that the partition needs several other pieces of that block.
+        `sharer` is the partition of the piece. `is_scattered` means that this partition needs
+        several other pieces of the same block.
         """
         if found := self.find(piece):
             return found
@@ -251,7 +262,7 @@ class BlobCache:
             self.drop(next(iter(pool.sizes)))
 
     def drop(self, cached: BlobRange) -> None:
-        """Remove a range, if it is in the cache. Those who have it can still read it."""
+        """Remove a range from the cache. Readers that already hold the range can still use it."""
         if cached.pool is not None:
             cached.pool.size_bytes -= cached.pool.sizes.pop(cached)
             cached.pool = None
@@ -261,7 +272,7 @@ class BlobCache:
                 del self._by_blob[cached.name]
 
     async def read(self, ranges: Sequence[BlobRange], *, is_live: bool = False) -> None:
-        """Wait until each range has its data or an error. `is_live` is for new records."""
+        """Wait until each range has its data or an error. Set `is_live` for new records."""
         unread = [wanted for wanted in ranges if wanted.data is None]
         unclaimed = [wanted for wanted in unread if not wanted.lock.locked()]
         pieces = [wanted for wanted in unclaimed if not (wanted.is_block or wanted.announcement)]

@@ -1,15 +1,16 @@
 """Joins the index entries of small adjacent batches, so that a read handles them as one batch.
 
-A topic whose producers send one record at a time has thousands of batches in each fetch. Decoding,
-locating, verifying and cutting out each of them would take several times as long as the client
-needs for it. A joined entry has the offsets and the byte range of many such batches. Its checksum
-is computed from theirs, so every byte is still verified.
+If producers send one record at a time, each fetch has thousands of batches. Decoding, locating,
+verifying and slicing each batch would take the broker several times as long as the client needs to
+process the batch. A joined entry has the offsets and the byte range of many adjacent batches. The
+checksum of a joined entry is computed from the checksums of its batches, so every byte is still
+verified.
 
-A section is joined into small entries, from which a fetch chooses those that fit. These are then
-joined into large ones.
+Joining has two stages. First, the entries of a section are joined into small entries. A fetch then
+chooses the small entries that fit its limit, and these are joined into large entries.
 
-Nothing joined is stored. Without `_joining.c`, entries stay as they are, because Python would need
-as long to join them as to read them.
+Joined entries are never stored. Without `_joining.c`, entries are not joined, because Python would
+need as long to join the entries as to read their batches.
 """
 
 from collections.abc import Callable
@@ -40,7 +41,7 @@ _decode = msgspec.msgpack.Decoder(tuple[list[IndexEntry], None, None]).decode
 
 
 def join_section(stored: msgspec.Raw) -> msgspec.Raw:
-    """Return an encoded section with its entries joined. It does not refer to `stored`."""
+    """Return an encoded section with joined entries. The result does not refer to `stored`."""
     joined = _join(stored, JOINED_BYTES_MAX)
     return stored.copy() if joined is None else msgspec.Raw(joined)
 

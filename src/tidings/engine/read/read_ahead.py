@@ -1,8 +1,9 @@
-"""Reads the next batches of consumers that catch up, before they ask.
+"""Reads the next batches of consumers that are catching up, before the consumers ask for them.
 
-A client sends its next fetch only when it has processed the previous one. In that time, its stream
-gets further index entries, their bytes are read into the cache, and the batches of the next fetch
-are verified. The faster a stream advances, the more is read ahead.
+A client sends its next fetch only when it has processed the previous response. Meanwhile, this
+module adds further index entries to the client's stream, reads the bytes of these entries into the
+cache, and verifies the batches of the next fetch. The faster a stream advances, the further it is
+read ahead.
 """
 
 import asyncio
@@ -31,10 +32,10 @@ AHEAD_BYTES_MIN: Final = 512 * KIB
 """A read has a fixed cost, so even a slow stream is read ahead by this much."""
 
 LOCAL_AHEAD_BYTES_MAX: Final = 2 * MIB
-"""The most that is read ahead of a stream if the store has no latency to hide."""
+"""The maximum read-ahead of a stream if the store is local, and so has no latency to hide."""
 
 PREPARED_BYTES_MAX: Final = 2 * MIB
-"""The most that is verified ahead of a stream, which takes one step."""
+"""The maximum size of the batches that are verified ahead of a stream, in one step."""
 
 
 class Locate(Protocol):
@@ -91,19 +92,19 @@ class ReadAhead:
         self._streams.recount(stream)
 
     def expect(self, stream: Stream, size_bytes: int) -> None:
-        """Begin a stream, and read what its first fetch is about to ask for."""
+        """Begin a stream, and read the batches that its first fetch is about to ask for."""
         self.follow(stream, stream.offset, [])
         self._bytes.note_reader(stream.name)
         self._fill(stream, size_bytes, 0)
 
     def entries_of(self, stream: Stream, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
-        """Return as many of a stream's entries as one fetch may have."""
+        """Return as many of a stream's index entries as one fetch may use."""
         count_max = self._settings.fetch_batches_max
         size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
         return stream.entries_from(offset, size_bytes_max)[:count_max]
 
     def take(self, stream: Stream, size_bytes_max: int) -> list[RecordBatch]:
-        """Return the batches for a fetch that joins, as far as they are in memory."""
+        """Return the batches that are in memory for a fetch that accepts joined batches."""
         if stream.batches and self._streams.is_awaited(stream):
             self._streams.keep(stream, stream.batches)
         batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
@@ -123,14 +124,14 @@ class ReadAhead:
         return type(following[0].where) is InBlob if following else not stream.has_caught_up
 
     def entries_to_read(self, stream: Stream, size_bytes: int) -> list[IndexEntry]:
-        """Return the entries for a fetch that waits, or none if it should search the index."""
+        """Return the index entries for a fetch that waits; empty if it must search the index."""
         if self._settings.has_remote_blobs:
             return self.entries_of(stream, stream.offset, size_bytes)
         index = self.entries_of(stream, stream.offset, size_bytes + 2 * CHOSEN_BYTES_MAX)
         return index if len(index) > 1 and size_of(index[1:]) >= size_bytes else []
 
     def advance(self, stream: Stream, returned: list[RecordBatch], size_bytes_max: int) -> None:
-        """Note what a fetch has returned, and read ahead of it."""
+        """Record the batches that a fetch has returned, and read further batches ahead."""
         new = [batch for batch in returned if batch.last_offset >= stream.next_offset]
         if not new:
             return
@@ -204,7 +205,7 @@ class ReadAhead:
         self._prepare_next(stream, fetch_bytes)
 
     async def _extend(self, stream: Stream, size_bytes: int) -> None:
-        """Look up further entries, until the stream has `size_bytes` ahead of it."""
+        """Look up further index entries, until they cover `size_bytes` ahead of the stream."""
         ahead, end = stream.entries_from(stream.next_offset, size_bytes), stream.entries_end
         if ahead and (
             ahead[-1] is not stream.entries[-1] or len(ahead) > self._settings.fetch_batches_max
@@ -217,7 +218,7 @@ class ReadAhead:
 
 
 def _covering(stream: Stream, offset: Offset, size_bytes: int) -> tuple[list[RecordBatch], int]:
-    """Return enough of a stream's batches for a size from an offset on, and the size they lack."""
+    """Return a stream's batches from an offset on, up to a size, and the size that is missing."""
     missing_bytes = size_bytes if size_bytes > 0 else 1
     for count, batch in enumerate(stream.batches, 1):
         # Only the response finds out how much is left of the item that contains the offset.

@@ -54,13 +54,13 @@ page.
 """
 
 JOINED_FROM_COUNT = 256
-"""The number of batches in blobs beyond which a fetch that may join them does so."""
+"""A fetch that accepts joined batches joins them if more than this many are in blobs."""
 
 LIVE_MS = 2000
 """A read is *live* if it begins at most this far behind the newest batch of its partition."""
 
 LOGGED_LOSSES_MAX = 1000
-"""The number of losses that are remembered, so that each is logged once although clients retry."""
+"""The number of lost locations to remember, so that each is logged once despite retries."""
 
 _UNWRITTEN = Partition()
 
@@ -109,14 +109,15 @@ class Reader:
         joins: bool = False,
         admit: Admit | None = None,
     ) -> list[RecordBatch]:
-        """Return consecutive batches, starting with the one that contains `offset`.
+        """Return consecutive batches, starting with the batch that contains `offset`.
 
-        Returns only batches that this node knows of: at least one if any exists, and more as long
-        as they fit in `size_bytes_max`.
+        The result has only batches that this node knows of. It has at least one batch if any
+        exists, and further batches as long as they fit in `size_bytes_max`.
 
-        With `joins`, an item may hold several batches, even ones that precede `offset` or that the
-        previous item has, and the result may end before or after the limit. That is much faster for
-        small batches and small limits, and lets many partitions share their reads.
+        With `joins`, an item of the result may hold several batches. An item may then include
+        batches that precede `offset`, or that the previous item also holds, and the result may end
+        before or after the limit. Joining is much faster for small batches and small limits, and
+        lets many partitions share their reads.
 
         Raises:
             UnknownTopicOrPartition: This node does not know the partition.
@@ -191,7 +192,7 @@ class Reader:
         return batches
 
     def _prefer_rewritten_pages(self, name: TopicPartition, offset: Offset) -> None:
-        """Entries in memory name the blobs from before a merge, and each would cost a request."""
+        """Look up merged batches again: their entries in memory name many small, older blobs."""
         state = self._journal.state
         may_be_merged = self._settings.has_remote_blobs and state.collection.rewritten
         if may_be_merged and offset < self._partition(name).durable_offset:
@@ -207,19 +208,19 @@ class Reader:
         return entry if entries[-1].appended_ms - entry.appended_ms <= LIVE_MS else None
 
     def new_stream(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream:
-        """Return a stream that is current as long as batches that are read now may be returned."""
+        """Return a stream that stays current until its batches are compacted or deleted."""
         state, is_valid = self._journal.state, self._watch_validity(name, offset)
         return Stream(
             name, offset, lambda: self._journal.state is state and is_valid(), joins=joins
         )
 
     def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Begin to read from a remote store what a fetch that joins is about to ask for."""
+        """Begin to read from a remote store the joined batches that a fetch will ask for."""
         if self._settings.has_remote_blobs and not self.streams.resume(name, offset, joins=True):
             self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
 
     def _watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
-        """Return a function that tells whether batches that are read now may still be returned."""
+        """Return a function that tells whether the batches that are read now are still valid."""
         journal = self._journal
         topic = journal.state.topics.get(name.topic)
         compacted = journal.state.partitions.get(name, _UNWRITTEN).compacted_offset
@@ -270,8 +271,8 @@ class Reader:
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if the index and bytes are in memory, otherwise None.
 
-        This lets readers at the end of a partition skip the await, during which data could move.
-        The result is also None if it would have more than `count_max` batches.
+        A reader at the end of a partition can thus avoid an await, during which the data could
+        move. The result is also None if it would have more than `count_max` batches.
         """
         state = self._journal.state
         partition = state.partitions.get(name)
@@ -310,7 +311,7 @@ class Reader:
         *,
         joins: bool,
     ) -> list[IndexEntry]:
-        """Choose a fetch's entries from those in memory; none if they are too many."""
+        """Choose a fetch's index entries from memory. Return no entries if there are too many."""
         first = bisect_left(entries, offset, key=last_offset_of)
         count = end_within(entries, first, size_bytes_max) - first
         if joins and count > JOINED_FROM_COUNT and isinstance(entries[first].where, InBlob):

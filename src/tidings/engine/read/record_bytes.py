@@ -1,11 +1,12 @@
 """Reads the bytes of record batches, from memory or from the stores.
 
-Batches that are adjacent in a blob form a *piece*, which is read in a single call. Each is verified
-before it is returned, because a store may check only whole blobs, or hold other bytes under the
-same name.
+Batches that are adjacent in a blob form a *piece*, which is read in a single call. Each batch is
+verified before it is returned, because a store may check only whole blobs, or may hold other bytes
+under the same name.
 
-Partitions share a block only if they want it while it is cached. So none may read beyond its
-*window*, which keeps those of a replay abreast: one that falls behind finds its batches in memory.
+Partitions can share a block only if they all need the block while it is in the cache. So no
+partition may read beyond its *window*. The windows keep the partitions of a replay close together,
+because a partition that falls behind finds its batches in memory and catches up.
 """
 
 import asyncio
@@ -29,21 +30,21 @@ ACTIVE_S: Final = 2.0
 
 MANY_PARTITIONS: Final = 16
 USED_SHARE_MIN: Final = 0.25
-"""Fewer partitions share blocks only if they would use this much of each."""
+"""With fewer than `MANY_PARTITIONS`, a block is shared only if this fraction of it is needed."""
 
 SCATTERED_PIECES: Final = 4
-"""A partition with about this many pieces in a block does not wait for another to miss it."""
+"""A partition with about this many pieces in a block reads the whole block at once."""
 
 BLOCK_WINDOWS: Final = 3
 """The read-ahead memory holds this many windows of blocks: behind, at and ahead of the readers."""
 
 WINDOW_BLOCKS_MAX: Final = 32
 WINDOW_PIECES_MAX: Final = 128
-"""The limits of a window in a remote store, however small its blocks and pieces are."""
+"""The maximum numbers of blocks and of pieces in a window, if the store is remote."""
 
 PIECE_BYTES_MAX: Final = 8 * MIB
 LOCAL_PIECE_BYTES_MAX: Final = MIB
-"""The limits for a piece of several batches."""
+"""The maximum size of a piece with several batches, in a remote and in a local store."""
 
 READS_PER_TURN: Final = 8
 """The number of reads of old records that may begin in one iteration of the event loop."""
@@ -80,7 +81,7 @@ class RecordBytes:
     # Windows ------------------------------------------------------------------------------------
 
     def note_reader(self, name: TopicPartition) -> None:
-        """Count a partition among those that divide the memory, and may share blocks."""
+        """Count a partition as active. Active partitions divide the memory, and share blocks."""
         active, now_s = self._active, asyncio.get_running_loop().time()
         while active and next(iter(active.values())) < now_s - ACTIVE_S:
             self._finished.discard(active.popitem(last=False)[0])
@@ -91,7 +92,7 @@ class RecordBytes:
         self._finished.discard(name)
 
     def note_end(self, name: TopicPartition) -> None:
-        """Leave a partition's share of the memory to those that still catch up."""
+        """Give a partition's share of the memory to the partitions that are still catching up."""
         if name in self._active:
             self._finished.add(name)
 
@@ -106,7 +107,7 @@ class RecordBytes:
         return self._settings.read_ahead_bytes // max(1, len(self._active) - len(self._finished))
 
     def window(self, index: list[IndexEntry], *, is_ahead: bool = False) -> list[IndexEntry]:
-        """Return the leading entries that may be read now. A fetch gets at least one."""
+        """Return the first index entries that may be read now. A fetch gets at least one entry."""
         if not (is_ahead or self._settings.has_remote_blobs):
             return index
         cache, memory_bytes = self._cache, self._settings.read_ahead_bytes
@@ -140,9 +141,10 @@ class RecordBytes:
     def _shared_pieces(
         self, index: Sequence[IndexEntry], positions: Iterable[int]
     ) -> Iterator[tuple[InBlob, list[int], int]]:
-        """Like `_pieces`, and add the size of all pieces in the block, or 0 if it is not shared.
+        """Like `_pieces`, but add the size of all pieces in the block, or 0 if it is not shared.
 
-        A block has several if its writer did not sort it by partition, as 0.2.0 often did not.
+        A partition has several pieces in a block if the blob is not sorted by partition. Version
+        0.2.0 often wrote unsorted blobs.
         """
         cache, count = self._cache, len(self._active)
         piece_bytes_max = cache.shared_bytes_max if count > 1 else 0
@@ -188,7 +190,7 @@ class RecordBytes:
         return await self._load_from(index, self._sources_of(index, sharer), is_live=is_live)
 
     async def load_uncached(self, index: Sequence[IndexEntry]) -> list[bytes]:
-        """Like `load`, but read exactly these batches unless they are fresh, and cache nothing."""
+        """Like `load`, but cache nothing. Only fresh blobs are read beyond these batches."""
         sources: list[_Source | None] = [None] * len(index)
         in_blobs = sorted(
             (entry.where.name, entry.where.position, position)
@@ -215,7 +217,7 @@ class RecordBytes:
         return inline_data(cached[1], where) if cached else None
 
     def _in_memory(self, index: Sequence[IndexEntry]) -> list[_Source]:
-        """Return the sources of the leading batches that need no store."""
+        """Return the sources of the first batches, up to a batch that must be read from a store."""
         sources: list[_Source] = []
         slot, cached = -1, None
         for entry in index:
@@ -235,7 +237,7 @@ class RecordBytes:
     def _sources_of(
         self, index: Sequence[IndexEntry], sharer: TopicPartition | None
     ) -> list[_Source | None]:
-        """Add the missing ranges to the cache. None stands for a batch in an uncached entry."""
+        """Add missing ranges to the cache. None stands for a batch in an uncached journal entry."""
         sources = [self._source_of(entry.where) for entry in index]
         missing = [position for position, source in enumerate(sources) if source is None]
         for piece, positions, shared_bytes in self._shared_pieces(index, missing):
@@ -250,7 +252,7 @@ class RecordBytes:
     def _pieces(
         self, index: Sequence[IndexEntry], positions: Iterable[int]
     ) -> Iterator[tuple[InBlob, list[int]]]:
-        """Yield the pieces of the entries at some positions, each with its own positions."""
+        """Group the index entries at some positions into pieces. Yield each with its positions."""
         bytes_max = PIECE_BYTES_MAX if self._settings.has_remote_blobs else LOCAL_PIECE_BYTES_MAX
         name, start, end, members = "", 0, 0, list[int]()
         for position in positions:

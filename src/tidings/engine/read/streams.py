@@ -1,7 +1,8 @@
-"""Remembers where readers are, and what they will fetch next.
+"""Remembers the positions of readers, and the batches that the readers will fetch next.
 
-A *stream* is a series of fetches, each of which begins where another ended or was announced. It
-keeps the index entries ahead of its reader, and the next batches, which are already verified.
+A *stream* is a series of fetches. Each fetch begins where the previous fetch ended, or at an offset
+that the client has announced. A stream keeps the index entries ahead of its reader, and the next
+batches, which are already verified.
 """
 
 import asyncio
@@ -19,16 +20,19 @@ PARTITION_STREAMS_MAX: Final = 8
 """The number of streams of one partition, for consumers at different offsets."""
 
 AHEAD_BYTES_PER_ENTRY: Final = 768
-"""Streams keep one index entry for this much read-ahead memory. That adds about a third to it."""
+"""Streams keep one index entry for this many bytes of read-ahead memory.
+
+The index entries thus add about a third to the read-ahead memory.
+"""
 
 STREAM_ENTRIES: Final = 8
 """A stream itself takes about as much memory as this many index entries."""
 
 HEADROOM: Final = 1.25
-"""New records may exceed the memory for batches by this factor, so no replay keeps them out."""
+"""New records may exceed the memory limit by this factor, so a replay cannot keep them out."""
 
 KEPT_S: Final = 10.0
-"""How long batches wait for a fetch."""
+"""How long a stream keeps batches that no fetch has taken."""
 
 EXPIRY_INTERVAL_S: Final = 1.0
 
@@ -47,7 +51,7 @@ class Stream:
         self.is_current = is_current
         self.first_offset = offset
         self.offset = offset
-        """The offset of the latest fetch, which a request may repeat before it responds."""
+        """The offset of the latest fetch. A request may repeat its fetch before it responds."""
         self.entries: list[IndexEntry] = []
         self.has_caught_up = False
         """Whether the entries reached the log end. Later batches are new, and need no stream."""
@@ -71,7 +75,7 @@ class Stream:
         return Offset(self.batches[-1].last_offset + 1) if self.batches else self.offset
 
     def entries_from(self, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
-        """Return the entries of a fetch, as far as the stream has them."""
+        """Return the index entries for a fetch, as far as the stream has these entries."""
         entries = self.entries
         first = bisect_left(entries, offset, key=last_offset_of)
         if first == len(entries):
@@ -82,8 +86,8 @@ class Stream:
 class Streams:
     """The streams of a node's readers.
 
-    A stream is *awaited* while it has the result of a background read that no fetch has taken.
-    Readers at other offsets cannot move it, and it is evicted last.
+    A stream is *awaited* while it holds the result of a background read that no fetch has taken.
+    Readers at other offsets cannot move an awaited stream, and awaited streams are evicted last.
     """
 
     def __init__(self, size_bytes_max: int) -> None:
@@ -143,7 +147,7 @@ class Streams:
         return found
 
     def add(self, stream: Stream) -> None:
-        """Add a stream. It may replace the least recently used one."""
+        """Add a stream, and evict the least recently used stream if the partition has too many."""
         others = [one for one in self.by_partition.get(stream.name, ()) if one not in self._awaited]
         if len(others) >= PARTITION_STREAMS_MAX:
             self._remove(min(others, key=lambda other: other.used_s))
@@ -172,7 +176,7 @@ class Streams:
         return stream in self._awaited
 
     def keep(self, stream: Stream, batches: list[RecordBatch], *, is_awaited: bool = False) -> None:
-        """Replace a stream's batches and clear its error. Other streams may lose theirs."""
+        """Replace a stream's batches and clear its error. This may evict other streams' batches."""
         self._release(stream)
         if not (batches or is_awaited):
             return
