@@ -76,7 +76,8 @@ def exists(name, kind):
 
 
 @pytest.mark.parametrize(
-    "commit", ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119", "d14e2d2c", "b0504b2f"]
+    "commit",
+    ["a67d776", "ad41976", "3045ee27", "c6c2f1be", "157d3119", "d14e2d2c", "b0504b2f", "85450868"],
 )
 def test_released_names_still_exist(commit):
     names = json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))[
