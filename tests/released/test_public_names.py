@@ -68,7 +68,9 @@ def exists(name, kind):
             return callable(pkgutil.resolve_name(PROJECT["scripts"][words[0]]))
         case "metric":
             # tests/kafka/metrics checks that a running broker exports the metrics on this page.
-            return words[0] in (ROOT / "docs" / "reference" / "metrics.md").read_text()
+            # The page names a histogram without the suffixes of its samples.
+            family = re.sub(r"_(sum|count|bucket)$", "", words[0])
+            return family in (ROOT / "docs" / "reference" / "metrics.md").read_text()
         case _ if words:
             return command_exists(words, kind)
         case _:
