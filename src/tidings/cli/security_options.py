@@ -23,11 +23,11 @@ from tidings.client.security import (
     ClientSecurity,
     client_context,
     read_client_file,
+    read_token,
     security_of_file,
 )
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import Address, read_addresses
-from tidings.inputs.text import decode_text
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -118,7 +118,8 @@ _OPTIONS = [
         type=_FILE,
         expose_value=False,
         callback=_keep,
-        help="Log in with the token in this file (OAUTHBEARER).",
+        help="Log in with the token in this file (OAUTHBEARER). It is read again for each new "
+        "connection.",
     ),
     command_config_option(),
 ]
@@ -193,12 +194,9 @@ def _login(options: dict[str, object]) -> ClientLogin | None:
         if user is not None:
             raise click.UsageError("--user and --token-file cannot be combined.")
         warn_if_given("--mechanism", "with --token-file")
-        try:
-            return ClientLogin(
-                secret=decode_text(token.read_bytes()).strip(), mechanism=OAUTHBEARER
-            )
-        except UnicodeDecodeError as error:
-            raise click.UsageError(f"{token} is not a text file: {error}") from error
+        # A pipe, such as that of a process substitution, can be read only once.
+        file = token if token.is_file() else None
+        return ClientLogin(secret=read_token(token), mechanism=OAUTHBEARER, token_file=file)
     if user is None:
         if mechanism is not None:
             raise click.UsageError("--mechanism requires --user.")

@@ -10,7 +10,7 @@ from typing import Protocol
 from kio.schema.errors import ErrorCode
 
 from tidings.client.errors import BrokerRefused, check
-from tidings.client.security import PLAIN, SCRAMS, ClientLogin
+from tidings.client.security import PLAIN, SCRAMS, ClientLogin, read_token
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.protocol.login.scram import Scram, credential, salted_password
 from tidings.protocol.wire.schema import Entity
@@ -71,12 +71,22 @@ async def log_in(
         case "PLAIN":
             await send(f"\0{login.user}\0{login.secret}".encode())
         case "OAUTHBEARER":
-            if await send(f"n,,\x01auth=Bearer {login.secret}\x01\x01".encode()):
+            if await send(f"n,,\x01auth=Bearer {_current_token(login)}\x01\x01".encode()):
                 # The broker reports the failure once its challenge is acknowledged (RFC 7628).
                 await send(b"\x01")
         case _:
             await log_in_by_scram(Scram(mechanism), login.user, login.secret, send)
     return None
+
+
+def _current_token(login: ClientLogin) -> str:
+    if login.token_file is None:
+        return login.secret
+    try:
+        return read_token(login.token_file)
+    except InvalidRequest as error:
+        # Another program may be replacing the file right now.
+        raise Unavailable(str(error)) from error
 
 
 def _best(address: str, offered: Sequence[str], *, is_encrypted: bool) -> str:

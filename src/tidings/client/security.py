@@ -31,6 +31,8 @@ class ClientLogin:
     """The password, or the token for OAUTHBEARER."""
     mechanism: str | None = None
     """The SASL mechanism, or None for the best one that the broker offers."""
+    token_file: Path | None = None
+    """A file that replaces `secret`. It is read for each login, because tokens are renewed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +84,20 @@ def _without_authorities() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context
+
+
+def read_token(file: Path) -> str:
+    """Return the token in a file.
+
+    Raises:
+        InvalidRequest: The file cannot be read, or is not text.
+    """
+    try:
+        return decode_text(file.read_bytes()).strip()
+    except OSError as error:
+        raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
+    except UnicodeDecodeError as error:
+        raise InvalidRequest(f"{file} is not a text file: {error}") from error
 
 
 def security_of_file(file: Path) -> ClientSecurity:
