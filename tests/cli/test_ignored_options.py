@@ -140,7 +140,7 @@ REVIEWED = {
         --partition --from --last --count --follow --group --key --grep --where --uncommitted
         --format --decode
     """,
-    "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic",
+    "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic --strict",
     "cost": """
         --rate --batch-bytes --behind --brokers --store --retention-hours --append-ms --put-ms
         --blob-linger-ms --prices --price

@@ -19,6 +19,9 @@ TIMEOUT_MS = 30_000
 EARLIEST = -2
 LATEST = -1
 
+BATCHED_OFFSET_FETCH = 8
+"""The first version of OffsetFetch that takes several groups (KIP-709)."""
+
 _RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
     ErrorCode.coordinator_not_available,
@@ -273,23 +276,34 @@ async def commits(
     """Like `committed`, but also return the metadata of each offset."""
 
     async def find() -> dict[tuple[str, int], tuple[int, str]]:
-        by_partition, _ = await commits_at(await cluster.coordinator(group), group, topics)
-        return by_partition
+        (result,) = await commits_at(await cluster.coordinator(group), [group], topics)
+        check(f"group {group}", result.error_code)
+        return result.offsets
 
     return await with_retries(find, _RETRIABLE)
 
 
+class GroupCommits(NamedTuple):
+    """A coordinator's response for one group."""
+
+    group: str
+    error_code: ErrorCode
+    """The error of the group, or else the first error of a partition."""
+    offsets: dict[tuple[str, int], tuple[int, str]]
+    pending: list[tuple[str, int]]
+    """The partitions that have an offset in an open transaction. They are not in `offsets`."""
+
+
 async def commits_at(
     coordinator: Coordinator,
-    group: str,
+    groups: Sequence[str],
     topics: Mapping[str, Sequence[int]] | None = None,
     *,
     reports_pending: bool = False,
-) -> tuple[dict[tuple[str, int], tuple[int, str]], list[tuple[str, int]]]:
+) -> list[GroupCommits]:
     """Like `commits`, but with one request to a known coordinator.
 
-    With `reports_pending`, partitions that have an offset in an open transaction are in the second
-    result instead of the first.
+    Several `groups` require version `BATCHED_OFFSET_FETCH` of the API.
     """
     requested = (
         None
@@ -299,20 +313,34 @@ async def commits_at(
         ]
     )
     response = await coordinator.ask(
-        "offset_fetch", group_id=group, topics=requested, require_stable=reports_pending
+        "offset_fetch",
+        group_id=groups[0],
+        topics=requested,
+        groups=[{"group_id": group, "topics": requested} for group in groups],
+        require_stable=reports_pending,
     )
-    check(f"group {group}", getattr(response, "error_code", 0))
+    if not hasattr(response, "groups"):
+        (group,) = groups
+        return [_group_commits(group, response)]
+    results = {result.group_id: result for result in response.groups}
+    if results.keys() != set(groups):
+        raise Unavailable("the coordinator did not return the offsets of the requested groups")
+    return [_group_commits(group, results[group]) for group in groups]
+
+
+def _group_commits(group: str, result: Entity) -> GroupCommits:
+    error_code = getattr(result, "error_code", ErrorCode.none)
     by_partition, pending = {}, []
-    for topic in response.topics:
+    for topic in result.topics:
         for partition in topic.partitions:
             name = topic.name, partition.partition_index
             if partition.error_code == ErrorCode.unstable_offset_commit:
                 pending.append(name)
-                continue
-            check(f"group {group}", partition.error_code)
-            if partition.committed_offset >= 0:
+            elif partition.error_code:
+                error_code = error_code or partition.error_code
+            elif partition.committed_offset >= 0:
                 by_partition[name] = partition.committed_offset, partition.metadata or ""
-    return dict(sorted(by_partition.items())), pending
+    return GroupCommits(group, ErrorCode(error_code), dict(sorted(by_partition.items())), pending)
 
 
 async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:

@@ -55,7 +55,8 @@ class Cluster:
         self.bootstrap: Sequence[tuple[str, int]] = ()
         """The addresses at which `reconnect` looks for the cluster first."""
         self._home = home
-        self._connections: dict[Broker, Connection] = {}
+        # By broker and channel.
+        self._connections: dict[tuple[Broker, int], Connection] = {}
         self._brokers: dict[int, Broker] = {}
         # By topic: the leaders that `on_leaders` found, until `leaders` is called again.
         self._new_leaders: dict[str, dict[int, int]] = {}
@@ -139,9 +140,9 @@ class Cluster:
                 until_s = until_s or loop.time() + RETRY_TIMEOUT_S
                 if not self._is_leader_change(error) or loop.time() > until_s:
                     raise
-                for broker, connection in list(self._connections.items()):
+                for key, connection in list(self._connections.items()):
                     if not connection.is_open:
-                        self._connections.pop(broker).close()
+                        self._connections.pop(key).close()
                 current = self._new_leaders[topic] = await self.leaders(topic)
                 if not current.keys() >= leaders.keys():
                     raise
@@ -154,8 +155,10 @@ class Cluster:
             return self._can_fail_over
         return isinstance(error, BrokerRefused) and error.code in _LEADER_CHANGED
 
-    async def broker(self, node_id: int) -> Connection:
+    async def broker(self, node_id: int, channel: int = 0) -> Connection:
         """Return a connection to a broker. Its node id may come from another `Cluster`'s metadata.
+
+        Each `channel` is a separate connection, so that requests to one broker can overlap.
 
         Raises:
             Unavailable: The broker no longer exists, or is unreachable.
@@ -166,7 +169,7 @@ class Cluster:
             await self.metadata([])
         if node_id not in self._brokers:
             raise Unavailable(f"broker {node_id} is no longer available")
-        return await self._connection(self._brokers[node_id])
+        return await self._connection(self._brokers[node_id], channel)
 
     async def controller(self) -> Connection:
         """Return a connection to the controller, which handles topic and config changes."""
@@ -197,10 +200,14 @@ class Cluster:
 
         return await with_retries(find, [ErrorCode.coordinator_not_available])
 
-    async def _connection(self, broker: Broker) -> Connection:
-        if broker not in self._connections:
-            self._connections[broker] = await connect(broker.host, broker.port, self.security)
-        return self._connections[broker]
+    async def _connection(self, broker: Broker, channel: int = 0) -> Connection:
+        key = broker, channel
+        if key not in self._connections:
+            connection = await connect(broker.host, broker.port, self.security)
+            # Another task may have connected meanwhile.
+            if self._connections.setdefault(key, connection) is not connection:
+                connection.close()
+        return self._connections[key]
 
     async def reconnect(self) -> None:
         """Replace all connections. No request may be in progress.

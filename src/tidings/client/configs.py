@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
-from tidings.client.errors import check
+from tidings.client.errors import BrokerRefused, check
 from tidings.protocol.wire.schema import Entity
 
 ALL_BROKERS = ""
@@ -53,7 +53,10 @@ async def describe_configs(
         Unavailable: The broker did not respond.
     """
     described = await describe_all_configs(at or cluster.first, owner, [name], has_defaults=True)
-    return described[name]
+    configs = described[name]
+    if isinstance(configs, BrokerRefused):
+        raise configs
+    return configs
 
 
 async def describe_all_configs(
@@ -63,8 +66,11 @@ async def describe_all_configs(
     keys: Sequence[str] | None = None,
     *,
     has_defaults: bool = False,
-) -> dict[str, list[Config]]:
-    """Like `describe_configs`, but for several resources, and optionally only for some `keys`."""
+) -> dict[str, list[Config] | BrokerRefused]:
+    """Like `describe_configs`, but for several resources, and optionally only for some `keys`.
+
+    The error for a resource is returned in place of its configs.
+    """
     resources = [
         {"resource_type": owner, "resource_name": name, "configuration_keys": keys}
         for name in names
@@ -75,8 +81,10 @@ async def describe_all_configs(
     return {result.resource_name: _configs_of(owner, result) for result in response.results}
 
 
-def _configs_of(owner: ConfigResourceType, result: Entity) -> list[Config]:
-    check(_called(owner, result.resource_name), result.error_code, result.error_message)
+def _configs_of(owner: ConfigResourceType, result: Entity) -> list[Config] | BrokerRefused:
+    if result.error_code:
+        subject = _called(owner, result.resource_name)
+        return BrokerRefused(subject, result.error_code, result.error_message)
     sources = _DYNAMIC_SOURCES[owner]
     return sorted(
         Config(

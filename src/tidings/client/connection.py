@@ -59,7 +59,7 @@ VERSIONS = {
     "metadata": (1, 12),
     "offset_commit": (2, 9),
     "offset_delete": (0, 0),
-    "offset_fetch": (1, 7),
+    "offset_fetch": (1, 8),
     "produce": (3, 11),
     "sasl_authenticate": (0, 1),
     "sasl_handshake": (1, 1),
@@ -159,9 +159,10 @@ class Connection:
         """Close the connection."""
         self._wire.close()
 
-    def serves(self, module: str) -> bool:
-        """Whether the broker and this client support a common version of an API."""
-        return self._common_version(module) is not None
+    def serves(self, module: str, lowest: int = 0) -> bool:
+        """Whether the broker and this client support a common version of an API, from `lowest`."""
+        version = self._common_version(module)
+        return version is not None and version >= lowest
 
     def _common_version(self, module: str) -> int | None:
         lowest, highest = VERSIONS[module]

@@ -10,6 +10,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from kio.schema.errors import ErrorCode
+
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster
 from tidings.client.errors import BrokerRefused, check
 from tidings.errors import Unavailable
@@ -236,37 +238,54 @@ async def _request(
     return await cluster.on_leaders(topic, {n: leaders[n] for n in positions}, request)
 
 
-async def fetch_committed(
+async def fetch_partitions(
     cluster: Cluster,
     leader: int,
     requests: Mapping[TopicPartition, tuple[int, int]],
     size_bytes_max: int,
-) -> dict[TopicPartition, Fetched]:
+    *,
+    committed: bool,
+) -> tuple[dict[TopicPartition, Fetched], list[TopicPartition]]:
     """Fetch partitions of any topics from one leader, each with its offset and size limit.
 
-    Return those that got a complete batch. Nothing is retried.
+    Return those that got a complete batch, and those whose offset is out of range. Nothing is
+    retried.
 
     Raises:
         BrokerRefused: For example, the leader has changed.
         Unavailable: The broker did not respond, or returned no records at all.
     """
     responses = await _fetch_from(
-        cluster, leader, requests, max_bytes=size_bytes_max, isolation_level=1, max_wait=MAX_WAIT_MS
+        cluster,
+        leader,
+        requests,
+        [ErrorCode.offset_out_of_range],
+        max_bytes=size_bytes_max,
+        isolation_level=int(committed),
+        max_wait=MAX_WAIT_MS,
     )
-    results = {}
+    results, out_of_range = {}, []
     for name, response in responses.items():
+        if response.error_code:
+            out_of_range.append(name)
+            continue
         with naming_partition(name):
             fetched = _fetched(response)
             if _advances(fetched.data, requests[name][0]):
                 results[name] = fetched
-    if not results:
+    if not results and not out_of_range:
         name, (offset, _) = next(iter(requests.items()))
         raise Unavailable(_no_records(*name, offset))
-    return results
+    return results, out_of_range
 
 
 async def _fetch_from(
-    cluster: Cluster, leader: int, requests: Mapping[TopicPartition, tuple[int, int]], **fields: int
+    cluster: Cluster,
+    leader: int,
+    requests: Mapping[TopicPartition, tuple[int, int]],
+    expected_errors: Sequence[ErrorCode] = (),
+    /,
+    **fields: int,
 ) -> dict[TopicPartition, Entity]:
     by_topic: dict[str, list[dict[str, int]]] = {}
     for (topic, number), (offset, size_bytes_max) in requests.items():
@@ -295,7 +314,8 @@ async def _fetch_from(
             for partition in entry.partitions
         }
         for (topic, number), response in responses.items():
-            check(f"partition {number} of {topic}", response.error_code)
+            if response.error_code not in expected_errors:
+                check(f"partition {number} of {topic}", response.error_code)
         if responses or not reply.throttle_time:
             return responses
         # The fetch exceeded a quota, and the broker expects it again after this time (KIP-219).
@@ -323,7 +343,7 @@ def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> lis
     open_ones: dict[int, None] = {}
     for base_offset, batch in batches_of(data):
         header = read_header(batch)
-        while to_come and to_come[-1][0] <= base_offset:
+        while to_come and to_come[-1][0] <= base_offset + header.last_offset_delta:
             open_ones[to_come.pop()[1]] = None
         if header.is_control:
             open_ones.pop(header.producer_id, None)

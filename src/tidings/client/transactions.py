@@ -1,5 +1,6 @@
 """Lists, describes and aborts transactions."""
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -18,9 +19,6 @@ _RETRIABLE = (
 )
 
 
-_ABORTABLE = "Ongoing"
-
-
 class TransactionInfo(NamedTuple):
     """A transactional id and its latest transaction."""
 
@@ -34,12 +32,21 @@ class TransactionInfo(NamedTuple):
     partitions: list[tuple[str, int]]
     """The partitions of the open transaction."""
 
+    @property
+    def is_ongoing(self) -> bool:
+        """Whether a transaction is open, and neither a commit nor an abort has begun."""
+        return self.state == "Ongoing"
 
-async def transactional_ids(cluster: Cluster) -> list[tuple[str, int, str]]:
-    """Return the name, producer id and state of every transactional id."""
+
+async def transactional_ids(
+    cluster: Cluster, producer_ids: Sequence[int] = ()
+) -> list[tuple[str, int, str]]:
+    """Return the name, producer id and state of every transactional id, or of some producers."""
     listed = []
     for broker in await cluster.brokers():
-        response = await broker.ask("list_transactions", state_filters=[], producer_id_filters=[])
+        response = await broker.ask(
+            "list_transactions", state_filters=[], producer_id_filters=list(producer_ids)
+        )
         check("transactions", response.error_code)
         listed += [
             (state.transactional_id, state.producer_id, state.transaction_state)
@@ -85,7 +92,7 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
     Raises:
         BrokerRefused: There is no such id.
     """
-    if (await describe(cluster, transactional_id)).state != _ABORTABLE:
+    if not (await describe(cluster, transactional_id)).is_ongoing:
         return False
 
     async def take_over() -> None:

@@ -138,6 +138,12 @@ class KeyedBatches:
         """See `BatchFormat`."""
         return read_header(data).record_count == 0
 
+    def is_opaque(self, data: bytes) -> bool:
+        """Whether `compact` keeps a batch because it cannot decode it."""
+        header = read_header(data)
+        plain = _plain(header, data)
+        return plain is None or not note_keys(plain, header.record_count, 0, {}, digest_of)
+
     def transaction_of(self, data: bytes) -> int:
         """See `BatchFormat`."""
         header = read_header(data)

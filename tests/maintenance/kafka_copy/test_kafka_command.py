@@ -2,13 +2,16 @@
 
 import json
 import struct
+from types import SimpleNamespace
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka import Producer
 
 from tests.support.cli.copy_process import copying
 from tidings import testing
+from tidings.cli.operations import copy_from_kafka
 from tidings.cli.operations.copy import copy
 from tidings.client.configs import Config
 from tidings.client.consumer import Fetched
@@ -17,6 +20,7 @@ from tidings.maintenance.kafka_copy.batches import placed, source_batches
 from tidings.maintenance.kafka_copy.configs import retention_defaults, topic_configs
 from tidings.protocol.batches.fetched import OldFormat
 from tidings.protocol.batches.records import NO_PRODUCER, with_header
+from tidings.testing.security import Security
 from tidings.types import TopicPartition
 
 ORDERS = TopicPartition("orders", 0)
@@ -45,6 +49,7 @@ def test_move_needs_a_confirmation_and_keeps_schema_ids(tmp_path):
         with copying(old.bootstrap_servers, tmp_path) as process:
             process.answer("maybe")
             process.wait_for("Enter yes to finish")
+            assert process.output.count("Account of the copy so far") == 2
             old.append("orders", [b"last"])
             process.answer("yes")
             assert "holds a complete copy" in process.finish()
@@ -52,6 +57,64 @@ def test_move_needs_a_confirmation_and_keeps_schema_ids(tmp_path):
             assert new.records("orders") == old.records("orders")
             assert registry(new, "schemas/ids/2") == registry(old, "schemas/ids/2")
             assert registry(new, "subjects/next/versions", {"schema": '"bytes"'})["id"] == 3
+
+
+@pytest.mark.real
+def test_incomplete_snapshot_keeps_its_status_unless_strict(tmp_path):
+    with testing.broker() as old:
+        old.create_topic("orders")
+        settings = {"bootstrap.servers": old.bootstrap_servers, "log_level": 0}
+        stuck = Producer(settings | {"transactional.id": "stuck"})
+        stuck.init_transactions(60)
+        stuck.begin_transaction()
+        stuck.produce("orders", b"undecided")
+        stuck.flush(60)
+
+        def run(name, *options):
+            places = [f"--from=kafka://{old.bootstrap_servers}", f"--to={tmp_path / name}"]
+            return CliRunner().invoke(copy, [*places, "--keep-source", *options])
+
+        assert run("normal", "--strict").exit_code == 0
+        old.append("orders", [b"paid"])
+        plain, strict = run("plain"), run("strict", "--strict", "--json")
+        stuck.abort_transaction(60)
+    assert (plain.exit_code, strict.exit_code) == (0, 3)
+    assert "partial copy, which lacks 1 acknowledged record" in plain.stdout
+    assert "complete" not in plain.output.replace(str(tmp_path), "")
+    (partition,) = json.loads(strict.stdout)["partitions"]
+    assert partition["remainder"]["transaction"]["transactional_id"] == "stuck"
+
+
+@pytest.mark.parametrize("is_interactive", [False, True])
+def test_only_a_person_is_asked_again_about_new_deletions(is_interactive, monkeypatch):
+    monkeypatch.setattr(copy_from_kafka, "is_interactive", lambda: is_interactive)
+    monkeypatch.setattr(copy_from_kafka.Confirmation, "_read_answer", lambda _: None)
+    confirmation = copy_from_kafka.Confirmation(print, print, is_given=False)
+    confirmation.ask(SimpleNamespace(deletions={("orders", None)}))
+    assert confirmation.accepts(SimpleNamespace(deletions={("orders", None)}))
+    lagging = SimpleNamespace(deletions={("orders", None), ("orders", "billing")})
+    assert confirmation.accepts(lagging) is not is_interactive
+
+
+@pytest.mark.real
+def test_renewed_token_is_read_when_the_copy_reconnects(tmp_path):
+    with testing.broker(security=Security(mechanism="OAUTHBEARER")) as old:
+        old.create_topic("orders")
+        client, file = old.client("alice"), tmp_path / "token"
+        token = client.confluent_kafka["oauth_cb"](None)[0]
+        file.write_text(token)
+        options = (
+            f"--ca-file={client.properties['ssl.truststore.location']}",
+            f"--token-file={file}",
+        )
+        with copying(old.bootstrap_servers, tmp_path / "new", *options) as process:
+            process.wait_for("has caught up")
+            file.write_text(token[:-8])
+            old.restart()
+            process.wait_for("SASL_AUTHENTICATION_FAILED")
+            file.write_text(token)
+            process.answer("yes")
+            assert "holds a complete copy" in process.finish()
 
 
 @pytest.mark.real
@@ -71,6 +134,8 @@ def test_snapshot_uses_tls_and_a_login(tmp_path):
     ("options", "message"),
     [
         ("--from old --to new --topic orders", "--topic requires --from kafka://"),
+        ("--from old --to new --strict", "--strict requires --from kafka://"),
+        ("--from old --to new --json", "--json requires --from kafka://"),
         ("--from old --to new --tls", "--tls requires --from kafka://"),
         ("--from old --to kafka://127.0.0.1:1", "MirrorMaker"),
         ("--from kafka://127.0.0.1:1/orders --to new", "--topic to select"),
@@ -115,12 +180,15 @@ def test_configs_of_other_versions_are_translated_or_listed():
         Config(name, value, name in own, is_read_only=False, default=None, is_secret=False)
         for name, value in (inherited | own).items()
     ]
-    warnings = []
-    assert topic_configs(configs, warnings.append) == {
+    stored, unknown, notes = topic_configs(tuple(configs))
+    assert stored == {
         "retention.ms": "604800000",
         "message.timestamp.after.max.ms": "9223372036854775807",
+        "retention.bytes": "-1",
+        "cleanup.policy": "",
     }
-    assert all(name in warning for name, warning in zip(own, warnings, strict=True))
+    assert unknown == ("retention.bytes", "cleanup.policy")
+    assert all(name in note for name, note in zip(own, notes, strict=True))
 
 
 @pytest.mark.parametrize(

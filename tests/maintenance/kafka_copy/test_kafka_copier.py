@@ -1,13 +1,27 @@
 """The copy from Kafka, on virtual time. `make migration` runs it against Apache Kafka."""
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
-from itertools import count
+from contextlib import suppress
+from itertools import count, product
 from random import Random
 
 import pytest
 
-from tests.support.kafka.copied_cluster import Copy, Killed, append, begin, client_of, contents, end
+from tests.support.kafka.copied_cluster import (
+    DAY_MS,
+    FETCH,
+    ORDERS,
+    PRICES,
+    Copy,
+    Killed,
+    ScriptedOperator,
+    append,
+    begin,
+    client_of,
+    contents,
+    end,
+    source,
+)
 from tests.support.kafka.single_broker import working_broker
 from tests.support.sweeps import sample
 from tests.support.virtual_time import on_virtual_time
@@ -30,20 +44,6 @@ from tidings.protocol.security.acls import (
     Permission,
     ResourceType,
 )
-from tidings.types import TopicPartition
-
-ORDERS, PRICES = TopicPartition("orders", 0), TopicPartition("prices", 0)
-COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
-FETCH = 1
-DAY_MS = 86_400_000
-
-
-@asynccontextmanager
-async def source(**settings):
-    async with working_broker(new_memory("old"), compaction_interval_ms=1000, **settings) as broker:
-        await broker.log.create_topic(ORDERS.topic, 2)
-        await broker.log.create_topic(PRICES.topic, configs=COMPACTED)
-        yield broker
 
 
 async def write_history(broker, rng):
@@ -190,6 +190,7 @@ async def test_record_that_arrives_in_the_last_round_is_copied(monkeypatch):
         await append(broker, ORDERS, {b"late": b""})
         await write(*arguments)
 
+    monkeypatch.setattr(ScriptedOperator, "needs_account", False)
     monkeypatch.setattr(metadata, "replace_groups_and_documents", write_late)
     async with source() as broker:
         await broker.log.commit_offsets("billing", {ORDERS: 0})
@@ -210,7 +211,7 @@ async def test_configs_groups_acls_and_quotas_are_copied_without_a_write_to_the_
         await move_share_group(old, "workers", {ORDERS: 1})
         await broker.log.commit_offsets("billing", {ORDERS: 1}, details={ORDERS: (7, "note")})
         slot = broker.log.state.next_slot
-        await copy.run(broker)
+        account = await copy.run(broker)
         assert broker.log.state.next_slot == slot
         async with working_broker(copy.stores, **admin) as new:
             client, topic = await client_of(new), new.log.state.topics[ORDERS.topic]
@@ -224,7 +225,7 @@ async def test_configs_groups_acls_and_quotas_are_copied_without_a_write_to_the_
             assert topic.configs["retention.ms"] == str(90 * DAY_MS)
             assert new.configs.topic_defaults["retention.ms"] == str(90 * DAY_MS)
     for warning in ("can hide topics", "passwords", "message.max.bytes=5000000"):
-        assert sum(warning in message for message in copy.messages) == 1
+        assert sum(warning in note for note in account.notes) == 1
 
 
 def topic_acl(principal, operation, permission):
@@ -334,13 +335,111 @@ async def test_retention_that_overtakes_the_copy_is_no_error():
 
 
 @on_virtual_time
+async def test_topic_that_keeps_expiring_does_not_end_the_rounds_of_others(monkeypatch):
+    copy, fetches = Copy(), count()
+    monkeypatch.setattr(records, "FETCH_BYTES_MAX", 1)
+
+    async def expire(api_key):
+        if api_key == FETCH and next(fetches) < 100:
+            await append(broker, PRICES, {b"a": b"1"})
+            await append(broker, PRICES, {b"a": b"1"})
+            await broker.log.delete_records(PRICES, broker.log.state.end_offset(PRICES) - 1)
+
+    async with source() as broker:
+        await broker.log.alter_topic(PRICES.topic, {"cleanup.policy": "delete"})
+        await append(broker, PRICES, {b"a": b"1"})
+        for _ in range(10):
+            await append(broker, ORDERS, {b"a": b"1"})
+        cluster = await client_of(broker, expire)
+        monkeypatch.setattr(cluster, "reconnect", lambda: pytest.fail("a round has failed"))
+        await copy.run(broker, cluster=cluster)
+        assert next(fetches) < 100
+        assert (await copy.contents())["orders"] == (await contents(broker))["orders"]
+
+
+@pytest.mark.parametrize("is_commit", [True, False])
+@on_virtual_time
+async def test_trim_within_a_batch_of_an_open_transaction_is_no_truncation(is_commit):
+    copy = Copy()
+    async with source() as broker:
+        transaction = await begin(broker, "shop")
+        await append(broker, ORDERS, dict.fromkeys([b"a", b"b", b"c"]), transaction=transaction)
+        await broker.log.delete_records(ORDERS, 1)
+        await copy.interrupt(broker)
+        await end(broker, transaction, is_commit=is_commit)
+        await copy.interrupt(broker)
+        await copy.run(broker)
+        assert await copy.contents() == await contents(broker)
+
+
+@on_virtual_time
+async def test_new_leader_that_missed_a_trim_in_an_open_transaction_is_no_error():
+    copy = Copy()
+    for is_trimmed in (True, False):
+        async with source() as broker:
+            await append(
+                broker, ORDERS, {b"a": b"", b"b": b""}, transaction=await begin(broker, "a")
+            )
+            if is_trimmed:
+                await broker.log.delete_records(ORDERS, 1)
+                await copy.interrupt(broker)
+            else:
+                await copy.run(broker)
+    assert (await copy.contents())["orders"] == ({0: 1, 1: 0}, {0: 1, 1: 0}, [])
+
+
+@pytest.mark.parametrize("seed", range(sample(3, sweep=40)))
+@on_virtual_time
+async def test_trims_between_any_two_requests_are_no_error(seed):
+    rng, copy, is_confirmed = Random(seed), Copy(), False
+
+    async def trim(_api_key):
+        if not is_confirmed and rng.random() < 0.2:
+            name = rng.choice([ORDERS, PRICES])
+            start, stop = broker.log.state.log_start_offset(name), broker.log.state.end_offset(name)
+            await broker.log.delete_records(name, rng.randint(start, stop))
+
+    async with source() as broker:
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(copy.run(broker, lambda: is_confirmed, before=trim))
+            for step in range(20):
+                transaction = await begin(broker, str(step))
+                for name, own in product([ORDERS, PRICES], [None, transaction]):
+                    await append(
+                        broker, name, dict.fromkeys([b"a", b"b", b"c"], b""), transaction=own
+                    )
+                await asyncio.sleep(rng.random())
+                await end(broker, transaction, is_commit=rng.random() < 0.5)
+            is_confirmed = True
+        assert (await copy.contents())["orders"] == (await contents(broker))["orders"]
+
+
+@pytest.mark.parametrize("gap", [2**31, 2**32 - 1, 2**33 + 5])
+@on_virtual_time
+async def test_gap_that_no_batch_can_absorb_has_no_empty_batches(gap):
+    copy = Copy()
+    async with source(retention_ms=-1) as broker:
+        for _ in range(2):
+            await append(broker, ORDERS, {b"a": b"1"})
+            start = broker.log.state.end_offset(ORDERS)
+            await broker.log.append_all(list(fillers(ORDERS, start, start + gap)))
+        await append(broker, ORDERS, {b"a": b"2"})
+        await copy.interrupt(broker)
+        await copy.run(broker)
+        assert await copy.contents() == await contents(broker)
+    async with working_broker(copy.stores) as new:
+        stored = await new.log.fetch(ORDERS, 0, 10**6)
+        assert [batch.base_offset for batch in stored] == [0, gap + 1, 2 * gap + 2]
+
+
+@on_virtual_time
 async def test_expired_records_are_copied_with_a_warning():
     copy = Copy()
     async with source(retention_ms=1) as broker:
         await append(broker, ORDERS, {b"a": b"1"})
         await asyncio.sleep(1)
-        await copy.run(broker, lambda: True)
-    assert any("orders are beyond their retention" in message for message in copy.messages)
+        account = await copy.run(broker, lambda: True)
+    assert any("orders are beyond their retention" in line for line in account.lines())
     async with open_log(copy, broker.clock, Random(9)) as log:
         assert log.state.log_start_offset(ORDERS) == 0
 

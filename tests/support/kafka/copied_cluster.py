@@ -1,5 +1,6 @@
 """A copy from a broker in memory, which stands in for Kafka, to stores in memory."""
 
+from contextlib import asynccontextmanager
 from itertools import count
 from random import Random
 
@@ -27,6 +28,20 @@ from tidings.maintenance.kafka_copy.source import KafkaSource
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.topics.transactions.markers import marker
+from tidings.types import TopicPartition
+
+ORDERS, PRICES = TopicPartition("orders", 0), TopicPartition("prices", 0)
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+FETCH = 1
+DAY_MS = 86_400_000
+
+
+@asynccontextmanager
+async def source(**settings):
+    async with working_broker(new_memory("old"), compaction_interval_ms=1000, **settings) as broker:
+        await broker.log.create_topic(ORDERS.topic, 2)
+        await broker.log.create_topic(PRICES.topic, configs=COMPACTED)
+        yield broker
 
 
 class Killed(Exception):
@@ -57,6 +72,24 @@ async def client_of(broker, before=None):
     return cluster
 
 
+class ScriptedOperator:
+    """Confirms when a function says so, and keeps the accounts that it is shown."""
+
+    def __init__(self, is_confirmed):
+        self.has_confirmed = is_confirmed
+        self.accounts = []
+
+    @property
+    def needs_account(self):
+        return not self.accounts
+
+    def ask(self, account):
+        self.accounts.append(account)
+
+    def accepts(self, _account):
+        return True
+
+
 class Copy:
     """The destination of a copy."""
 
@@ -73,12 +106,15 @@ class Copy:
     async def release(self):
         self.is_released = True
 
-    async def run(self, broker, is_confirmed=None, *, before=None, **selection):
+    async def run(self, broker, is_confirmed=None, *, before=None, cluster=None, **selection):
+        """Return the final account. `cluster` replaces the direct client of `broker`."""
         report = self.messages.append
-        source = KafkaSource(await client_of(broker, before), "old", Selection(**selection), report)
+        cluster = cluster or await client_of(broker, before)
+        source = KafkaSource(cluster, "kafka://old", Selection(**selection))
+        self.operator = is_confirmed and ScriptedOperator(is_confirmed)
         copier = KafkaCopier(source, self, broker.clock, Random(next(self._seeds)), report)
         try:
-            await copier.run(is_confirmed)
+            return await copier.run(self.operator)
         except ExceptionGroup as group:
             while isinstance(group, ExceptionGroup):
                 group = group.exceptions[0]
@@ -112,9 +148,9 @@ async def contents(broker, *, committed=True):
     return result
 
 
-async def append(broker, name, pairs, *, codec=Compression.NONE, transaction=None):
+async def append(broker, name, pairs, *, codec=Compression.NONE, transaction=None, age_ms=0):
     """Append one batch of keys and values."""
-    now_ms = broker.clock.now_ms()
+    now_ms = broker.clock.now_ms() - age_ms
     records = [RecordFields(now_ms, key, value, (("trace", key),)) for key, value in pairs.items()]
     if transaction is None:
         data, stamp = encode_batch(records, codec), None

@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 
@@ -21,7 +22,7 @@ from tidings.cli.operations.copy_from_kafka import (
     open_kafka,
 )
 from tidings.cli.option_list import CommandBySection
-from tidings.cli.output import say, show_progress
+from tidings.cli.output import say, say_json, show_progress
 from tidings.cli.security_options import connection_options
 from tidings.cli.settings.values import EnvironmentOption
 from tidings.client.errors import BrokerRefused
@@ -38,6 +39,7 @@ from tidings.maintenance.copy.copier import Copier
 from tidings.maintenance.copy.folders import open_folder_destination, open_folder_source
 from tidings.maintenance.copy.shared import open_shared_destination, open_shared_source
 from tidings.maintenance.copy.stores import CopySource, Destination
+from tidings.maintenance.kafka_copy.account import Account
 from tidings.maintenance.kafka_copy.copier import KafkaCopier
 from tidings.protocol.batches.fetched import OldFormat
 
@@ -50,6 +52,9 @@ REFRESH_INTERVAL_S = 0.2
 """How often the progress line on a terminal is updated."""
 
 MEGABYTE = 1_000_000
+
+INCOMPLETE = 3
+"""The exit status of an incomplete copy with `--strict`."""
 
 
 @click.command(cls=CommandBySection)
@@ -114,6 +119,17 @@ MEGABYTE = 1_000_000
     metavar="PATTERN",
     help="Do not copy these topics from Kafka, and drop them from an interrupted copy. Repeatable.",
 )
+@click.option(
+    "--strict",
+    is_flag=True,
+    help="Exit with status 3 if a copy from Kafka lacks acknowledged records or a group's offsets.",
+)
+@click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    help="Print each account of a copy from Kafka as one line of JSON, with all partitions.",
+)
 @connection_options
 def copy(
     *,
@@ -125,6 +141,8 @@ def copy(
     yes: bool,
     topics: tuple[str, ...],
     excluded: tuple[str, ...],
+    strict: bool,
+    as_json: bool,
 ) -> None:
     """Back up, restore or move data while clients keep running.
 
@@ -137,7 +155,8 @@ def copy(
 
     A Kafka cluster is only read, with the TLS and login options below. The copy keeps all offsets,
     and follows the source until you have stopped its clients and confirm. With --yes, it ends once
-    the source has been quiet for two seconds.
+    the source has been quiet for two seconds. Before it asks and at its end, it prints an account
+    of what was left out, and of what the first start will delete.
 
     Pass URLs with passwords in environment variables, which process listings do not show.
     """
@@ -147,8 +166,9 @@ def copy(
                 raise click.UsageError("--from is a Kafka cluster. Omit --from-blobs.")
             new = _place("--to", destination, destination_blobs)
             kafka = kafka_location(without_quotes(source), topics, excluded)
-            confirmation = None if keep_source else Confirmation(_report, is_given=yes)
-            work = _copy_kafka(kafka, new, confirmation)
+            show = partial(_show_account, as_json=as_json)
+            confirmation = None if keep_source else Confirmation(_report, show, is_given=yes)
+            work = _copy_kafka(kafka, new, confirmation, as_json=as_json)
         else:
             _refuse_kafka_options()
             old = _place("--from", source, source_blobs)
@@ -158,7 +178,7 @@ def copy(
                 _confirm_move(old, new)
             work = _copy(old, new, keeps_source=keep_source)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
-            runner.run(_without_groups(work))
+            is_complete = runner.run(_without_groups(work))
     except (BrokerRefused, OldFormat) as error:
         raise click.ClickException(explained(error)) from error
     except InvalidRequest as error:
@@ -168,6 +188,8 @@ def copy(
     except KeyboardInterrupt:
         say("Interrupted. Run the same command again to resume.", err=True)
         sys.exit(INTERRUPTED)
+    if strict and not is_complete:
+        sys.exit(INCOMPLETE)
 
 
 def _is_kafka(place: str) -> bool:
@@ -178,7 +200,9 @@ def _refuse_kafka_options() -> None:
     context = click.get_current_context()
     for option in context.command.params:
         # The connection options keep their values in the context.
-        is_for_kafka = option.name in ("topics", "excluded") or not option.expose_value
+        is_for_kafka = (
+            option.name in ("topics", "excluded", "strict", "as_json") or not option.expose_value
+        )
         source = context.get_parameter_source(str(option.name))
         if is_for_kafka and source is click.core.ParameterSource.COMMANDLINE:
             raise InvalidRequest(f"{option.opts[0]} requires --from {SCHEME}HOST:PORT.")
@@ -236,7 +260,7 @@ def _check_not_nested(source: StoreLocation, destination: StoreLocation) -> None
         raise InvalidRequest(f"--to must not be inside the source, {source}.")
 
 
-async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_source: bool) -> None:
+async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_source: bool) -> bool:
     async with AsyncExitStack() as stack:
         old = await stack.enter_async_context(_open_source(source))
         new = await stack.enter_async_context(_open_destination(destination, old.identity))
@@ -250,12 +274,18 @@ async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_sour
             say(f"{new.place} holds a complete copy.")
         else:
             say(f"All data has moved to {new.place}. Brokers can now start there.")
+    return True
 
 
 async def _copy_kafka(
-    source: KafkaLocation, destination: StoreLocation, confirmation: Confirmation | None
-) -> None:
-    async with open_kafka(source, _report) as old, _open_destination(destination, None) as new:
+    source: KafkaLocation,
+    destination: StoreLocation,
+    confirmation: Confirmation | None,
+    *,
+    as_json: bool,
+) -> bool:
+    """Run a copy from Kafka, and return whether it is complete."""
+    async with open_kafka(source) as old, _open_destination(destination, None) as new:
         copier = KafkaCopier(old, new, SystemClock(), SystemRandom(), _report)
 
         def describe() -> str:
@@ -264,16 +294,28 @@ async def _copy_kafka(
 
         async with asyncio.TaskGroup() as tasks:
             progress = tasks.create_task(_show_progress(describe))
-            await copier.run(confirmation)
+            account = await copier.run(confirmation)
             progress.cancel()
-        _report(f"Copied and compared {_kafka_progress(copier)}.")
-        say(f"{new.place} holds a complete copy. Brokers can now start there.")
+        _show_account(account, as_json=as_json)
+        _report(f"Copied and compared {_kafka_progress(copier, has_share=account.is_complete)}.")
+        result = "a complete copy"
+        if not account.is_complete:
+            result = f"a partial copy, which lacks {account.describe_losses()}"
+        say(f"{new.place} holds {result}. Brokers can now start there.", err=as_json)
+    return account.is_complete
 
 
-async def _without_groups(work: Coroutine[None, None, None]) -> None:
+def _show_account(account: Account, *, as_json: bool) -> None:
+    for line in account.lines():
+        _report(line)
+    if as_json:
+        say_json(account)
+
+
+async def _without_groups(work: Coroutine[None, None, bool]) -> bool:
     """Run a coroutine; unwrap the first error of an exception group."""
     try:
-        await work
+        return await work
     except BaseExceptionGroup as group:
         first: BaseException = group
         while isinstance(first, BaseExceptionGroup):
@@ -319,9 +361,9 @@ async def _show_progress(describe: Callable[[], str]) -> None:
             say(text, err=True)
 
 
-def _kafka_progress(copier: KafkaCopier) -> str:
+def _kafka_progress(copier: KafkaCopier, *, has_share: bool = True) -> str:
     topics, groups, size_bytes, copied, total = copier.progress
-    share = f", {100 * copied // total} %" if total else ""
+    share = f", {100 * copied // total} %" if total and has_share else ""
     return f"{size_bytes / MEGABYTE:,.0f} MB of {topics:,} topics with {groups:,} groups{share}"
 
 

@@ -8,12 +8,14 @@ from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
+from tidings.cli.confirmation import is_interactive
 from tidings.cli.security_options import PASSWORD_VARIABLE, security_settings
 from tidings.client.cluster import join
 from tidings.client.errors import BrokerRefused
 from tidings.client.security import ClientSecurity
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import Address, read_addresses
+from tidings.maintenance.kafka_copy.account import Account
 from tidings.maintenance.kafka_copy.snapshot import Selection
 from tidings.maintenance.kafka_copy.source import KafkaSource
 from tidings.protocol.batches.fetched import OldFormat
@@ -49,12 +51,10 @@ def _patterns(values: Sequence[str]) -> list[str]:
 
 
 @asynccontextmanager
-async def open_kafka(
-    location: KafkaLocation, report: Callable[[str], None]
-) -> AsyncIterator[KafkaSource]:
+async def open_kafka(location: KafkaLocation) -> AsyncIterator[KafkaSource]:
     """Connect to the source, and check that it has the selected topics."""
     async with join(*location.addresses, security=location.security) as cluster:
-        source = KafkaSource(cluster, location.url, location.selection, report)
+        source = KafkaSource(cluster, location.url, location.selection)
         await source.identify()
         yield source
 
@@ -69,39 +69,68 @@ def explained(error: BrokerRefused | OldFormat) -> str:
 
 
 class Confirmation:
-    """Asks whether the clients are stopped, while the copy continues."""
+    """The `Operator` on standard input. The copy continues while it waits for an answer."""
 
-    def __init__(self, report: Callable[[str], None], *, is_given: bool) -> None:
+    def __init__(
+        self, report: Callable[[str], None], show: Callable[[Account], None], *, is_given: bool
+    ) -> None:
         self._report = report
+        self._show = show
         self._is_given = is_given
-        self._has_asked = False
+        self._has_announced = False
+        self._shown: Account | None = None
+        self._is_undecided = not is_given
         self.is_waiting = False
         """Whether the user may be typing."""
 
-    def __call__(self) -> bool:
-        """Return whether the user has confirmed. Raises `TidingsError` if the input has ended."""
-        if not self._has_asked:
-            self._has_asked = True
-            # Scripts may wait for the first sentence, so keep its wording.
-            action = "The copy ends when they are quiet" if self._is_given else "Then enter yes"
-            self._report(f"The copy has caught up. Stop the source's clients. {action}.")
-            if not self._is_given:
-                self.is_waiting = True
-                threading.Thread(target=self._read_answers, daemon=True).start()
-        if not self.is_waiting and not self._is_given:
+    @property
+    def needs_account(self) -> bool:
+        """See `Operator`. An answer other than yes or no asks for a new account."""
+        return not self.is_waiting and self._is_undecided
+
+    def ask(self, account: Account) -> None:
+        """See `Operator`."""
+        self._show(account)
+        if self._has_announced:
+            self._report("Enter yes to finish the copy, or no to interrupt it.")
+        else:
+            self._announce("Then enter yes")
+        self._shown, self._is_given = account, False
+        self._is_undecided, self.is_waiting = False, True
+        threading.Thread(target=self._read_answer, daemon=True).start()
+
+    def has_confirmed(self) -> bool:
+        """See `Operator`. Raises `TidingsError` if the answer is no, or the input has ended."""
+        if self._is_given and not self._has_announced:
+            self._announce("The copy ends when they are quiet")
+        if not (self.is_waiting or self._is_given or self._is_undecided):
             raise TidingsError(
                 "The copy is unfinished, because it was not confirmed. Stop the source's clients, "
                 "and run the same command with --yes. For a snapshot, use --keep-source."
             )
         return self._is_given
 
-    def _read_answers(self) -> None:
+    def accepts(self, account: Account) -> bool:
+        """See `Operator`. Only a person is asked again, because a script answers once."""
+        if (
+            self._shown is None
+            or not is_interactive()
+            or account.deletions <= self._shown.deletions
+        ):
+            return True
+        self._report("The first start would now delete records that the last account did not list.")
+        return False
+
+    def _announce(self, action: str) -> None:
+        self._has_announced = True
+        # Scripts may wait for the first sentence, so keep its wording.
+        self._report(f"The copy has caught up. Stop the source's clients. {action}.")
+
+    def _read_answer(self) -> None:
         # Not `sys.stdin`, whose lock a daemon thread would still hold when Python exits.
         with suppress(OSError):
-            while answer := os.read(0, ANSWER_BYTES_MAX).lower():
-                words = answer.split()
-                if words and words[0] in (b"y", b"yes", b"n", b"no"):
-                    self._is_given = words[0].startswith(b"y")
-                    break
-                self._report("Enter yes to finish the copy, or no to interrupt it.")
+            if answer := os.read(0, ANSWER_BYTES_MAX).lower():
+                first_word = next(iter(answer.split()), b"")
+                self._is_given = first_word in (b"y", b"yes")
+                self._is_undecided = first_word not in (b"y", b"yes", b"n", b"no")
         self.is_waiting = False

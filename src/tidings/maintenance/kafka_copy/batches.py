@@ -5,7 +5,7 @@ a gap is stored as if it began there and compaction had removed its first record
 such batches too, so every client reads them. All other batches are stored as they are.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from tidings.client.consumer import Fetched
 from tidings.core.limits import RECORD_COUNT_MAX
 from tidings.engine.log import NewBatch
 from tidings.errors import Corrupt, InvalidRequest
-from tidings.maintenance.kafka_copy.snapshot import describe
+from tidings.maintenance.kafka_copy.snapshot import Diverged, describe
 from tidings.protocol.batches.fetched import batches_of, naming_partition
 from tidings.protocol.batches.gaps import empty_batch, rebased
 from tidings.protocol.batches.record_batch import (
@@ -50,15 +50,34 @@ def source_batches(name: TopicPartition, fetched: Fetched) -> Iterator[SourceBat
             yield SourceBatch(header, b"".join(stamped(data, Offset(0))), end, base in aborted)
 
 
+def without(batch: SourceBatch, offsets: Collection[int]) -> SourceBatch:
+    """Return a batch without the records at some offsets. It must be decodable if it has any."""
+    base = batch.header.base_offset
+    deltas = [offset - base for offset in offsets if base <= offset < batch.end_offset]
+    if not deltas:
+        return batch
+    data = rebased(batch.data, 0, deltas)
+    header = batch.header._replace(record_count=read_header(data).record_count)
+    return batch._replace(header=header, data=data)
+
+
 def placed(name: TopicPartition, batch: SourceBatch, end_offset: int) -> Iterator[NewBatch]:
-    """Yield the appends that give a batch its offsets in a partition that ends at `end_offset`."""
+    """Yield the appends that give a batch its offsets in a partition that ends at `end_offset`.
+
+    If the partition ends within the batch, the records before its end are left out.
+
+    Raises:
+        Diverged: The partition ends within a batch that cannot be decoded.
+    """
     header, data, base = batch.header, batch.data, batch.header.base_offset
-    if end_offset < base and batch.end_offset - end_offset <= RECORD_COUNT_MAX:
+    if end_offset != base and batch.end_offset - end_offset <= RECORD_COUNT_MAX:
         # Records that cannot be decoded stay as they are.
         with suppress(InvalidRequest):
             moved = rebased(data, base - end_offset)
-            if records_by_offset(moved, end_offset) == records_by_offset(data, base):
+            if records_by_offset(moved, end_offset) == records_by_offset(data, base, end_offset):
                 data, base = moved, end_offset
+    if base < end_offset:
+        raise Diverged(name.topic, f"{describe(name)} starts within a batch that cannot be decoded")
     yield from fillers(name, end_offset, base)
     time_ms = max(header.max_timestamp_ms, -1)
     yield NewBatch(name, data, batch.end_offset - base, None, time_ms, expected_offset=base)
@@ -72,6 +91,7 @@ def fillers(name: TopicPartition, from_offset: int, to_offset: int) -> Iterator[
         yield NewBatch(name, empty_batch(count), count, max_timestamp_ms=0, expected_offset=base)
 
 
-def records_by_offset(data: bytes, base_offset: int) -> dict[int, RecordFields]:
-    """Decode a batch. Raises `InvalidRequest` if it is malformed or too large."""
-    return {base_offset + delta: fields for delta, fields in decode_batch(data)}
+def records_by_offset(data: bytes, base_offset: int, start: int = 0) -> dict[int, RecordFields]:
+    """Decode a batch from `start` on. Raises `InvalidRequest` if it is malformed or too large."""
+    records = ((base_offset + delta, fields) for delta, fields in decode_batch(data))
+    return {offset: fields for offset, fields in records if offset >= start}

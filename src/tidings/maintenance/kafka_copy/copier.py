@@ -10,9 +10,11 @@ docs/decisions/0101-copying-from-kafka.md gives the reasons.
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
+from itertools import islice
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, Protocol, TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -34,11 +36,12 @@ from tidings.maintenance.copy.claim import (
 )
 from tidings.maintenance.copy.stores import Destination, set_cell, with_retries
 from tidings.maintenance.kafka_copy import metadata
+from tidings.maintenance.kafka_copy.account import Account
+from tidings.maintenance.kafka_copy.accountant import Accountant
 from tidings.maintenance.kafka_copy.configs import retention_defaults
 from tidings.maintenance.kafka_copy.destination_log import open_log
-from tidings.maintenance.kafka_copy.leftovers import listed, warn_of_expired, warn_of_leftovers
 from tidings.maintenance.kafka_copy.records import RecordCopier
-from tidings.maintenance.kafka_copy.snapshot import Snapshot
+from tidings.maintenance.kafka_copy.snapshot import LISTED_NAMES_MAX, Snapshot, describe, listed
 from tidings.maintenance.kafka_copy.source import KafkaSource
 from tidings.maintenance.kafka_copy.tombstones import check_tombstones
 from tidings.ports import AccessDenied, Clock
@@ -77,6 +80,23 @@ class Progress(NamedTuple):
     total_offsets: int = 0
 
 
+class Operator(Protocol):
+    """Decides when a move ends. No method is called before the copy has caught up."""
+
+    @property
+    def needs_account(self) -> bool:
+        """Whether `ask` is due."""
+
+    def ask(self, account: Account) -> None:
+        """Show an account and ask for confirmation, without waiting for the answer."""
+
+    def has_confirmed(self) -> bool:
+        """Return whether the clients are stopped."""
+
+    def accepts(self, account: Account) -> bool:
+        """Return whether the move may end with this account. If not, `ask` is called with it."""
+
+
 class _Round(NamedTuple):
     snapshot: Snapshot
     started_s: float
@@ -91,6 +111,9 @@ _CopyRound = Callable[[], Awaitable[_Round]]
 
 class KafkaCopier:
     """Runs one copy from Kafka, either from scratch or by resuming an interrupted one."""
+
+    _accountant: Accountant
+    """Set by `_begin`."""
 
     def __init__(
         self,
@@ -126,12 +149,10 @@ class KafkaCopier:
             sum(source.stable - source.start for _, source in partitions),
         )
 
-    async def run(self, is_confirmed: Callable[[], bool] | None) -> None:
+    async def run(self, operator: Operator | None) -> Account:
         """Copy the source, compare the result, and release the destination to brokers.
 
-        Args:
-            is_confirmed: Returns whether the operator has stopped the clients. It is first called
-                once the copy has caught up. With None, the copy ends at a snapshot.
+        Without an `operator`, the copy ends at a snapshot.
 
         Raises:
             InvalidRequest: The destination holds other data.
@@ -141,24 +162,35 @@ class KafkaCopier:
         """
         await self._begin()
         await self._with_retries(self._prepare)
-        is_complete = False
-        while not is_complete:
+        while True:
             async with open_log(self._destination, self._clock, self._rng) as log:
-                records = RecordCopier(self._source, log, self._claim.check)
+                groups = self._source.groups
+                groups.seen = metadata.stored_groups(log) | groups.seen
+                records = self._record_copier(log)
                 # An interrupted run may have read past a missing tombstone.
                 records.thinned.update(log.state.partitions)
                 copy_round = partial(self._with_retries, partial(self._copy_round, log, records))
-                if is_confirmed is None:
-                    snapshot = await self._copy_snapshot(log, copy_round)
+                if operator is None:
+                    snapshot = await self._copy_snapshot(copy_round)
                 else:
-                    snapshot = await self._follow(log, copy_round, is_confirmed)
+                    snapshot = await self._follow(log, copy_round, operator)
                 await self._with_retries(partial(self._complete, log, records, snapshot))
             async with open_log(self._destination, self._clock, self._rng) as log:
-                current = await self._with_retries(partial(self._compare, log, snapshot))
-            is_complete = is_confirmed is None or not any(current.activity_since(snapshot))
+                metadata.compare(log, snapshot)
+                review = partial(self._review, log, snapshot, is_final=True)
+                current, account = await self._with_retries(review)
+            if operator is None:
+                break
+            if any(current.activity_since(snapshot)):
+                await self._report_activity(current, snapshot)
+            elif operator.accepts(account):
+                break
+            else:
+                operator.ask(msgspec.structs.replace(account, is_final=False))
         await with_retries(self._claim.check)
         await self._destination.release()
         await self._claim.release()
+        return account
 
     async def _begin(self) -> None:
         """Claim the destination, which must be empty or hold a copy of the same cluster."""
@@ -182,15 +214,17 @@ class KafkaCopier:
                 f"{mark.place}: finish that copy, or choose an empty destination"
             )
         await self._claim.take(cell, msgspec.structs.replace(mark, run=random_id(self._rng)))
+        self._accountant = Accountant(source, self._clock, cluster_id)
         self._report(f"Copying {source.place} to {destination.place}.")
 
     async def _prepare(self) -> None:
-        """Store the source's retention defaults, and list what the copy will lack."""
-        source = self._source
-        configs = await source.broker_configs()
-        retention = StoredRetention(retention_defaults(configs))
+        """Store the source's retention defaults."""
+        await self._accountant.read_settings()
+        retention = StoredRetention(retention_defaults(self._accountant.broker_configs))
         await set_cell(self._destination.order, RETENTION_CELL, encode_retention(retention))
-        await warn_of_leftovers(source, await source.snapshot(), configs)
+
+    def _record_copier(self, log: Log) -> RecordCopier:
+        return RecordCopier(self._source, log, self._accountant, self._claim.check)
 
     # Rounds -------------------------------------------------------------------------------------
 
@@ -200,6 +234,9 @@ class KafkaCopier:
         self._latest, read_s = (log, snapshot), self._now_s()
         await self._claim.check()
         await metadata.create_topics(log, snapshot, source.selection)
+        groups = source.groups
+        relevant = [*groups.running, *snapshot.groups, *snapshot.share_groups]
+        await metadata.remember_groups(log, {g: groups.seen[g] for g in relevant}, started_ms)
         await records.copy(snapshot)
         behind_ms = self._clock.now_ms() - self._claim.mark.caught_up_ms
         compacted = []
@@ -208,18 +245,18 @@ class KafkaCopier:
             if lifetime_ms < math.inf:
                 compacted.append(name.topic)
             if behind_ms >= lifetime_ms:
-                await check_tombstones(source, log, name)
+                await check_tombstones(source, log, name, snapshot.partitions[name].leader)
         await self._claim.update(caught_up_ms=started_ms)
         await metadata.update_configs(log, snapshot)
+        await self._accountant.inspect(log)
         records.thinned.clear()
         return _Round(snapshot, started_s, read_s, compacted)
 
-    async def _copy_snapshot(self, log: Log, copy_round: _CopyRound) -> Snapshot:
+    async def _copy_snapshot(self, copy_round: _CopyRound) -> Snapshot:
         """Copy up to a snapshot that has a record for each of its keys."""
         latest = await copy_round()
         for _ in range(SNAPSHOT_ROUNDS_MAX):
             if not latest.compacted:
-                await warn_of_expired(self._source, log, self._clock.now_ms())
                 return latest.snapshot
             # Compaction may have dropped a record for a newer one beyond the snapshot.
             latest = await copy_round()
@@ -228,44 +265,56 @@ class KafkaCopier:
             "copied. Raise min.compaction.lag.ms, and run the same command again"
         )
 
-    async def _follow(
-        self, log: Log, copy_round: _CopyRound, is_confirmed: Callable[[], bool]
-    ) -> Snapshot:
+    async def _follow(self, log: Log, copy_round: _CopyRound, operator: Operator) -> Snapshot:
         """Copy until the operator has confirmed, and the source has stood still."""
         previous = await copy_round()
         previous_s, changed_s, has_caught_up = math.inf, previous.read_s, False
-        await warn_of_expired(self._source, log, self._clock.now_ms())
         while True:
             latest = await copy_round()
             duration_s = self._now_s() - latest.started_s
             has_caught_up |= not SHORT_ROUND_S < duration_s < previous_s
-            may_end = has_caught_up and is_confirmed()
-            if activity := next(latest.snapshot.activity_since(previous.snapshot), None):
+            if has_caught_up and operator.needs_account:
+                operator.ask(
+                    await self._with_retries(
+                        partial(self._rehearse, log, latest.snapshot, duration_s)
+                    )
+                )
+            may_end = has_caught_up and operator.has_confirmed()
+            if any(latest.snapshot.activity_since(previous.snapshot)):
                 changed_s = latest.read_s
                 if may_end:
-                    self._report_wait(activity)
+                    await self._report_activity(latest.snapshot, previous.snapshot)
             elif may_end and latest.started_s - changed_s >= QUIET_S:
-                if groups := latest.snapshot.active_groups:
-                    self._source.warn(
-                        f"The source still lists members of {listed(groups)}. Offsets that they "
-                        "commit from now on are not copied."
-                    )
                 return latest.snapshot
             previous, previous_s = latest, duration_s
             await asyncio.sleep(max(PAUSE_S - duration_s, 0))
+
+    async def _rehearse(self, log: Log, snapshot: Snapshot, round_s: float) -> Account:
+        """Return the account so far. To estimate the pause, this runs the steps that end a move."""
+        started_s = self._now_s()
+        await metadata.replace_groups_and_documents(log, snapshot, self._clock.now_ms())
+        _, account = await self._review(log, snapshot, is_final=False)
+        # The round in progress, the one that finds the last records, and the one after the quiet.
+        pause_s = 3 * max(round_s, PAUSE_S) + QUIET_S + self._now_s() - started_s
+        return msgspec.structs.replace(account, estimated_pause_s=math.ceil(pause_s))
 
     async def _complete(self, log: Log, records: RecordCopier, snapshot: Snapshot) -> None:
         await records.extend({name: source.stable for name, source in snapshot.partitions.items()})
         await metadata.replace_groups_and_documents(log, snapshot, self._clock.now_ms())
 
-    async def _compare(self, log: Log, snapshot: Snapshot) -> Snapshot:
-        """Compare the log with the snapshot and the source's records; return the current state."""
-        source = self._source
-        metadata.compare(log, snapshot)
-        current = await source.snapshot()
-        metadata.check_topics(log, current, source.selection)
-        await RecordCopier(source, log, self._claim.check).compare_tails(current)
-        return current
+    async def _review(
+        self, log: Log, snapshot: Snapshot, *, is_final: bool
+    ) -> tuple[Snapshot, Account]:
+        """Compare the log with the source's records; return the source's state and the account."""
+        current = await self._source.snapshot()
+        metadata.check_topics(log, current, self._source.selection)
+        await self._record_copier(log).compare_tails(current)
+        partitions = {
+            name: partition._replace(leader=current.partitions[name].leader)
+            for name, partition in snapshot.partitions.items()
+        }
+        copied = snapshot._replace(partitions=partitions)
+        return current, await self._accountant.account(log, copied, is_final=is_final)
 
     # Waiting ------------------------------------------------------------------------------------
 
@@ -280,7 +329,7 @@ class KafkaCopier:
             except (AccessDenied, OldFormat):
                 raise
             except (BrokerRefused, Unavailable, Indeterminate, Conflict) as error:
-                if isinstance(error, BrokerRefused) and not _is_temporary(error.code):
+                if isinstance(error, BrokerRefused) and not self._is_temporary(error.code):
                     raise
                 if size_bytes != self.progress.size_bytes:
                     deadline_s, size_bytes = self._now_s() + FAILURE_S_MAX, self.progress.size_bytes
@@ -290,15 +339,33 @@ class KafkaCopier:
                     self._report_wait(str(error))
             await asyncio.sleep(PAUSE_S)
 
+    def _is_temporary(self, code: ErrorCode) -> bool:
+        login = self._source.cluster.security.login
+        # The token in the file may be renewed a little after it has expired.
+        is_renewed = login is not None and login.token_file is not None
+        return code.retriable or (is_renewed and code is ErrorCode.sasl_authentication_failed)
+
+    async def _report_activity(self, snapshot: Snapshot, earlier: Snapshot) -> None:
+        """Say why the move does not end, and which transactions hold it up."""
+        if self._now_s() < self._report_at_s:
+            return
+        self._report_wait(next(snapshot.activity_since(earlier)))
+        stuck = {
+            name: partition
+            for name, partition in snapshot.partitions.items()
+            if name in earlier.partitions and partition.stable == earlier.partitions[name].stable
+        }
+        # If this fails, so does the next round, which is repeated.
+        with suppress(BrokerRefused, Unavailable):
+            remainders = await self._accountant.remainders(snapshot._replace(partitions=stuck))
+            for name, remainder in islice(remainders.items(), LISTED_NAMES_MAX):
+                if remainder.transaction:
+                    self._report(f"  In {describe(name)}: {remainder.transaction.describe()}")
+
     def _report_wait(self, reason: str) -> None:
         if self._now_s() >= self._report_at_s:
             self._report_at_s = self._now_s() + REPORT_INTERVAL_S
             self._report(f"Waiting: {reason}.")
-
-
-def _is_temporary(code: ErrorCode) -> bool:
-    # The next snapshot shows whether retention or a truncation has put an offset out of range.
-    return code.retriable or code is ErrorCode.offset_out_of_range
 
 
 def _tombstone_lifetime_ms(log: Log, snapshot: Snapshot, name: TopicPartition) -> float:

@@ -1,11 +1,13 @@
 """Writes the topics, groups, ACLs and quotas of a snapshot to a log, and compares them."""
 
+from collections.abc import Mapping
+
 from msgspec.structs import replace
 
 from tidings.core.groups import NO_LEADER_EPOCH
 from tidings.core.levels import SHARED_LEVEL
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
-from tidings.core.membership.document import ShareGroupDocument, encode_group
+from tidings.core.membership.document import ShareGroupDocument, decode_group, encode_group
 from tidings.core.sharing import SharePartitionDocument, encode_share_partition
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, InvalidRequest
@@ -34,7 +36,7 @@ async def create_topics(log: Log, snapshot: Snapshot, selection: Selection) -> N
     check_topics(log, snapshot, selection)
 
     async def create(name: str) -> None:
-        topic_id, count, configs = snapshot.topics[name]
+        topic_id, count, configs, _ = snapshot.topics[name]
         if count > TOPIC_PARTITIONS_MAX:
             raise InvalidRequest(
                 f"{name} has over {TOPIC_PARTITIONS_MAX} partitions. Add --exclude-topic {name}."
@@ -71,27 +73,54 @@ async def update_configs(log: Log, snapshot: Snapshot) -> None:
     await concurrently(snapshot.topics, update)
 
 
+def stored_groups(log: Log) -> dict[str, bool]:
+    """Return whether it is a share group, for each group that an interrupted copy has seen."""
+    return {
+        name: isinstance(decode_group(group.document), ShareGroupDocument)
+        for name, group in log.state.groups.items()
+    }
+
+
+async def remember_groups(log: Log, groups: Mapping[str, bool], now_ms: int) -> None:
+    """Store the names of new groups for `stored_groups`, in case the source stops listing them."""
+    new = [group for group in groups if group not in log.state.groups]
+    await concurrently(new, lambda group: _save_group(log, group, now_ms, is_share=groups[group]))
+
+
 async def replace_groups_and_documents(log: Log, snapshot: Snapshot, now_ms: int) -> None:
     """Write the groups, without members, and the ACLs and quotas. Offset retention starts anew."""
+    groups = snapshot.groups | snapshot.share_groups
 
     async def write_group(group: str) -> None:
-        commits = _stable(snapshot, snapshot.groups[group])
+        commits = _stable(snapshot, snapshot.groups.get(group, {}))
         # A consumer with one of the source's epochs would wait for our metadata to reach it.
         details = {name: (NO_LEADER_EPOCH, metadata) for name, (_, metadata) in commits.items()}
-        await log.save_group(group, 1, encode_group(replace(NO_DOCUMENT, saved_ms=now_ms)))
+        await _save_group(log, group, now_ms, is_share=group in snapshot.share_groups)
+        stale = [name for name in log.state.groups[group].committed if name not in commits]
+        for part in await in_parts(stale):
+            await log.delete_offsets(group, part)
         for part in await in_parts(commits, details):
             offsets = {name: commits[name][0] for name in part}
-            await log.commit_offsets(group, offsets, details=details)
+            await log.commit_offsets(group, offsets, may_move_back=True, details=details)
 
-    async def write_share_group(group: str) -> None:
+    await concurrently(
+        [group for group in log.state.groups if group not in groups], log.delete_group
+    )
+    await concurrently(groups, write_group)
+    stored = {name: document.content for name, document in log.state.shared.by_name.items()}
+    documents = dict.fromkeys(stored) | _documents(log, snapshot)
+    changed = [name for name in documents if documents[name] != stored.get(name)]
+    await concurrently(changed, lambda name: log.save_documents({name: documents[name]}))
+
+
+async def _save_group(log: Log, group: str, now_ms: int, *, is_share: bool) -> None:
+    stored = log.state.groups.get(group)
+    version = stored.version + 1 if stored else 1
+    if is_share:
         document = encode_group(ShareGroupDocument(0, 0, {}, [], now_ms))
-        await log.save_group(group, 1, document, level=SHARED_LEVEL)
-
-    await concurrently(log.state.groups, log.delete_group)
-    await concurrently(snapshot.groups, write_group)
-    await concurrently(snapshot.share_groups, write_share_group)
-    documents = dict.fromkeys(log.state.shared.by_name) | _documents(log, snapshot)
-    await concurrently(documents, lambda name: log.save_documents({name: documents[name]}))
+        await log.save_group(group, version, document, level=SHARED_LEVEL)
+    else:
+        await log.save_group(group, version, encode_group(replace(NO_DOCUMENT, saved_ms=now_ms)))
 
 
 def compare(log: Log, snapshot: Snapshot) -> None:
@@ -103,7 +132,7 @@ def compare(log: Log, snapshot: Snapshot) -> None:
             raise Corrupt(f"the copy differs from the source in {subject}. Run the command again")
 
     expect("its topics", state.topics.keys(), snapshot.topics.keys())
-    for topic, (_, count, configs) in snapshot.topics.items():
+    for topic, (_, count, configs, _) in snapshot.topics.items():
         expect(f"the partitions of {topic}", state.topics[topic].partition_count, count)
         expect(f"the configs of {topic}", own_configs(state.topics[topic].configs), configs)
     for name, partition in snapshot.partitions.items():
@@ -122,12 +151,10 @@ def compare(log: Log, snapshot: Snapshot) -> None:
 
 def _stable(snapshot: Snapshot, commits: Commits) -> Commits:
     """Move a group that has read into an open transaction back to where the copy ends."""
-    stable = dict(commits)
-    for name, (offset, metadata) in commits.items():
-        partition = snapshot.partitions[name]
-        if partition.stable < offset <= partition.end:
-            stable[name] = partition.stable, metadata
-    return stable
+    return {
+        name: (snapshot.stable_offset(name, offset), metadata)
+        for name, (offset, metadata) in commits.items()
+    }
 
 
 def _documents(log: Log, snapshot: Snapshot) -> dict[str, bytes]:

@@ -1,12 +1,14 @@
 """Everything that is copied from a Kafka cluster, except for the records themselves."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
+
+LISTED_NAMES_MAX = 10
 
 Commits = dict[TopicPartition, tuple[Offset, str]]
 """A group's offsets, each with its metadata."""
@@ -36,6 +38,8 @@ class SourceTopic(NamedTuple):
     partition_count: int
     configs: dict[str, str]
     """The configs that the copy needs in order to behave alike."""
+    unknown_configs: tuple[str, ...]
+    """The retention configs that the source does not report. In `configs`, they delete nothing."""
 
 
 class SourcePartition(NamedTuple):
@@ -60,13 +64,39 @@ class Snapshot(NamedTuple):
     """The groups that have members."""
     pending_groups: list[str]
     """The groups with offsets in an open transaction."""
+    hidden_groups: list[str]
+    """The groups whose offsets the user may not read."""
+    excluded_topics: list[str]
+    notes: list[str]
+    """Sentences about the configs and quotas that cannot be copied."""
+
+    def note_start(self, name: TopicPartition, start: Offset) -> None:
+        """Record that the source has deleted records of a partition since the snapshot."""
+        leader, *offsets = self.partitions[name]
+        self.partitions[name] = SourcePartition(leader, *(Offset(max(o, start)) for o in offsets))
+
+    def stable_offset(self, name: TopicPartition, offset: Offset) -> Offset:
+        """Return a group's offset in the copy, which ends before the first open transaction."""
+        partition = self.partitions[name]
+        return partition.stable if partition.stable < offset <= partition.end else offset
 
     def activity_since(self, earlier: "Snapshot") -> Iterator[str]:
         """Describe each sign that clients still use the source."""
+        written = {
+            name.topic
+            for name, partition in self.partitions.items()
+            if name not in earlier.partitions or partition.end != earlier.partitions[name].end
+        }
+        if written:
+            yield (
+                f"records still arrive in {listed(written)}. If the source itself writes to a "
+                "topic, as some services do with heartbeats, run the command again with "
+                f"--exclude-topic {min(written) if len(written) == 1 else 'NAME'}"
+            )
         for name, partition in self.partitions.items():
-            if name not in earlier.partitions or partition.end != earlier.partitions[name].end:
-                yield f"{name.topic} still gets records"
-            elif partition.end != min(partition.stable, earlier.partitions[name].stable):
+            if name.topic not in written and partition.end != min(
+                partition.stable, earlier.partitions[name].stable
+            ):
                 yield f"a transaction is open in {describe(name)}"
         for group in self.pending_groups:
             yield f"an open transaction has offsets of group {group}"
@@ -91,3 +121,10 @@ class Diverged(TidingsError):
 def describe(name: TopicPartition) -> str:
     """Name a partition in a message."""
     return f"partition {name.partition} of {name.topic}"
+
+
+def listed(names: Iterable[str]) -> str:
+    """Join the first names for a message."""
+    ordered = sorted(names)
+    more = len(ordered) - LISTED_NAMES_MAX
+    return ", ".join(ordered[:LISTED_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -1,38 +1,38 @@
 """Reads a Kafka cluster as an ordinary client. No request here changes anything.
 
-Nothing is retried here either. After a leader or a coordinator has moved, the copier reconnects and
-takes a new snapshot.
+Only optional reads are retried here. After a leader or a coordinator has moved, the copier
+reconnects and takes a new snapshot.
 """
 
+import asyncio
 import fnmatch
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import partial
-from typing import TypeVar
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple, TypeVar
 
 from kio.schema.errors import ErrorCode
 
 from tidings.client.acls import acls
-from tidings.client.admin import EARLIEST, LATEST, SHARE, commits_at
-from tidings.client.cluster import Cluster
+from tidings.client.admin import EARLIEST, LATEST
+from tidings.client.cluster import RETRY_PAUSE_S, Cluster
 from tidings.client.configs import ConfigResourceType, describe_all_configs, describe_configs
-from tidings.client.connection import Connection
-from tidings.client.consumer import Fetched, fetch_committed
+from tidings.client.consumer import ConsumedRecord, Fetched, fetch_partitions, records_of
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.quotas import quotas
-from tidings.client.share_offsets import start_offsets
 from tidings.client.topics import TopicSummary, offsets_of, summary_of
-from tidings.deployment.stored_retention import TOPIC_RETENTION, most_retaining
+from tidings.deployment.stored_retention import most_retaining
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.kafka.security import quota_limits
-from tidings.maintenance.copy.stores import for_each
-from tidings.maintenance.kafka_copy.configs import topic_configs
+from tidings.maintenance.kafka_copy.configs import RETAINING, TopicConfigs, topic_configs
+from tidings.maintenance.kafka_copy.groups import SourceGroups
 from tidings.maintenance.kafka_copy.snapshot import (
-    Commits,
     Selection,
     Snapshot,
     SourcePartition,
     SourceTopic,
+    describe,
 )
+from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.security.acls import AclFilter, document
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, OFFSETS_TOPIC
@@ -43,30 +43,50 @@ T = TypeVar("T")
 FETCH_BYTES_MAX = 4 * 1024 * 1024
 """The size limit of a Fetch response. Its first batch may exceed it."""
 
+FETCHED_PARTITIONS_MAX = 200
+"""The number of partitions in one Fetch request."""
+
 DESCRIBED_TOPICS_MAX = 500
 """The number of topics whose configs are requested at once."""
+
+OPTIONAL_ATTEMPTS_MAX = 5
+"""How often an optional read is tried while its error may be temporary."""
+
+ACLS, QUOTAS, BROKER_CONFIGS = "ACLs", "quotas", "the default retention"
+"""Subjects of optional reads."""
+
+
+class Fetches(NamedTuple):
+    """The result of a Fetch request, which has at least one partition."""
+
+    records: dict[TopicPartition, Fetched]
+    """The partitions that got a complete batch."""
+    starts: dict[TopicPartition, Offset]
+    """The start offset of each partition in which the requested offset has been deleted."""
+
+
+class Refusal(NamedTuple):
+    """Why an optional read has no result."""
+
+    code: ErrorCode
+    reason: str
 
 
 class KafkaSource:
     """The cluster that is copied. Its methods raise `BrokerRefused` and `Unavailable`."""
 
-    def __init__(
-        self, cluster: Cluster, place: str, selection: Selection, report: Callable[[str], None]
-    ) -> None:
-        """`place` names the cluster in the messages that `report` receives."""
+    def __init__(self, cluster: Cluster, place: str, selection: Selection) -> None:
+        """`place` is the cluster's URL."""
         self.cluster = cluster
         self.place = place
         self.selection = selection
-        self._report = report
-        self._warnings: set[str] = set()
-        # These APIs are not tried in each round, because Kafka logs every refusal as an error.
-        self._refused: set[str] = set()
+        self.groups = SourceGroups(cluster)
+        self.refusals: dict[str, Refusal] = {}
+        """The optional reads that have failed, by subject.
 
-    def warn(self, text: str) -> None:
-        """Tell the user, unless an earlier round has."""
-        if text not in self._warnings:
-            self._warnings.add(text)
-            self._report(text)
+        They are not tried in each round, because Kafka logs every refusal as an error.
+        """
+        self._answered: set[str] = set()
 
     async def identify(self) -> str:
         """Return the cluster id. Raises `InvalidRequest` if a selected topic is missing."""
@@ -81,61 +101,114 @@ class KafkaSource:
 
     async def snapshot(self) -> Snapshot:
         """Read the current state."""
-        summaries = await self._summaries()
-        snapshot = Snapshot(
-            await self._topics(summaries), {}, {}, {}, await self._documents(), [], []
-        )
-        await self._add_groups(snapshot)
-        columns = [
+        snapshot = Snapshot({}, {}, {}, {}, {}, [], [], [], [], [])
+        summaries = await self._summaries(snapshot)
+        await self._add_topics(snapshot, summaries)
+        await self._add_documents(snapshot)
+        await self.groups.add_to(snapshot)
+        # The stable offset is read LAST. So it is below the end only if a transaction is open.
+        starts, ends, stables = [
             await offsets_of(self.cluster, summaries, time, committed=is_stable, is_complete=True)
-            for time, is_stable in ((EARLIEST, False), (LATEST, True), (LATEST, False))
+            for time, is_stable in ((EARLIEST, False), (LATEST, False), (LATEST, True))
         ]
         for topic in summaries:
             for number, leader in sorted(topic.leaders.items()):
                 name = TopicPartition(topic.name, number)
-                offsets = (Offset(column[name]) for column in columns)
-                snapshot.partitions[name] = SourcePartition(leader, *offsets)
+                offsets = starts[name], stables[name], max(stables[name], ends[name])
+                snapshot.partitions[name] = SourcePartition(leader, *map(Offset, offsets))
         return snapshot
 
     async def broker_configs(self) -> dict[str, str]:
         """Return the configs of one broker, or nothing if they are hidden."""
-        node_id = min(broker.node_id for broker in (await self.cluster.metadata([])).brokers)
-        connection = await self.cluster.broker(node_id)
-        describe = partial(
-            describe_configs, self.cluster, ConfigResourceType.BROKER, str(node_id), at=connection
+
+        async def read() -> dict[str, str]:
+            node_id = min(broker.node_id for broker in (await self.cluster.metadata([])).brokers)
+            connection = await self.cluster.broker(node_id)
+            configs = await describe_configs(
+                self.cluster, ConfigResourceType.BROKER, str(node_id), at=connection
+            )
+            return {config.name: config.value for config in configs if config.value is not None}
+
+        return await self.optional("describe_configs", BROKER_CONFIGS, read) or {}
+
+    async def offsets(
+        self, leaders: Mapping[TopicPartition, int], time: int
+    ) -> dict[TopicPartition, Offset]:
+        """Return the current start (`EARLIEST`) or stable (`LATEST`) offsets of partitions."""
+        topics: dict[str, TopicSummary] = {}
+        for (topic, number), leader in leaders.items():
+            empty = TopicSummary(topic, {}, {}, is_internal=False)
+            topics.setdefault(topic, empty).leaders[number] = leader
+        offsets = await offsets_of(
+            self.cluster, topics.values(), time, committed=True, is_complete=True
         )
-        configs = await self.optional("describe_configs", "the default retention", describe)
-        return {config.name: config.value for config in configs or () if config.value is not None}
+        return {name: Offset(offsets[name]) for name in leaders}
 
     async def fetch(
-        self, leader: int, requests: Mapping[TopicPartition, tuple[int, int]]
-    ) -> dict[TopicPartition, Fetched]:
-        """Fetch partitions, each with an offset below its stable offset and a size limit.
+        self,
+        leader: int,
+        requests: Mapping[TopicPartition, tuple[int, int]],
+        *,
+        committed: bool = True,
+    ) -> Fetches:
+        """Fetch partitions, each with a size limit and an offset below its stable offset or end."""
+        records, out_of_range = await fetch_partitions(
+            self.cluster, leader, requests, FETCH_BYTES_MAX, committed=committed
+        )
+        starts = await self.offsets(dict.fromkeys(out_of_range, leader), EARLIEST)
+        for name, start in starts.items():
+            if start <= requests[name][0]:
+                # The next snapshot shows whether the partition was truncated.
+                raise Unavailable(f"offset {requests[name][0]} of {describe(name)} is out of range")
+        return Fetches(records, starts)
 
-        The result has those that got a complete batch, which at least one does.
-        """
-        return await fetch_committed(self.cluster, leader, requests, FETCH_BYTES_MAX)
+    async def records(
+        self, name: TopicPartition, leader: int, position: int, end: int
+    ) -> AsyncIterator[ConsumedRecord]:
+        """Yield the committed records between two offsets, except those that cannot be decoded."""
+        while position < end:
+            fetches = await self.fetch(leader, {name: (position, FETCH_BYTES_MAX)})
+            if fetches.starts:
+                position = fetches.starts[name]
+                continue
+            number, data, aborted = fetches.records[name]
+            for _, batch in batches_of(data):
+                with suppress(InvalidRequest):
+                    for record in records_of(number, batch, aborted):
+                        if position <= record.offset < end:
+                            yield record
+            position = end_of(data)
 
     async def optional(self, api: str, subject: str, read: Callable[[], Awaitable[T]]) -> T | None:
-        """Return None if the source lacks a feature, or hides it from this user with a warning."""
-        if api in self._refused:
+        """Return the result of a read, or None after adding its failure to `refusals`.
+
+        No other request may be in progress. A read that has succeeded before is no longer optional,
+        so that a passing fault cannot empty its part of the copy.
+        """
+        if subject in self._answered:
+            return await read()
+        if subject in self.refusals:
             return None
-        try:
-            if self.cluster.first.serves(api):
-                return await read()
-            self.warn(f"Not copied: {subject}, which this version of Kafka cannot list.")
-        except BrokerRefused as refused:
-            if refused.code is ErrorCode.cluster_authorization_failed:
-                self.warn(
-                    f"Not copied: {subject}, which this user may not see. Allow it Describe and "
-                    "DescribeConfigs on the cluster, and restart the copy."
-                )
-            elif refused.code is not ErrorCode.security_disabled:
-                raise
-            self._refused.add(api)
+        refusal = Refusal(ErrorCode.unsupported_version, "the source does not support the request")
+        for _ in range(OPTIONAL_ATTEMPTS_MAX if self.cluster.first.serves(api) else 0):
+            try:
+                result = await read()
+            except BrokerRefused as refused:
+                refusal = Refusal(refused.code, str(refused))
+                if not refused.code.retriable:
+                    break
+            except Unavailable as error:
+                # Some services close the connection instead. If the source is down, this raises.
+                await self.cluster.reconnect()
+                refusal = Refusal(ErrorCode.network_exception, str(error))
+            else:
+                self._answered.add(subject)
+                return result
+            await asyncio.sleep(RETRY_PAUSE_S)
+        self.refusals[subject] = refusal
         return None
 
-    async def _summaries(self) -> list[TopicSummary]:
+    async def _summaries(self, snapshot: Snapshot) -> list[TopicSummary]:
         selected = []
         for topic in (await self.cluster.metadata(None)).topics:
             is_selected = self.selection.selects(topic.name) and not _is_internal(topic)
@@ -146,49 +219,51 @@ class KafkaSource:
                     raise Unavailable(f"a partition of {topic.name} has no leader")
             if is_selected:
                 selected.append(summary_of(topic))
+            elif not _is_internal(topic):
+                snapshot.excluded_topics.append(topic.name)
         return sorted(selected)
 
-    async def _topics(self, summaries: Sequence[TopicSummary]) -> dict[str, SourceTopic]:
+    async def _add_topics(self, snapshot: Snapshot, summaries: Sequence[TopicSummary]) -> None:
         """Describe topics at their leaders, which may have been started with different defaults."""
         led: dict[int, list[str]] = {}
         for topic in summaries:
             for leader in dict.fromkeys(topic.leaders.values()):
                 led.setdefault(leader, []).append(topic.name)
-        configs: dict[str, dict[str, str]] = {}
+        configs: dict[str, TopicConfigs] = {}
         for leader, names in sorted(led.items()):
             known = [name for name in names if name in configs]
             new = [name for name in names if name not in configs]
             configs |= await self._configs(leader, new, None)
-            for name, others in (await self._configs(leader, known, TOPIC_RETENTION)).items():
-                for key, value in others.items():
-                    configs[name][key] = most_retaining(key, [configs[name][key], value])
-        return {
-            topic.name: SourceTopic(
-                topic.topic_id.bytes if topic.topic_id else b"",
-                len(topic.leaders),
-                configs[topic.name],
-            )
-            for topic in summaries
-        }
+            for name, other in (await self._configs(leader, known, RETAINING)).items():
+                configs[name] = _most_retaining(configs[name], other)
+        for topic in summaries:
+            stored, unknown, _ = configs[topic.name]
+            topic_id = topic.topic_id.bytes if topic.topic_id else b""
+            snapshot.topics[topic.name] = SourceTopic(topic_id, len(topic.leaders), stored, unknown)
+        snapshot.notes.extend(dict.fromkeys(note for t in configs.values() for note in t.notes))
 
     async def _configs(
         self, node_id: int, topics: Sequence[str], keys: Sequence[str] | None
-    ) -> dict[str, dict[str, str]]:
+    ) -> dict[str, TopicConfigs]:
         connection = await self.cluster.broker(node_id)
-        configs: dict[str, dict[str, str]] = {}
+        configs = dict.fromkeys(topics, topic_configs(()))
+        if not connection.serves("describe_configs"):
+            return configs
         for start in range(0, len(topics), DESCRIBED_TOPICS_MAX):
             names = topics[start : start + DESCRIBED_TOPICS_MAX]
-            described = await describe_all_configs(
-                connection, ConfigResourceType.TOPIC, names, keys
-            )
-            configs |= {name: topic_configs(described[name], self.warn) for name in names}
+            results = await describe_all_configs(connection, ConfigResourceType.TOPIC, names, keys)
+            for name, result in results.items():
+                if not isinstance(result, BrokerRefused):
+                    configs[name] = topic_configs(tuple(result))
+                elif result.code.retriable or result.code is ErrorCode.topic_authorization_failed:
+                    raise result
         return configs
 
-    async def _documents(self) -> dict[str, bytes]:
+    async def _add_documents(self, snapshot: Snapshot) -> None:
         cluster = self.cluster
-        entries = await self.optional("describe_acls", "ACLs", lambda: acls(cluster, AclFilter()))
-        documents = dict(map(document, entries or ()))
-        listed = await self.optional("describe_client_quotas", "quotas", lambda: quotas(cluster))
+        entries = await self.optional("describe_acls", ACLS, lambda: acls(cluster, AclFilter()))
+        snapshot.documents.update(map(document, entries or ()))
+        listed = await self.optional("describe_client_quotas", QUOTAS, lambda: quotas(cluster))
         for quota in listed or ():
             try:
                 entity = quota_limits.entity_of(quota.clients.items())
@@ -197,54 +272,20 @@ class KafkaSource:
                     for name, value in sorted(quota.limits.items())
                 }
             except InvalidRequest as error:
-                self.warn(f"Not copied: the quotas of {quota.clients}: {error}.")
+                snapshot.notes.append(f"Not copied: the quotas of {quota.clients}: {error}.")
                 continue
             if content := quota_limits.document_content(entity, limits):
-                documents[quota_limits.document_name(entity)] = content
-        return documents
+                snapshot.documents[quota_limits.document_name(entity)] = content
 
-    async def _add_groups(self, snapshot: Snapshot) -> None:
-        brokers, seen = await self.cluster.brokers(), set()
 
-        async def add_groups_of(coordinator: Connection) -> None:
-            listing = await coordinator.ask("list_groups", states_filter=[], types_filter=[])
-            check("groups", listing.error_code)
-            for group in listing.groups:
-                if group.group_id not in seen:
-                    seen.add(group.group_id)
-                    await self._add_group(snapshot, coordinator, group)
-
-        # Twice, because a group that moves between two brokers may be listed by neither.
-        for _ in range(2):
-            await for_each(brokers, add_groups_of)
-
-    async def _add_group(self, snapshot: Snapshot, coordinator: Connection, listed: Entity) -> None:
-        group = listed.group_id
-        is_share = getattr(listed, "group_type", "").lower() == SHARE
-        try:
-            if is_share:
-                starts = await start_offsets(coordinator, group)
-                offsets = {name: (offset, "") for name, offset in starts.items()}
-            else:
-                offsets, pending = await commits_at(coordinator, group, reports_pending=True)
-                if any(topic in snapshot.topics for topic, _ in pending):
-                    snapshot.pending_groups.append(group)
-                    offsets, _ = await commits_at(coordinator, group)
-        except BrokerRefused as refused:
-            if refused.code is ErrorCode.group_authorization_failed:
-                self.warn(f"Not copied: group {group}. Allow this user Describe on it.")
-            elif refused.code is not ErrorCode.group_id_not_found:
-                raise
-            return
-        commits: Commits = {
-            TopicPartition(topic, number): (Offset(offset), metadata)
-            for (topic, number), (offset, metadata) in offsets.items()
-            if topic in snapshot.topics and number < snapshot.topics[topic].partition_count
-        }
-        if commits:
-            (snapshot.share_groups if is_share else snapshot.groups)[group] = commits
-            if getattr(listed, "group_state", "Empty") not in ("Empty", "Dead"):
-                snapshot.active_groups.append(group)
+def _most_retaining(configs: TopicConfigs, other: TopicConfigs) -> TopicConfigs:
+    merged = {
+        name: most_retaining(name, [configs.stored.get(name, value), value])
+        for name, value in other.stored.items()
+        if name in RETAINING
+    }
+    unknown = tuple(dict.fromkeys(configs.unknown + other.unknown))
+    return TopicConfigs(configs.stored | merged, unknown, configs.notes)
 
 
 def _is_internal(topic: Entity) -> bool:

@@ -7,7 +7,7 @@ then the epoch of the coordinator, which is always 0 here. All numbers are big-e
 import struct
 
 from tidings.protocol.batches.record_batch import CONTROL, TRANSACTIONAL
-from tidings.protocol.batches.records import RecordFields, encode_record, with_header
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_record, with_header
 
 _KEY = struct.Struct(">hh")
 _VALUE = struct.Struct(">hi")
@@ -28,3 +28,9 @@ def marker(producer_id: int, epoch: int, *, is_commit: bool, now_ms: int) -> byt
     """Encode a transaction marker in its stored form, with base offset 0."""
     record, producer = _COMMIT if is_commit else _ABORT, (producer_id, epoch, _NO_SEQUENCE)
     return with_header(record, 1, TRANSACTIONAL | CONTROL, (now_ms, now_ms), producer)
+
+
+def is_abort(control_batch: bytes) -> bool:
+    """Whether a control batch is an abort marker. Raises `InvalidRequest` if it is malformed."""
+    abort_key = _KEY.pack(_VERSION, False)  # noqa: FBT003 -- the marker's type
+    return any(record.fields.key == abort_key for record in decode_batch(control_batch))

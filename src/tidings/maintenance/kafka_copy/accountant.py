@@ -1,0 +1,116 @@
+"""Computes the account of a copy from the destination and a snapshot of the source."""
+
+from tidings.client.users import users
+from tidings.engine.log import Log
+from tidings.maintenance.kafka_copy.account import Account, PartitionAccount, Remainder, Run
+from tidings.maintenance.kafka_copy.destination_log import concurrently, stored_batches
+from tidings.maintenance.kafka_copy.leftovers import USERS, leftovers
+from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
+from tidings.maintenance.kafka_copy.snapshot import Snapshot
+from tidings.maintenance.kafka_copy.source import KafkaSource
+from tidings.maintenance.kafka_copy.transactions import find_remainders
+from tidings.ports import Clock
+from tidings.topics.compaction_keys import KeyedBatches
+from tidings.types import Offset, TopicPartition
+
+TRANSACTION_TIMEOUT_MAX_MS = 900_000
+"""Kafka's default for `transaction.max.timeout.ms`."""
+
+
+class Accountant:
+    """Collects what the account of one run needs. Its methods raise the errors of both sides."""
+
+    def __init__(self, source: KafkaSource, clock: Clock, cluster_id: str) -> None:
+        self._source = source
+        self._clock = clock
+        self.broker_configs: dict[str, str] = {}
+        self.runs: dict[TopicPartition, Run] = {}
+        """Filled by the `RecordCopier`."""
+        self.schema_writes = SchemaWrites(cluster_id)
+        self._users: list[str] = []
+        # By compacted partition: the end of the inspected batches, and the undecodable ones.
+        self._inspected: dict[TopicPartition, int] = {}
+        self._oversized: dict[TopicPartition, list[int]] = {}
+
+    async def read_settings(self) -> None:
+        """Read the source's broker configs and users."""
+        source = self._source
+        self.broker_configs = await source.broker_configs()
+        api = "describe_user_scram_credentials"
+        self._users = list(await source.optional(api, USERS, lambda: users(source.cluster)) or ())
+
+    async def inspect(self, log: Log) -> None:
+        """Find the new batches that compaction cannot decode. Call this after each round."""
+        batch_format = KeyedBatches()
+        for name in list(log.state.partitions):
+            position = max(self._inspected.get(name, 0), log.state.log_start_offset(name))
+            if position < log.state.end_offset(name) and _is_compacted(log, name):
+                async for batch in stored_batches(log, name, position):
+                    if batch_format.is_opaque(batch.data):
+                        self._oversized.setdefault(name, []).append(batch.last_offset)
+                    self._inspected[name] = batch.last_offset + 1
+
+    async def remainders(self, snapshot: Snapshot) -> dict[TopicPartition, Remainder]:
+        """Describe the records that open transactions hold back."""
+        timeout = self.broker_configs.get("transaction.max.timeout.ms", "")
+        timeout_ms = int(timeout) if timeout.isdecimal() else TRANSACTION_TIMEOUT_MAX_MS
+        return await find_remainders(self._source, snapshot, self._clock.now_ms(), timeout_ms)
+
+    async def account(self, log: Log, snapshot: Snapshot, *, is_final: bool) -> Account:
+        """Return the account of a log that has been copied up to a snapshot."""
+        remainders = await self.remainders(snapshot)
+        groups = snapshot.groups | snapshot.share_groups
+        offsets: dict[TopicPartition, dict[str, Offset]] = {}
+        for group in sorted(groups):
+            for name, (offset, _) in groups[group].items():
+                offsets.setdefault(name, {})[group] = offset
+        retained: dict[TopicPartition, Offset] = {}
+
+        async def find_retained(name: TopicPartition) -> None:
+            retained[name] = await log.first_retained_offset(name)
+
+        def account_of(name: TopicPartition) -> PartitionAccount:
+            start, end = log.state.log_start_offset(name), snapshot.partitions[name].stable
+            stored, committed = log.state.partitions.get(name), offsets.get(name, {})
+            lost_writes = self.schema_writes.lost_offsets if name == SCHEMAS else ()
+            return PartitionAccount(
+                topic=name.topic,
+                partition=name.partition,
+                start_offset=start,
+                end_offset=end,
+                size_bytes=stored.size_bytes if stored else 0,
+                this_run=self.runs.get(name) or Run(from_offset=end, to_offset=end),
+                remainder=remainders.get(name),
+                moved_groups={
+                    group: offset
+                    for group, offset in committed.items()
+                    if snapshot.stable_offset(name, offset) != offset
+                },
+                lost_schema_writes=sorted(offset for offset in lost_writes if offset >= start),
+                first_retained_offset=retained[name],
+                unread_by={
+                    group: offset
+                    for group, offset in committed.items()
+                    if max(offset, start) < retained[name]
+                },
+                is_compacted=_is_compacted(log, name),
+                oversized_batches=[last for last in self._oversized.get(name, ()) if last >= start],
+                unknown_configs=snapshot.topics[name.topic].unknown_configs,
+            )
+
+        await concurrently(snapshot.partitions, find_retained)
+        has_losses = any(remainder.is_loss for remainder in remainders.values())
+        return Account(
+            is_final=is_final,
+            is_complete=not has_losses and not snapshot.hidden_groups,
+            partitions=[account_of(name) for name in snapshot.partitions],
+            group_count=len(groups),
+            hidden_groups=sorted(snapshot.hidden_groups),
+            active_groups=sorted(snapshot.active_groups) if is_final else [],
+            excluded_topics=sorted(snapshot.excluded_topics),
+            notes=[*leftovers(snapshot, self._source.refusals, self.broker_configs, self._users)],
+        )
+
+
+def _is_compacted(log: Log, name: TopicPartition) -> bool:
+    return log.config_of(log.state.topics[name.topic]).compacts
