@@ -95,6 +95,8 @@ migration: setup  ## Copy from Apache Kafka under load and faults, and go back w
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.kafka_copy.run
 	$(BIN)/python -m tests.programs.kafka_copy.secured
+	$(BIN)/python -m tests.programs.kafka_copy.failovers
+	$(BIN)/python -m tests.programs.kafka_copy.gaps
 	$(BIN)/python -m tests.programs.comparisons.migration
 
 cdc: setup  ## Compare what Debezium captures with its PostgreSQL tables, in queries and Iceberg tables.

@@ -49,12 +49,17 @@ def java_tool(name: str, *arguments: str) -> str:
 class KafkaCluster:
     """Three brokers, of which the first is also the controller."""
 
-    def __init__(self, folder: Path, settings: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, folder: Path, settings: tuple[str, ...] = (), *, has_logins: bool = False
+    ) -> None:
+        """With `has_logins`, each broker also has a listener LOGIN, which `settings` describe."""
         self._folder = folder
         self._settings = settings
         self._controller = free_port()
         self._ports = {node: free_port() for node in (1, 2, 3)}
+        self.logins = {node: f"127.0.0.1:{free_port()}" for node in self._ports if has_logins}
         self._running: dict[int, ExitStack] = {}
+        self._brokers: dict[int, brokers.Broker] = {}
 
     def address(self, node: int) -> str:
         return f"127.0.0.1:{self._ports[node]}"
@@ -75,12 +80,17 @@ class KafkaCluster:
             controller_port=self._controller,
             port=self._ports[node],
             settings=settings,
+            more_listeners=[f"LOGIN://{self.logins[node]}"] if self.logins else [],
             data_folder=folder,
             heap="-Xmx400m",
             timeout_s=TIMEOUT_S,
             is_measured=False,
         )
-        stack.enter_context(broker)
+        self._brokers[node] = stack.enter_context(broker)
+
+    def kill(self, node: int) -> None:
+        self._brokers[node].process.kill()
+        self.stop(node)
 
     def stop(self, node: int) -> None:
         self._running.pop(node).close()
