@@ -144,6 +144,7 @@ KINDS: tuple[Kind, ...] = (
     dependencies.HungDependency(),
     dependencies.RegistryOutage(),
     dependencies.KilledBeforeTransaction(),
+    *map(rebalances.EmptyRebalanceAmidRecords, (At.FETCH, At.PRODUCE)),
 )
 """All variants of all kinds."""
 

@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.trouble.cluster.model import Cluster, Interruption
 from tidings.trouble.cluster.moments import At, Moment
 from tidings.trouble.cluster.outages import REGISTRY_REQUESTS, HttpRequestsOf, RequestsOf
-from tidings.trouble.kinds.holds import hold_before_kill, hold_until_judged
+from tidings.trouble.kinds.holds import DELAY_S, HOLD_MAX_S, hold_before_kill, hold_until_judged
 from tidings.trouble.kinds.kind import DependencyKind, Kind, KindRole
 from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.trouble.relays.relay import RelayedRequest
@@ -94,7 +94,7 @@ class CutDependency(_BeforeOrAfter, FailedRequest):
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
-        return f"the connection closed {self._when(moment)}"
+        return f"the connection closed {self._when(moment)}, as in a failover"
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""
@@ -111,7 +111,10 @@ class SlowDependency(DependencyKind):
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
-        return f"{_request(moment)} was slow"
+        return (
+            f"{_request(moment)} was slow, as if it waited for a lock, "
+            f"for {DELAY_S:g} to {HOLD_MAX_S:g} s: until the application had stopped committing"
+        )
 
     async def apply(self, call: RelayedRequest) -> None:
         """See `DependencyKind`."""

@@ -56,6 +56,9 @@ class Kind(ABC):
     is_drawn_last: ClassVar[bool] = False
     """Whether a random seed draws it only if nothing else fits. Every new kind that is not optional
     needs this, so that existing seeds keep their events. Targets are not affected."""
+    needs_backlog: ClassVar[bool] = False
+    """Whether it matters only while the application holds many records that it has yet to process.
+    All such pairs share one run, which has no other trouble."""
     is_tried_once: ClassVar[bool] = False
     """Whether one step of each dependency stands for all, because the trouble takes long."""
 

@@ -159,7 +159,7 @@ class Outage(_Acknowledged):
         """See `Kind`."""
         return (
             f"{moment.partition_name} rejected all writes for {cluster.scope.outage_s:g} s, "
-            f"starting with {moment.first_record}"
+            f"starting with {moment.first_record}, as when its leader is down"
         )
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
@@ -189,7 +189,11 @@ class FailedDelivery(_Acknowledged):
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
-        return f"{moment.records} {moment.was} rejected with INVALID_TIMESTAMP"
+        return (
+            f"{moment.records} {moment.was} rejected with INVALID_TIMESTAMP, as were all writes to "
+            f"{moment.partition_name} for {DENIAL_S:g} s or until a restart; any failed send, such "
+            "as one that times out, has the same effect"
+        )
 
     async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
         """See `RequestKind`."""

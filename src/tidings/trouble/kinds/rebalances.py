@@ -117,6 +117,44 @@ class EmptyRebalance(SecondMemberJoinsIdleGroup):
         cluster.add_second_member(_group_to_join(cluster, moment), sorts_first=False, stays=False)
 
 
+class EmptyRebalanceAmidRecords(RequestKind):
+    """The rebalance that moves no partition comes while the application holds polled records.
+
+    A fetch is answered just before the application learns of the rebalance, and a write just after.
+    """
+
+    name = EmptyRebalance.name
+    role = KindRole.MAY_LOSE
+    is_optional = is_drawn_last = needs_backlog = True
+
+    def __init__(self, at: At) -> None:
+        self.at = at
+        self.variant = self.aspect = f"amid records, at a {at.value}"
+
+    def fits(self, cluster: Cluster, moment: Moment) -> bool:
+        """See `Kind`."""
+        return bool(_group_to_join(cluster, moment))
+
+    def describe(self, cluster: Cluster, moment: Moment) -> str:
+        """See `Kind`."""
+        verb = "fetched" if self.at is At.FETCH else "written"
+        return (
+            f"a second member joined the group {_group_to_join(cluster, moment)} while "
+            f"{moment.records} {moment.was} being {verb}, and left before it got a partition"
+        )
+
+    async def apply(self, exchange: Exchange, moment: Moment) -> Buffers:
+        """See `RequestKind`."""
+        cluster = exchange.cluster
+        group_id = _group_to_join(cluster, moment)
+        member = cluster.add_second_member(group_id, sorts_first=False, stays=False)
+        if self.at is At.FETCH:
+            await member.wait_until_about_to_be_noticed()
+        else:
+            await member.wait_until_noticed()
+        return await exchange.proceed()
+
+
 def _group_to_join(cluster: Cluster, moment: Moment) -> str:
     """Return a group that is at work at this moment, preferably the client's own; else empty."""
     candidates = []

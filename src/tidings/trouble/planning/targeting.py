@@ -75,6 +75,9 @@ RUNS_PER_SEQUENCE = 6
 RUNS_PER_BASELINE_LAYOUT = 4
 """One in this many runs of a round does not have to get more partitions."""
 
+BACKLOG_RUNS_MIN = 4
+"""From this many runs on, the faults that need a backlog get the run with this number."""
+
 _FAULT_ROLES = (KindRole.REPEATS, KindRole.MAY_LOSE)
 
 _FIRST, _MIDDLE, _LAST = range(3)
@@ -103,6 +106,8 @@ class _Draft:
     pairs: list[Pair] = field(default_factory=list)
     early_failure: _EarlyFailure | None = None
     """Set if its first pair is a failed request that has to come early."""
+    has_backlog: bool = False
+    """Whether its pairs need the whole input at once, and no restart after them."""
 
     def has(self, kind: type) -> bool:
         return any(isinstance(pair.kind, kind) for pair in self.pairs)
@@ -162,7 +167,8 @@ def _round(
     """Return the targets of each run of a round."""
     drafts = _distribute(pairs, runs_max)
     layouts = [pair for pair in pairs if pair.kind.at in LAYOUT_MOMENTS and pair.kind.combines]
-    for number, draft in enumerate(drafts, 1):
+    mixed = [draft for draft in drafts if not draft.has_backlog]
+    for number, draft in enumerate(mixed, 1):
         if draft.has(EmptyRebalance):
             draft.add(_of_type(pairs, MorePartitions, LateInput))
         if draft.early_failure is not None and draft.early_failure.has_small_fetches:
@@ -177,7 +183,7 @@ def _round(
                 draft.add(_of_type(pairs, SingleRecords, SplitRedelivery))
         if draft.early_failure is None:  # Otherwise paced input could leave nothing to lose.
             draft.add([pair for pair in layouts if rng.random() < LAYOUT_CHANCE])
-    for draft in [draft for draft in drafts if not draft.has(MorePartitions)][-1:]:
+    for draft in [draft for draft in mixed if not draft.has(MorePartitions)][-1:]:
         # If there is only one partition, this leaves the application without any for a while.
         draft.add(_of_type(pairs, SecondMemberJoinsIdleGroup, LateInput))
     return [
@@ -190,6 +196,12 @@ def _round(
 
 def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
     """Put each pair into one run, as far as they fit."""
+    backlog = [pair for pair in pairs if pair.kind.needs_backlog]
+    others = [pair for pair in pairs if not pair.kind.needs_backlog]
+    if backlog and others and runs_max >= BACKLOG_RUNS_MIN:
+        drafts = _distribute(others, runs_max - 1)
+        drafts.insert(BACKLOG_RUNS_MIN - 1, _Draft(backlog, has_backlog=True))
+        return drafts
     major = [pair for pair in pairs if pair.kind.role is not KindRole.MINOR]
     minor = [pair for pair in pairs if pair.kind.role is KindRole.MINOR]
     lone = [pair for pair in major if pair.kind.role is KindRole.ALONE]
@@ -277,6 +289,8 @@ def _targets(draft: _Draft, rng: random.Random) -> Iterator[str]:
         third = None
         if pair is draft.pairs[0] and draft.early_failure is not None:
             third = draft.early_failure.third
+        elif draft.has_backlog:
+            third = _FIRST
         elif kind.role in _FAULT_ROLES and (is_mixed or draft.early_failure is not None):
             # Repeated records shift later positions by a third.
             third = _FIRST if kind.role is KindRole.REPEATS else _LAST

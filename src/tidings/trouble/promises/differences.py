@@ -18,7 +18,14 @@ from tidings.trouble.promises.losses import location_of
 from tidings.trouble.promises.records import LoggedRecord
 from tidings.trouble.promises.results import Results, digest_of, last_number
 from tidings.trouble.promises.rows import Row
-from tidings.trouble.promises.verdict import Breach, Verdict, Violation, ignoring
+from tidings.trouble.promises.verdict import (
+    SHOWN_MAX,
+    Breach,
+    Verdict,
+    Violation,
+    and_more,
+    ignoring,
+)
 
 _ONLY_WITH_TROUBLE = "only runs with trouble leave anything there"
 _NO_INPUT = "but its record never reached the source topic"
@@ -41,6 +48,8 @@ class Difference(NamedTuple):
     """The records that the row is about, if that is known."""
     record: LoggedRecord | None = None
     """The output that has the row."""
+    item_of: object = None
+    """If the row is an item of a list, identifies the record that has the list."""
 
 
 class Differences:
@@ -161,7 +170,11 @@ class Differences:
         doubt = min(self._doubt(output, column, mismatch) for column in columns)
         inputs = self._inputs_of(output, mismatch.row)
         record = self.results.records.get(id(mismatch.row))
-        return Difference(mismatch.kind, mismatch.sentence, subjects, doubt, inputs, record)
+        common = frozenset(entry for entry in mismatch.row.items() if "[]" not in entry[0])
+        item_of = (output.name, common) if len(common) < len(mismatch.row) else None
+        return Difference(
+            mismatch.kind, mismatch.sentence, subjects, doubt, inputs, record, item_of
+        )
 
     def _doubt(self, output: Output, column: str, mismatch: Mismatch) -> str:
         """Return why a difference in a column, or without one in a whole row, may be harmless."""
@@ -197,18 +210,41 @@ class Differences:
         return not (entry.is_evident and is_explained)
 
 
+def _findings(differences: Sequence[Difference]) -> Iterator[Difference]:
+    """Merge the differences in the items of one list, and the missing outputs of one input."""
+    lists: dict[object, list[Difference]] = {}
+    for index, entry in enumerate(differences):
+        is_item = entry.item_of is not None and not entry.doubt
+        key = (entry.kind, entry.item_of, entry.record and entry.record.location)
+        lists.setdefault(key if is_item else index, []).append(entry)
+    losses: dict[object, list[Difference]] = {}
+    for index, (first, *others) in enumerate(lists.values()):
+        more = f" and {len(others)} more of that record's items" if others else ""
+        is_loss = first.kind is Breach.LOST and len(first.inputs) == 1 and not first.doubt
+        merged = losses.setdefault(first.inputs[0].location if is_loss else index, [])
+        merged.append(first._replace(sentence=first.sentence + more))
+    for merged in losses.values():
+        sentences = "; ".join(entry.sentence for entry in merged[:SHOWN_MAX])
+        yield merged[0]._replace(sentence=sentences + and_more(len(merged) - SHOWN_MAX, "; "))
+
+
 def judge_results(flow: Flow, verdict: Verdict) -> None:
     """Add the differences from the promise's baseline, unless a violation already explains them."""
     promise, differences = flow.promise, Differences(flow)
     assert promise.baseline is not None
     if not promise.sinks:
-        verdict.outputs = sum(map(len, differences.results.rows.values()))
+        counts = {
+            name: len({differences.results.records[id(row)].location for row in rows})
+            for name, rows in differences.results.rows.items()
+        }
+        verdict.outputs = sum(counts.values())
+        verdict.output_counts = counts if len(counts) > 1 else {}
     elif differences.has_other_input:
         verdict.warnings["input"] = "Some runs had other input, so only the promise was judged."
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
     troubles = [index for index, event in enumerate(flow.events) if event.what is What.TROUBLE]
-    for kind, sentence, subjects, doubt, inputs, record in differences.all:
+    for kind, sentence, subjects, doubt, inputs, record, _ in _findings(differences.all):
         causes, is_repeat = {cause.location for cause in inputs}, kind is Breach.REPEATED
         is_judged = is_repeat and record and record.topic in promise.sinks
         is_missing = promise.sinks and (causes & missing if inputs else missing)

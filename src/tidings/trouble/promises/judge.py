@@ -93,7 +93,7 @@ def _judge_learned_outputs(flow: Flow, baseline: Baseline, verdict: Verdict) -> 
     names = [output.name for output in baseline.outputs]
     more = and_more(len(names) - _NAMES_SHOWN_MAX)
     verdict.sink = ", ".join(names[:_NAMES_SHOWN_MAX]) + more
-    verdict.may_catch_up &= baseline.has_stages
+    verdict.may_catch_up = False  # The wait has followed the pace of the baselines.
     judge_results(flow, verdict)
     if not verdict.has_missing_outputs:
         judge_missing(flow, verdict)

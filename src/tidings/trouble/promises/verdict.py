@@ -62,6 +62,8 @@ class Verdict(msgspec.Struct, kw_only=True):
     sink: str
     inputs: int = 0
     outputs: int = 0
+    output_counts: dict[str, int] = {}
+    """The number of records or rows in each output, if baselines have shown several outputs."""
     violations: list[Violation] = []
     """The first `VIOLATIONS_MAX` of each kind."""
     counts: dict[Breach, int] = {}
@@ -108,7 +110,9 @@ class Verdict(msgspec.Struct, kw_only=True):
 
     def __str__(self) -> str:
         outcome = "kept" if self.is_kept else "broken"
-        counts = f"inputs: {self.inputs}, outputs: {self.outputs}"
+        outputs = [f"{count} in {name}" for name, count in self.output_counts.items()]
+        listed = ", ".join(outputs[:SHOWN_MAX]) + and_more(len(outputs) - SHOWN_MAX, ", ")
+        counts = f"inputs: {self.inputs}, outputs: {listed or self.outputs}"
         lines = [f"{self.source} -> {self.sink}: promise {outcome}, {counts}"]
         for kind, count in self.counts.items():
             shown = [entry.sentence for entry in self.violations if entry.kind is kind][:SHOWN_MAX]

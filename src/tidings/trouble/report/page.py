@@ -8,9 +8,10 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.urls import without_password
 from tidings.trouble.history.events import Event, What
 from tidings.trouble.promises import Verdict, Violation
+from tidings.trouble.promises.verdict import SHOWN_MAX
 from tidings.trouble.report.packing import pack
 from tidings.trouble.report.sentences import action_of, actor_of
-from tidings.trouble.report.stories import highlights_of, narrowed, origin_of, story_of
+from tidings.trouble.report.stories import highlights_of, steps_of, story_of
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -62,13 +63,9 @@ def render_report(
     return document(
         _title(verdicts),
         _head(events, verdicts),
+        *([tag("section", *sections)] if featured else []),
         *([tag("section", tag("pre", without_password(summary), id="summary"))] if summary else []),
-        tag(
-            "div",
-            *([tag("section", *sections)] if featured else []),
-            *([log_section] if log else []),
-            class_="evidence",
-        ),
+        *([log_section] if log else []),
         tag("section", tag("h2", "Timeline"), _timeline(len(events), count)),
         tag("style", Markup(_asset("lanes.css"))),
         tag("script", Markup(packed), type="text/plain", id="packed-events"),
@@ -105,7 +102,7 @@ def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
     if verdicts:
         tiles[:1] = [
             (f"{sum(verdict.inputs for verdict in verdicts):,}", "inputs"),
-            (f"{sum(verdict.outputs for verdict in verdicts):,}", "outputs"),
+            *(_output_tiles(verdicts) or [(f"{sum(v.outputs for v in verdicts):,}", "outputs")]),
         ]
     return tag(
         "header",
@@ -126,6 +123,11 @@ def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
             class_="tiles",
         ),
     )
+
+
+def _output_tiles(verdicts: Sequence[Verdict]) -> list[tuple[str, str]]:
+    counts = [entry for verdict in verdicts for entry in verdict.output_counts.items()]
+    return [(f"{count:,}", f"in {name}") for name, count in counts[:SHOWN_MAX]]
 
 
 def _verdict(verdicts: Sequence[Verdict]) -> Markup:
@@ -160,9 +162,7 @@ def _promise(verdict: Verdict, events: Sequence[Event], stories: dict[int, list[
 def _story(
     violation: Violation, events: Sequence[Event], story: list[int], *, is_open: bool
 ) -> Markup:
-    shown = {index: events[index] for index in story}
-    if (origin := origin_of(violation, events)) is not None:
-        shown[origin] = narrowed(events[origin], violation.locations[0][2])
+    shown = steps_of(violation, events, story)
     highlights = highlights_of(violation, events, story)
     steps = [
         tag(

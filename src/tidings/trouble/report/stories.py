@@ -2,21 +2,26 @@
 
 A story consists of the events that prove the violation, the fetches and commits of the affected
 records, their rows in the database, and the membership changes and trouble around them. The story
-of a lost record begins with that record.
+of a lost record begins with that record, and has only the faults that touched it.
 """
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import chain
 
 import msgspec
 
+from tidings.trouble.cluster.moments import LAYOUT_MOMENTS
 from tidings.trouble.history.events import Event, What
 from tidings.trouble.history.outputs import Medium, medium_of
-from tidings.trouble.promises import Violation
+from tidings.trouble.kinds import KINDS
+from tidings.trouble.kinds.inputs import MorePartitions
+from tidings.trouble.kinds.kind import KindRole
+from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.records import Topics
 from tidings.trouble.promises.rows import facts_of
 from tidings.trouble.promises.verdict import Breach
+from tidings.trouble.report.sentences import action_of, actor_of
 
 EVENTS_MAX = 24
 """The maximum number of events in a story. The events closest to the violation are kept."""
@@ -27,11 +32,79 @@ ROWS_MAX = 6
 _MARGIN_S = 1.0
 """Context events are included up to this long before and after the records' own events."""
 
-_CONTEXT = {What.JOINED, What.LEFT, What.TROUBLE, What.REFUSED, What.RESTARTED, What.RESUMED}
+FAULTS_MAX = 8
+"""The maximum number of faults in the story of a lost record."""
+
+_CONTEXT = (What.TROUBLE, What.RESTARTED, What.JOINED, What.LEFT, What.REFUSED, What.RESUMED)
+"""The first two have priority if a story is too long."""
+
+_MAJOR = [kind for kind in KINDS if kind.role is not KindRole.MINOR]
+_MAJOR_KINDS = {kind.name for kind in _MAJOR if kind.at not in LAYOUT_MOMENTS}
+_MAJOR_LAYOUTS = {kind.name for kind in _MAJOR} - _MAJOR_KINDS - {MorePartitions.name}
 
 
 def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     """Return the indexes of the events to show, in order."""
+    related, origin = _related(violation, events), origin_of(violation, events)
+    faults = [] if origin is None else faults_of(violation, events)
+    # A record is written long before it is lost, which is around its last fetch or its commit.
+    middle = violation.events[len(violation.events) // 2] if origin is None else max(related)
+    times_s = [events[index].at for index in (*related, *faults)]
+    begin_s, end_s = min(times_s) - _MARGIN_S, max(times_s) + _MARGIN_S
+    context = [
+        index
+        for index, event in enumerate(events)
+        if event.what in _CONTEXT and begin_s <= event.at <= end_s and index not in related
+    ]
+    if origin is not None:
+        first = min([_turn_of(violation, events), *faults])
+        context = [i for i in context if i > first and events[i].what is not What.TROUBLE]
+    context.sort(key=lambda i: (_CONTEXT.index(events[i].what) > 1, abs(i - middle)))
+    kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
+    if origin is not None:
+        kept = [origin, *faults[-FAULTS_MAX:], *(index for index in kept if index > origin)]
+    return sorted(list(dict.fromkeys(kept + context))[:EVENTS_MAX])
+
+
+def faults_of(violation: Violation, events: Sequence[Event]) -> list[int]:
+    """Return the indexes of the faults that may have touched a record without outputs.
+
+    Those are the faults between the commit before the record and its last trace. Faults that the
+    client library usually handles count only if there is no other.
+    """
+    troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
+    begin, last = _turn_of(violation, events), max(_related(violation, events))
+    is_final = events[last].what is What.COMMITTED
+    end = last if is_final else len(events)
+    during = [index for index in troubles if begin < index < end]
+    major = [index for index in troubles if events[index].kind in _MAJOR_KINDS]
+    faults = [index for index in major if index in during]
+    # An outage lasts, and so do the effects of a rebalance.
+    is_refused = any(event.what is What.REFUSED for event in events[begin:end])
+    if is_refused or not faults:
+        faults[:0] = [index for index in major if index < begin][-1:]
+    # An outbox sends a record after its commit.
+    faults = faults or [index for index in major if index > end] or during
+    layouts = [index for index in troubles if events[index].kind in _MAJOR_LAYOUTS]
+    return sorted({*faults, *layouts}) or troubles
+
+
+def _turn_of(violation: Violation, events: Sequence[Event]) -> int:
+    """Return the index of the event after which a record was next: its write, or a commit."""
+    turn = origin_of(violation, events) or 0
+    topic, partition, offset = violation.locations[0]
+    for index, event in enumerate(events):
+        if event.what is What.COMMITTED and (event.topic, event.partition) == (topic, partition):
+            if event.first > offset:
+                break
+            # An automatic commit repeats its offset, and one after a restart may too.
+            if events[turn].what is not What.COMMITTED or events[turn].first < event.first:
+                turn = max(turn, index)
+    return turn
+
+
+def _related(violation: Violation, events: Sequence[Event]) -> list[int]:
+    """Return the proof, and the fetches, first commits and rows of the violation's records."""
     locations = dict.fromkeys(violation.locations)
     passed: set[tuple[str, str, int]] = set()
     related = dict.fromkeys((*violation.events, *_rows_about(violation, events)))
@@ -48,20 +121,7 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
             if is_past and name not in passed:
                 passed.add(name)
                 related[index] = None
-    begin_s = min(events[index].at for index in related) - _MARGIN_S
-    end_s = max(events[index].at for index in related) + _MARGIN_S
-    context = [
-        index
-        for index, event in enumerate(events)
-        if event.what in _CONTEXT and begin_s <= event.at <= end_s and index not in related
-    ]
-    origin = origin_of(violation, events)
-    # A record is written long before it is lost, which is around its last fetch or its commit.
-    middle = violation.events[len(violation.events) // 2] if origin is None else max(related)
-    context.sort(key=lambda index: (events[index].what is not What.TROUBLE, abs(index - middle)))
-    kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
-    later = [index for index in kept + context if origin is None or index > origin]
-    return sorted((later if origin is None else [origin, *later])[:EVENTS_MAX])
+    return list(related)
 
 
 def highlights_of(violation: Violation, events: Sequence[Event], story: Sequence[int]) -> list[int]:
@@ -85,7 +145,11 @@ def _rows_about(violation: Violation, events: Sequence[Event]) -> list[int]:
     rows = [(row, facts_of(row)) for name in tables for row in topics.records_of(name)]
     shared = own & {fact for _, facts in rows for fact in facts}
     rarest = min(sorted(shared), key=counts.__getitem__, default=None)
-    return [row.event for row, facts in rows if rarest in facts][-ROWS_MAX:]
+    about = [row for row, facts in rows if rarest in facts]
+    # An outbox gives a record up by deleting its row, whereas an update is followed by a new row.
+    latest = {(row.topic, row.content.key): row for row in about}
+    removals = [row.removed for row in latest.values() if row.removed is not None]
+    return sorted([*(row.event for row in about), *removals])[-ROWS_MAX:]
 
 
 def origin_of(violation: Violation, events: Sequence[Event]) -> int | None:
@@ -99,7 +163,46 @@ def origin_of(violation: Violation, events: Sequence[Event]) -> int | None:
     )
 
 
-def narrowed(event: Event, offset: int) -> Event:
+def steps_of(violation: Violation, events: Sequence[Event], story: list[int]) -> dict[int, Event]:
+    """Return the events of a story by index. Of the batch of a lost record, only it is shown."""
+    steps = {index: events[index] for index in story}
+    if (origin := origin_of(violation, events)) is not None:
+        steps[origin] = _narrowed(events[origin], violation.locations[0][2])
+    return steps
+
+
+def describe_loss(verdicts: Sequence[Verdict], events: Sequence[Event]) -> str:
+    """Return the steps of the first record without outputs; empty if there is no such record."""
+    for violation in _losses(verdicts, events)[:1]:
+        steps = steps_of(violation, events, story_of(violation, events)).values()
+        lines = dict.fromkeys(
+            f"{actor_of(event)}{':' if event.what is What.TROUBLE else ''} {action_of(event)}"
+            for event in steps
+            if event.what not in (What.JOINED, What.LEFT)
+        )
+        return "\n  ".join((f"What happened to the first {violation.kind.value} record:", *lines))
+    return ""
+
+
+def bystanders(verdicts: Sequence[Verdict], events: Sequence[Event]) -> Collection[int]:
+    """Return the positions, among a run's faults, of those that touched no record in question.
+
+    If anything is wrong besides records without outputs, every fault may matter.
+    """
+    losses = _losses(verdicts, events)
+    if not losses or len(losses) < sum(len(verdict.violations) for verdict in verdicts):
+        return ()
+    touching = {index for violation in losses for index in faults_of(violation, events)}
+    troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
+    return [position for position, index in enumerate(troubles) if index not in touching]
+
+
+def _losses(verdicts: Sequence[Verdict], events: Sequence[Event]) -> list[Violation]:
+    violations = [violation for verdict in verdicts for violation in verdict.violations]
+    return [violation for violation in violations if origin_of(violation, events) is not None]
+
+
+def _narrowed(event: Event, offset: int) -> Event:
     """Return the write of a batch as the write of its record at an offset."""
     records = event.records[offset - event.first :][:1]
     return msgspec.structs.replace(event, first=offset, last=offset, records=records)

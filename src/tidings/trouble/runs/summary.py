@@ -1,9 +1,11 @@
 """Report texts: the events behind a failure, and the kinds of trouble that occurred."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from tidings.trouble.injection.consequences import ADVICE_ON_DUPLICATES, ADVICE_ON_LOSSES
+from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds.produce import Outage
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Verdict
@@ -17,16 +19,27 @@ _GIVING_UP = (
 )
 
 
-def describe_run(run: Run[Any], command: Callable[[Plan], str]) -> str:
-    """Return the report of a failure that has not been shrunk."""
+def describe_run(
+    run: Run[Any], command: Callable[[Plan], str], bystanders: Collection[int] = ()
+) -> str:
+    """Return the report of a failure that has not been shrunk.
+
+    `bystanders` are the indexes of the events that did not touch the failure's records.
+    """
     heading = (
         f"It failed with seed {run.plan.seed}, {'after:' if run.events else 'without trouble.'}"
     )
-    return "\n".join((heading, *_numbered(run), "Repeat it with:", f"  {command(run.plan)}"))
+    events = [event for index, event in enumerate(run.events) if index not in bystanders]
+    lines = [heading, *_numbered(events)]
+    if others := Counter(e.kind for index, e in enumerate(run.events) if index in bystanders):
+        lines.append(
+            f"  Other trouble, which did not touch these records: {describe_kinds(others)}"
+        )
+    return "\n".join((*lines, "Repeat it with:", f"  {command(run.plan)}"))
 
 
-def _numbered(run: Run[Any]) -> list[str]:
-    return [f"  {n}. {event.words} [{event.kind}]" for n, event in enumerate(run.events, 1)]
+def _numbered(events: Sequence[TroubleEvent]) -> list[str]:
+    return [f"  {n}. {event.words} [{event.kind}]" for n, event in enumerate(events, 1)]
 
 
 def describe_finding(
@@ -65,7 +78,7 @@ def _lines(
     else:
         yield f"It passes without trouble, and fails with seed {first.plan.seed}."
         yield _heading(len(first.events), len(smallest.events), is_minimal=finding.is_minimal)
-    yield from _numbered(smallest)
+    yield from _numbered(smallest.events)
     if tally.failures > 1 and {event.kind for event in smallest.events} == {Outage.name}:
         is_broken = any(verdict.counts for verdict in verdicts)
         yield _ONLY_AN_OUTAGE if is_broken else f"{_ONLY_AN_OUTAGE} {_GIVING_UP}"

@@ -10,6 +10,7 @@ from tidings.trouble.promises import Promise, Verdict, judge
 from tidings.trouble.promises.baseline import Column
 from tidings.trouble.promises.verdict import Breach, Doubts
 from tidings.trouble.report.log_excerpts import Excerpt, read_excerpt
+from tidings.trouble.report.stories import describe_loss
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learned import Timing
 
@@ -159,12 +160,15 @@ class Result(NamedTuple):
         return read_excerpt(self.output, line_count, includes_end=has_ended_itself)
 
     def describe(self) -> str:
-        """Return the evidence: an excerpt of the log, the verdicts, errors and hints."""
+        """Return the evidence: the verdicts, a lost record's steps, the log, errors and hints."""
+        lines = [str(verdict) for verdict in self.verdicts if verdict.inputs]
+        lines += (
+            describe_loss(self.verdicts, self.judged_history or self.history),
+            *self.conflicts,
+        )
         log, is_around_trouble = self.log_excerpt(LOG_LINES_MAX)
         heading = f"{'Around the trouble in' if is_around_trouble else 'The end of'} {self.output}:"
-        lines = [heading, *(f"  {line}" for line in log)] if log else []
-        lines += [str(verdict) for verdict in self.verdicts if verdict.inputs]
-        lines += self.conflicts
+        lines += [heading, *(f"  {line}" for line in log)] if log else []
         return "\n".join(filter(None, (*lines, self.error, self.failed_check, *self.hints)))
 
 

@@ -22,6 +22,7 @@ from tidings.trouble.promises.losses import SHARED_ROWS
 from tidings.trouble.promises.order import UNSORTED_LISTING
 from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
 from tidings.trouble.report import write_report
+from tidings.trouble.report.stories import bystanders
 from tidings.trouble.runs.causes import Cause, group_by_cause
 from tidings.trouble.runs.junit import Case, write_junit
 from tidings.trouble.runs.search import Finding, Run, plans_after, shrink_with_short_waits
@@ -179,7 +180,8 @@ class Session:
         self._save(run.plan.seed, Case(_case_name(run), result.seconds, result.symptom, details))
         if run.has_failed and run.plan.seed and not self._has_saved_failure:
             self._has_saved_failure = True
-            self._report(run, describe_run(run, self._replay_command))
+            folded = bystanders(result.verdicts, result.judged_history or result.history)
+            self._report(run, describe_run(run, self._replay_command, folded))
         return run
 
     def _save(self, seed: int, case: Case) -> None:
@@ -346,7 +348,9 @@ class Session:
         return _SLOW if result.end is End.TIME_LIMIT else ""
 
     def _replay_command(self, plan: Plan) -> str:
-        arguments = [f"--seed={plan}", *self._options, "--", *self._task.application.command]
+        arguments = [f"--seed={plan}", *self._options]
+        if command := self._task.application.command:
+            arguments += ("--", *command)
         return shlex.join(["tidings", "trouble", *arguments])
 
 

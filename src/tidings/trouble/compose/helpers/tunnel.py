@@ -6,6 +6,7 @@ output. There it listens for the other containers, and connects to them on Tidin
 
 import asyncio
 import json
+import re
 import socket
 import struct
 import sys
@@ -13,6 +14,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import IntEnum
 from itertools import count
+from pathlib import Path
 from typing import Any
 
 CHUNK_BYTES = 64 * 1024
@@ -200,7 +202,9 @@ class _StandIn:
             for port in self._servers.keys() - set(request["listen"]):
                 self._servers.pop(port).close()
             for port in set(request["listen"]) - self._servers.keys():
-                self._servers[port] = await asyncio.start_server(self._accept, "0.0.0.0", port)  # noqa: S104 -- in a private network
+                self._servers[port] = await asyncio.start_server(
+                    self._accept, _own_addresses(), port
+                )
         except OSError as error:
             return repr(error)
         return ""
@@ -212,6 +216,15 @@ class _StandIn:
             name, _ = await asyncio.get_running_loop().getnameinfo(client, socket.NI_NAMEREQD)
             await self.tunnel.forward((reader, writer), name.partition(".")[0], port)
         writer.close()
+
+
+def _own_addresses() -> list[str]:
+    """Return the container's addresses in its networks.
+
+    A wildcard would include 127.0.0.11, where the engine's DNS server has a random port.
+    """
+    routes = Path("/proc/net/fib_trie").read_text()
+    return list(dict.fromkeys(re.findall(r"([\d.]+)\n\s+/32 host LOCAL", routes)))
 
 
 async def _main() -> None:

@@ -111,7 +111,7 @@ function draw(container, events, proof, column = COLUMN) {
   const rows = rowsOf(events);
   const width = NAMES + events.length * column + 40;
   const height = HEAD + rows.size * ROW;
-  const svg = element("svg", { width, height });
+  const svg = element("svg", { width, height, viewBox: `0 0 ${width} ${height}` });
   for (const [name, y] of rows) {
     const shown = name.length > 22 ? `${name.slice(0, 21)}…` : name;
     const text = label(shown, { x: 8, y: y + 4, class: "lane-name" });
@@ -181,6 +181,10 @@ async function begin() {
       proof,
       WIDE_COLUMN,
     );
+    // On a narrow screen, show the end of the story, where it is decided.
+    const showEnd = () => lanes.scrollTo(lanes.scrollWidth, 0);
+    lanes.closest("details").addEventListener("toggle", showEnd);
+    showEnd();
   }
   const position = byId("position");
   position.max = Math.max(0, events.length - 1);
