@@ -103,7 +103,7 @@ def test_billing_example_loses_an_invoice_only_with_its_bug(tmp_path, monkeypatc
     assert "What helps" not in result.output  # It checks its writes already.
     learned, failure = re.findall(r"```text\n(.*?)```", page, re.DOTALL)
     assert learned in result.output
-    assert [part in result.output for part in failure.split("...\n")] == [has_bug] * 2
+    assert [part in result.output for part in failure.split("...\n")] == [has_bug] * 4
     assert not Path("shop.db").exists()
 
 

@@ -5,6 +5,7 @@
 - `fair_clock` leaves out the time for which other processes wait for a CPU.
 - `fence` keeps a user's command away from some servers and files, or intercepts its connections.
 - `foreground` runs a `process` with our terminal and signals, as a shell runs a job.
+- `headroom` tells whether the machine has room for more work.
 - `local_ports` finds out which addresses are local, and which ports are in use.
 - `log_throttle` limits how often a recurring problem is logged.
 - `loopback` makes the two addresses of localhost act as one.

@@ -1,8 +1,8 @@
 """Keeps the processes that Tidings starts away from some servers and files, on Linux.
 
-A seccomp filter suspends each call that connects a socket, or may change or lock a file, until a
-thread of ours has seen its target; see seccomp_unotify(2). The filter belongs to one thread, and
-to all processes that descend from it, so Tidings itself is not affected.
+A seccomp filter suspends each call that connects or binds a socket, or may change or lock a file,
+until a thread of ours has seen its target; see seccomp_unotify(2). The filter belongs to one
+thread, and to all processes that descend from it, so Tidings itself is not affected.
 
 This protects against a wrong setting. It is no sandbox: a program can evade it on purpose.
 """
@@ -21,7 +21,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -97,14 +97,27 @@ class WriteLock(NamedTuple):
     process_group: int
 
 
-Target = Path | Server | WriteLock | Hidden
+class Binding(NamedTuple):
+    """The port to which a process is about to bind a socket; 0 if the system is to choose."""
+
+    port: int
+    is_tcp: bool
+
+
+class OtherPort(NamedTuple):
+    """The port that a process gets in place of the port that it connects or binds to."""
+
+    port: int
+
+
+Target = Path | Server | WriteLock | Hidden | Binding
 """A path is that of a file or a Unix socket. It is resolved, or begins with @ if abstract."""
 
 Interceptor = Callable[[socket.socket, socket.socket], None]
 """Takes over the sockets to a client, and to the server that it believes to be connected to."""
 
-Decision = bool | Interceptor
-"""Whether a target is allowed, or who gets the connection to it."""
+Decision = bool | Interceptor | OtherPort
+"""Whether a target is allowed, who gets the connection to it, or which port replaces it."""
 
 HIDDEN_PROCESS = (
     "a process has changed its user, and without the capability SYS_PTRACE the fence cannot see "
@@ -127,7 +140,7 @@ class _Call(NamedTuple):
     command: int | None = None
 
 
-_CONNECT, _FCNTL = _Call(), _Call(command=1)
+_CONNECT, _BIND, _FCNTL = _Call(), _Call(), _Call(command=1)
 _OPEN, _OPEN_AT = _Call((0,), flags=1), _Call((1,), has_directories=True, flags=2)
 _UNLINK, _UNLINK_AT = _Call((0,)), _Call((1,), has_directories=True)
 _TRUNCATE = _Call((0,))
@@ -145,13 +158,14 @@ _ARCHITECTURES = {
         0xC000003E,
         317,
         {42: _CONNECT, 257: _OPEN_AT, 263: _UNLINK_AT, 264: _RENAME_AT, 316: _RENAME_AT}
-        | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME, 76: _TRUNCATE, 85: _TRUNCATE},
+        | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME, 76: _TRUNCATE, 85: _TRUNCATE}
+        | {49: _BIND},
     ),
     "aarch64": _Architecture(
         0xC00000B7,
         277,
         {203: _CONNECT, 25: _FCNTL, 56: _OPEN_AT, 35: _UNLINK_AT, 38: _RENAME_AT, 276: _RENAME_AT}
-        | {45: _TRUNCATE},
+        | {45: _TRUNCATE, 200: _BIND},
     ),
 }
 
@@ -168,7 +182,9 @@ _NOTIFICATION, _RESPONSE = struct.Struct("=QI4xi12x6Q"), struct.Struct("=Q8xiI")
 
 
 @contextmanager
-def fence(decide: Callable[[Target], Decision], *, watches_files: bool) -> Iterator[Executor]:
+def fence(
+    decide: Callable[[Target], Decision], *, watches_files: bool, watches_ports: bool = False
+) -> Iterator[Executor]:
     """Provide a thread whose child processes get EACCES for a target that is not allowed.
 
     They cannot gain privileges, as with sudo. `decide` runs in another thread.
@@ -180,7 +196,11 @@ def fence(decide: Callable[[Target], Decision], *, watches_files: bool) -> Itera
     kernel = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
     if platform.system() != "Linux" or kernel < KERNEL_MIN or not architecture:
         raise OSError(errno.ENOSYS, "it needs Linux 5.8 or later, on x86-64 or ARM64")
-    calls = {n: call for n, call in architecture.calls.items() if watches_files or call is _CONNECT}
+    calls = {
+        number: call
+        for number, call in architecture.calls.items()
+        if call is _CONNECT or (watches_ports if call is _BIND else watches_files)
+    }
     with ThreadPoolExecutor(1, "tidings fenced") as thread:
         listener = thread.submit(_install, architecture._replace(calls=calls)).result()
         arguments = listener, calls, decide
@@ -264,7 +284,12 @@ def _answer(
         targets = []
     code, flags = 0, _CONTINUE
     for target in targets:
-        if (decision := decide(target)) is not True:
+        if isinstance(decision := decide(target), OtherPort):
+            try:
+                _inspected(pid, partial(_write_port, pid, arguments[1], decision.port))
+            except OSError:
+                code, flags = errno.EACCES, 0
+        elif decision is not True:
             code, flags = errno.EACCES, 0
         if callable(decision) and calls[number] is _CONNECT and isinstance(target, Path | Server):
             try:
@@ -326,10 +351,12 @@ def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target
                 Path(f"/proc/{pid}/fd/{arguments[0]}").readlink(), offset, os.getpgid(pid)
             )
     # A resolver connects datagram sockets, only to sort its results.
-    if call is _CONNECT and not _protocol(pid, arguments[0]).startswith("UDP"):
+    if call is _BIND or (call is _CONNECT and not _protocol(pid, arguments[0]).startswith("UDP")):
         address = _read(pid, arguments[1], min(arguments[2], PATH_BYTES_MAX))
         family, port = int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4])
-        if family == socket.AF_INET:
+        if call is _BIND and family in (socket.AF_INET, socket.AF_INET6):
+            yield Binding(port, "TCP" in _protocol(pid, arguments[0]))  # Go uses MPTCP.
+        elif family == socket.AF_INET:
             yield Server(socket.inet_ntop(family, address[4:8]), port)
         elif family == socket.AF_INET6:
             yield Server(socket.inet_ntop(family, address[8:24]).removeprefix("::ffff:"), port)
@@ -342,6 +369,13 @@ def _read(pid: int, address: int, size_bytes: int) -> bytes:
     with Path(f"/proc/{pid}/mem").open("rb", buffering=0) as memory:
         memory.seek(address)
         return memory.read(size_bytes)
+
+
+def _write_port(pid: int, socket_address: int, port: int) -> None:
+    """Change the argument of a suspended call. The socket stays the same, with all its options."""
+    with Path(f"/proc/{pid}/mem").open("r+b", buffering=0) as memory:
+        memory.seek(socket_address + 2)
+        memory.write(port.to_bytes(2))
 
 
 def _resolved(pid: int, string: bytes, directory: int) -> Path:

@@ -4,11 +4,12 @@ import asyncio
 import contextlib
 import os
 import socket
+import sys
 
 import pytest
 
 from tidings.trouble.compose.helpers.mirror import mirror
-from tidings.trouble.compose.helpers.tunnel import Tunnel
+from tidings.trouble.compose.helpers.tunnel import Tunnel, _own_addresses
 
 TIMEOUT_S = 120
 
@@ -117,3 +118,10 @@ def test_killed_container_reaches_nothing_and_its_successor_does():
             assert await broker[0].read(1) == b"y"
 
     asyncio.run(scenario())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="containers run Linux")
+def test_stand_in_leaves_the_address_of_the_engines_dns_server_free():
+    addresses = _own_addresses()
+    assert "127.0.0.1" in addresses
+    assert {"0.0.0.0", "127.0.0.11"}.isdisjoint(addresses)

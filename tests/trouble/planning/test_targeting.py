@@ -274,3 +274,11 @@ def test_few_kinds_still_get_a_run_for_each_pair_at_one_moment() -> None:
         )
     runs = [names(events_of(plan, run)) for plan in plan_runs([*classes.observed.values()], (), 2)]
     assert runs == [{"rebalance", "split redelivery"}, {"small batches"}]
+
+
+def test_one_run_has_only_empty_rebalances_amid_the_first_records() -> None:
+    run = [*consumer_moments(), Moment(At.PRODUCE, "invoices", 1, RECORD_COUNT)]
+    runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), 19)]
+    assert [{(kind.name, kind.at) for _, kind in events} for events in runs].count(
+        {("empty rebalance", At.FETCH), ("empty rebalance", At.PRODUCE)}
+    ) == 1

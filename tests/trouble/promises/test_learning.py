@@ -599,3 +599,19 @@ class TestStatedPromise:
         assert judge(promise("orders", ["invoices", "dead"], "order_id"), history).is_kept
         with pytest.raises(InvalidRequest, match=r"Name original\.order_id with --sink-key"):
             judge(promise("orders", "dead", "order_id"), history)
+
+
+def test_lost_record_is_one_finding_whatever_its_items_and_outputs() -> None:
+    tagged = [{"order_id": n, "tags": ["gift", "fragile", f"lot {n}"]} for n in IDS]
+    lesson = learn(SHORT_FORM, [run({"invoices": tagged, TABLE: ORDERS})] * 2, Rules())
+    verdict = verdict_of(lesson.promise, run({"invoices": tagged[1:], TABLE: ORDERS[1:]}))
+    verdict.note_timeout(60, "--idle-timeout")
+    heading, loss = str(verdict).splitlines()
+    assert heading.endswith("inputs: 6, outputs: 5 in invoices, 5 in table invoices")
+    assert "and 2 more of that record's items; table invoices lacks {order_id: 0" in loss
+
+
+def test_small_numbers_count_as_generated_only_where_the_schema_says_so() -> None:
+    histories = [run({TABLE: [{**order, "writer": pid} for order in ORDERS]}) for pid in (81, 94)]
+    assert learn(SHORT_FORM, histories, Rules()).doubts
+    assert not learn(SHORT_FORM, histories, Rules(), unshifted=[(TABLE, "writer")]).doubts

@@ -8,6 +8,7 @@ from tidings.trouble.history import Content, What
 from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.report import render_report
+from tidings.trouble.report.stories import bystanders, describe_loss
 
 
 def test_story_of_a_lost_record_begins_with_that_record() -> None:
@@ -43,3 +44,34 @@ def test_story_has_the_row_of_a_lost_record_and_highlights_the_fault_and_the_com
         "a kill",
         "committed offset 2 of orders/0 for billing",
     ]
+
+
+def loss_among_faults(*kinds: str) -> tuple[list[Verdict], list]:
+    """Lose the second of three records. One fault comes before each commit."""
+    history = History().write_input(7, 8, 9).add(What.TROUBLE, kind="more partitions").fetch(0, 2)
+    for number, kind in enumerate(kinds, 1):
+        history.add(What.TROUBLE, kind="slow answer").add(What.TROUBLE, kind=kind, words=kind)
+        history.commit(number)
+    verdict = Verdict(source=SOURCE, sink="invoices")
+    verdict.add(Violation(kind=Breach.LOST, sentence="", locations=((SOURCE, 0, 1),), events=(1,)))
+    return [verdict], history.events
+
+
+def test_faults_that_did_not_touch_the_lost_record_are_folded_away() -> None:
+    verdicts, events = loss_among_faults("killed application", "failed delivery", "outage")
+    assert bystanders(verdicts, events) == [0, 1, 2, 3, 5, 6]
+    steps = describe_loss(verdicts, events).splitlines()
+    assert [step for step in steps if "trouble" in step] == ["  trouble: failed delivery"]
+    page = render_report(events, verdicts, "the summary")
+    assert page.index('class="steps"') < page.index("the summary")
+
+
+def test_earlier_fault_that_lasts_stays_in_the_story() -> None:
+    verdicts, events = loss_among_faults("failed delivery", "slow answer", "outage")
+    assert bystanders(verdicts, events) == [0, 1, 3, 4, 5, 6]
+
+
+def test_no_fault_is_folded_away_if_more_is_wrong_than_a_loss() -> None:
+    verdicts, events = loss_among_faults("killed application", "failed delivery", "outage")
+    verdicts[0].add(Violation(kind=Breach.DIFFERENT, sentence="", locations=(), events=(1,)))
+    assert not bystanders(verdicts, events)

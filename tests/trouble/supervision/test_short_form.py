@@ -331,3 +331,9 @@ def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
     assert not idle_detection.restless_outputs(promise, [*events[:2], *events[3:]], 30)
     from_outbox = Event(at=29, what=What.PRODUCED, topic="invoices", first=0, records=(order,))
     assert not idle_detection.restless_outputs(promise, [*events, from_outbox], 30)
+    # The rows of an outbox may have nothing of the input, but come with it.
+    row = {"topic": "table outbox", "first": 0, "last": 0, "records": (Content(value="{}"),)}
+    removal = Event(at=29, what=What.DISAPPEARED, **row)
+    for at_s, restless in ((0, []), (28, ["pulse", "table outbox"])):
+        history = [*events, Event(at=at_s, what=What.APPEARED, **row), removal]
+        assert idle_detection.restless_outputs(promise, history, 30) == restless

@@ -116,6 +116,20 @@ def has_compose_file() -> bool:
     return context is not None and bool(chosen_system(context).compose)
 
 
+def fixed_resource(port: int) -> str:
+    """Return the part of the current command line that rules out several brokers, if any."""
+    context = click.get_current_context()
+    if option := chosen_system(context).option:
+        return f"the services of {option}"
+    names = [
+        word.partition("=")[0] for word in context.meta[_BROKER_WORDS] if word.startswith("--")
+    ]
+    fixed = (
+        ["--port"] if port else [name for name in names if re.search("port|listener|file", name)]
+    )
+    return f"the value of {fixed[0]}" if fixed else ""
+
+
 def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
     return {
         name: 0 if option.is_flag else option.nargs

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from tidings.errors import InvalidRequest
+from tidings.trouble.supervision.services import SetUpFailed
 
 TIMEOUT_S = 120.0
 
@@ -19,7 +20,7 @@ SHOWN_CHARS_MAX = 2000
 DOCKER = "docker"
 
 
-class EngineError(InvalidRequest):
+class EngineError(SetUpFailed):
     """A command of the engine, or a container, has failed with `output`."""
 
     def __init__(self, message: str, output: str = "") -> None:

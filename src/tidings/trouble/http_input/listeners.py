@@ -46,8 +46,16 @@ class Listeners:
         self,
         forwardings: Mapping[Endpoint, Forwarding],
         process_groups: Callable[[], Collection[int]] | None,
+        port_of: Callable[[int], int] = int,
     ) -> None:
-        """`process_groups` returns those of the services that run on this machine, if any do."""
+        """Describe the servers.
+
+        Args:
+            forwardings: The addresses of containers.
+            process_groups: Returns the process groups of the local services, if there are any.
+            port_of: Returns the port that stands in for a local service's fixed port.
+        """
+        self._port_of = port_of
         self._forwardings = forwardings
         self._process_groups = process_groups
         self._free_ports: set[int] = set()
@@ -62,7 +70,7 @@ class Listeners:
                 f"{host}:{port} is no service that this search starts, so nothing was sent. Use "
                 "localhost, with a port that your service listens on or publishes."
             )
-        if is_taken(port):
+        if is_taken(self._port_of(port)):
             raise InvalidRequest(
                 f"port {port} belongs to another program, perhaps your running service, so nothing "
                 "was sent. Stop it, or use another port."
@@ -76,8 +84,9 @@ class Listeners:
         host, port = endpoint
         if host != LOCALHOST or self._process_groups is None:
             return False
-        is_ours = is_served_by(port, self._process_groups())
-        return port in self._free_ports and is_taken(port) if is_ours is None else is_ours
+        own = self._port_of(port)
+        is_ours = is_served_by(own, self._process_groups())
+        return port in self._free_ports and is_taken(own) if is_ours is None else is_ours
 
     def connect(self, endpoint: Endpoint) -> socket.socket | None:
         """Connect to one of our services; None if none accepts connections at this address."""
@@ -85,7 +94,7 @@ class Listeners:
         addresses = (
             [(_LOOPBACK[0], forwarding.port)]
             if forwarding
-            else [(host, endpoint[1]) for host in _LOOPBACK]
+            else [(host, self._port_of(endpoint[1])) for host in _LOOPBACK]
         )
         for address in addresses if self.is_up(endpoint) else ():
             with suppress(OSError):

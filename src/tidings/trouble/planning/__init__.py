@@ -2,4 +2,5 @@
 
 A `plan` has a seed, from which the `schedule` draws events. From a baseline run, `seeds` chooses
 random seeds, and `targeting` plans runs that cover the `pairs` of faults and `moment_classes`.
+`retries` plans faults again that have not fired.
 """

@@ -75,8 +75,8 @@ RUNS_PER_SEQUENCE = 6
 RUNS_PER_BASELINE_LAYOUT = 4
 """One in this many runs of a round does not have to get more partitions."""
 
-BACKLOG_RUNS_MIN = 4
-"""From this many runs on, the faults that need a backlog get the run with this number."""
+BACKLOG_RUNS_MIN = 10
+"""From this many runs on, the faults that need a backlog get a run of their own."""
 
 _FAULT_ROLES = (KindRole.REPEATS, KindRole.MAY_LOSE)
 
@@ -200,7 +200,7 @@ def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
     others = [pair for pair in pairs if not pair.kind.needs_backlog]
     if backlog and others and runs_max >= BACKLOG_RUNS_MIN:
         drafts = _distribute(others, runs_max - 1)
-        drafts.insert(BACKLOG_RUNS_MIN - 1, _Draft(backlog, has_backlog=True))
+        drafts.insert(len(drafts) // 4, _Draft(backlog, has_backlog=True))
         return drafts
     major = [pair for pair in pairs if pair.kind.role is not KindRole.MINOR]
     minor = [pair for pair in pairs if pair.kind.role is KindRole.MINOR]

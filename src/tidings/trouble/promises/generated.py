@@ -59,18 +59,23 @@ def _digits(time: str) -> str:
 
 
 def add_row_numbers(
-    outputs: Mapping[str, Output], unshifted: Collection[Column], full: Results, partial: Results
+    outputs: Mapping[str, Output],
+    unshifted: Collection[Column],
+    full: Results,
+    partial: Results | None,
 ) -> None:
     """Add the ids whose sequence cannot be shifted, and the columns that shrink along with them."""
+    for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
+        if name in outputs:  # Requests are few, so both runs may have the same ids.
+            outputs[name].generated.setdefault(column, [])
+    if partial is None:
+        return
     numbers = {
         (name, column): [set(map(last_number, s.values(name, column))) for s in (full, partial)]
         for name, output in outputs.items()
         for column in output.columns
         if not copied_fields([full, partial], name, column)
     }
-    for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
-        if name in outputs:  # Requests are few, so both runs may have the same ids.
-            outputs[name].generated.setdefault(column, [])
     for ids, fewer_ids in (numbers[column] for column in unshifted if column in numbers):
         for (name, column), (values, fewer) in numbers.items() if "0" not in ids else ():
             if values <= ids and fewer <= fewer_ids and not values <= fewer_ids:

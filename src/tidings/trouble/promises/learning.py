@@ -50,8 +50,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
         output.precedes_input = _had_no_input(full, name)
         if reason := _uncertainty(output, full, rules, evidence.restless):
             uncertain[name] = reason
-    if partial is not None:
-        generated.add_row_numbers(outputs, evidence.unshifted, full, partial)
+    generated.add_row_numbers(outputs, evidence.unshifted, full, partial)
     outputs = {name: _learn_output(output, samples, partial) for name, output in outputs.items()}
     for name, output in outputs.items():
         if name in evidence.restless and not output.link:  # Heartbeats come in any number.

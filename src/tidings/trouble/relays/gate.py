@@ -24,6 +24,8 @@ _ENDS_READ_ONLY = re.compile(
 )
 """Before version 16, PostgreSQL lets a read-only transaction change large objects."""
 
+_SERVER_WIDE = re.compile(rb"(?i)\bget_lock\b|replication_slot|\bprepare transaction|\bxa start")
+
 
 class Gate:
     """The rules for the connections of one relay, and what has happened on them."""
@@ -48,6 +50,8 @@ class Gate:
         """The error for a harmless statement that the search's own login may not execute."""
         self.database_error = ""
         """The server's latest error."""
+        self.server_wide = ""
+        """A feature that a client has used, and that all databases of the server share."""
         self.is_trusted = False
         self.is_distrusted = False
         """Whether any client has accepted, and any has rejected, the relay's certificate."""
@@ -86,6 +90,8 @@ class Session(ABC):
             if not await self._client.peek(1):
                 break
             data += await self._read_checked()
+        if feature := _SERVER_WIDE.search(data):
+            self._gate.server_wide = feature[0].decode()
         return bytes(data)
 
     async def _end_tls(self) -> None:

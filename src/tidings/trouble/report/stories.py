@@ -57,8 +57,9 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
         if event.what in _CONTEXT and begin_s <= event.at <= end_s and index not in related
     ]
     if origin is not None:
-        first = min([_turn_of(violation, events), *faults])
-        context = [i for i in context if i > first and events[i].what is not What.TROUBLE]
+        first, last = min([_turn_of(violation, events), *faults]), max((*related, *faults))
+        last = last if events[last].what is What.COMMITTED else len(events)
+        context = [i for i in context if first < i < last and events[i].what is not What.TROUBLE]
     context.sort(key=lambda i: (_CONTEXT.index(events[i].what) > 1, abs(i - middle)))
     kept = sorted(related, key=lambda index: (index not in violation.events, abs(index - middle)))
     if origin is not None:

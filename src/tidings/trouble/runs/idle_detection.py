@@ -80,7 +80,7 @@ def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) ->
     if idle_s < 2 * WORK_TIMEOUT_S and not all(map(flow.has_passed, flow.inputs)):
         return []
     since_s = now_s - RESTLESS_S / 2
-    if _last_result_s(flow) > since_s:
+    if max(_last_result_s(flow), _last_removal_s(flow, now_s - idle_s)) > since_s:
         return []
     return list(dict.fromkeys(output_of(e) for e in events if e.what in _WRITES and e.at > since_s))
 
@@ -95,6 +95,22 @@ def _last_result_s(flow: Flow) -> float:
                 at_s = flow.events[record.event].at
                 first_times_s[name, facts] = min(at_s, first_times_s.get((name, facts), at_s))
     return max(first_times_s.values(), default=0.0)
+
+
+def _last_removal_s(flow: Flow, last_input_s: float) -> float:
+    """Return when a row last went away that came with the input, as when an outbox is drained.
+
+    A heartbeat cannot keep that up, since it replaces only its own later rows.
+    """
+    return max(
+        (
+            flow.events[record.removed].at
+            for name in flow.topics.names
+            for record in flow.topics.records_of(name)
+            if record.removed and flow.events[record.event].at < last_input_s + RESTLESS_S / 4
+        ),
+        default=0.0,
+    )
 
 
 class Waiter:

@@ -1,10 +1,11 @@
 """Runs the experiments without trouble from which an application's specification is learned."""
 
+import copy
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from itertools import count
-from typing import Any
+from typing import Any, NamedTuple, NoReturn
 
 from msgspec.structs import replace
 
@@ -25,14 +26,18 @@ from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision import sources
 from tidings.trouble.supervision.inputs.records import NO_INPUT
 from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.neighbors import Neighbors, Priority, Ticket
 from tidings.trouble.supervision.orders import Orders, order_of_files
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.result import End, Result, amended, rejudged
+from tidings.trouble.supervision.result import ONE_JOB, End, Result, amended, rejudged
 from tidings.trouble.supervision.task import Task
 from tidings.trouble.supervision.variations import PACED, PLAIN, Order, Role, Variation
 
 IDS_PER_RECORD_MAX = 50
 """How many generated ids a record may use before those of two baselines overlap."""
+
+JOBS_MAX = 5
+"""The most baselines that run or wait in other threads: two in advance, and three at once."""
 
 NOTHING_STABLE = (
     "Nothing is left to compare: the application has no output that is the same in all baselines. "
@@ -43,7 +48,7 @@ _OTHER_INPUT = (
     "fixed value of its own, use --input, or state a promise with --source, --key and --sink."
 )
 
-Execute = Callable[[Task, Learned, Plan, Role], Run[Result]]
+Execute = Callable[[Task, Learned, Plan, Role, Ticket], Run[Result]]
 """Runs a task once. Several threads may call it."""
 
 
@@ -54,11 +59,25 @@ class BaselineFailed(Exception):
         self.run = run
 
 
+class NotRun(Exception):
+    """A second opinion would need a baseline that was not run."""
+
+
+class _Job(NamedTuple):
+    """A baseline with one record at a time, which runs in another thread."""
+
+    order: Order
+    learned: Learned
+    ticket: Ticket
+    future: Future[Run[Result]]
+
+
 class Baselines:
     """Learns about an application from its runs without trouble. It is not thread-safe."""
 
-    def __init__(self, task: Task, resources: Resources, execute: Execute, job_count: int) -> None:
-        """Up to `job_count` independent baselines run side by side."""
+    def __init__(
+        self, task: Task, resources: Resources, execute: Execute, neighbors: Neighbors
+    ) -> None:
         self.task = task
         """The task. If it has unknown sources, `prepare` names them."""
         self.learned = Learned(task.promise, knows_sinks=not task.learns_sinks)
@@ -72,8 +91,14 @@ class Baselines:
         """The subjects that have other results with another order of records."""
         self.doubts: Doubts = {}
         self.stated: Promise
-        self._execute = execute
-        self._job_count = job_count
+        self.neighbor_doubts: Doubts = {}
+        """Says that baselines have failed or disagreed beside each other, but not alone."""
+        self.execute = execute
+        self._neighbors = neighbors
+        self._priority = Priority.BASELINE
+        self._has_overlapped = False
+        self._pool = ThreadPoolExecutor(JOBS_MAX, "tidings baseline")
+        self._spares: list[_Job] = []
         self._partial: Sequence[Event] | None = None
         self._shifts = count(1)
 
@@ -88,6 +113,39 @@ class Baselines:
         """What the baselines so far have left."""
         histories, last = [run.details.history for run in self.samples], self.samples[-1].details
         return Evidence(histories, self._partial or (), last.unshifted, list(self.learned.restless))
+
+    def close(self) -> None:
+        """Wait for the baselines in other threads, which must have been cancelled."""
+        self._pool.shutdown()
+
+    def ignoring(self, names: Sequence[str]) -> "Baselines | None":
+        """Return what these baselines would have shown with further `--ignore` options.
+
+        The copy raises NotRun instead of running a baseline. Returns None if the options leave
+        nothing to compare.
+        """
+        assert self.task.rules is not None
+        other = copy.copy(self)
+        rules = replace(self.task.rules, ignored=(*self.task.rules.ignored, *names))
+        other.task, other.execute, other.announce = self.task._replace(rules=rules), _refuse, str
+        other.samples, other.order_dependent = list(self.samples), set(self.order_dependent)
+        return other if other._relearn() else None  # noqa: SLF001 -- the same class
+
+    def _relearn(self) -> bool:
+        """Learn from the same baselines again; return whether anything is left to compare."""
+        self._spares = []
+        if not self.samples:
+            return True
+        self._adopt(lesson := self._lesson())
+        conflicts = [c for c in lesson.conflicts if not self._depends_on_order(c.output)]
+        if conflicts and self.task.is_short_form:
+            raise NotRun
+        return self._can_judge(lesson, self.samples[0].details)
+
+    def _can_judge(self, lesson: Lesson, plain: Result) -> bool:
+        baseline = lesson.promise.baseline
+        has_results = baseline is not None and _has_results(baseline, plain)
+        return has_results or bool(lesson.promise.sinks or self.task.check)
 
     # Before the first run -----------------------------------------------------------------------
 
@@ -128,10 +186,42 @@ class Baselines:
             raise sources.ambiguity([*self.promise.origins, *others])
         self.samples.append(_usable(paced))
         self._adopt(self._lesson())
+        self._neighbors.open()
+        if self._neighbors.is_open:
+            self._begin_spares()
+        return self._learn_beside(variation)
+
+    def _learn_beside(self, variation: Variation | None) -> Run[Result]:
+        """Run the other baselines. If neighbors may have spoiled them, run them again alone."""
+        first, learned, order = self.samples[0], self.learned, self.order
+        try:
+            run = self._learn_rest(variation)
+            if not (self.doubts and self._has_overlapped):
+                return run
+            beside = self.doubts
+        except BaselineFailed as failure:
+            if not self._has_overlapped:
+                raise
+            result = failure.run.details
+            beside = {ONE_JOB: f"a baseline {result.failure}: see {result.output}"}
+        self.announce("Repeating the baselines one at a time, since they have overlapped.")
+        self._cancel_spares()
+        self.samples, self.learned, self.order = [first], learned, order
+        self._partial, self.order_dependent = None, set()
+        self._priority = Priority.ALONE
+        run = self._learn_rest(variation)
+        self._priority = Priority.BASELINE
+        for option in [option for option in beside if option not in self.doubts][:1]:
+            self._neighbors.close("baselines had other results beside each other than alone")
+            self.neighbor_doubts[ONE_JOB] = f"only beside other runs, {beside[option]}"
+        return run
+
+    def _learn_rest(self, variation: Variation | None) -> Run[Result]:
         self.samples.insert(0, _usable(self._first_run(BASELINE, variation)))
         if self._resources.databases:
             self._allow_literal_ids()
         lesson, plain = self._investigate(needs_partial=False), self.samples[0]
+        self._cancel_spares(but=self._half() if self._partial is None else None)
         if lesson.conflicts:
             conflicts = [
                 f"With {(PACED if c.sample else PLAIN).words}, {c.sentence}."
@@ -139,14 +229,9 @@ class Baselines:
             ]
             wrong = self.samples[lesson.conflicts[0].sample]
             raise BaselineFailed(amended(wrong, conflicts=conflicts, verdicts=()))
-        baseline = lesson.promise.baseline
-        if not (
-            (baseline and _has_results(baseline, plain.details))
-            or lesson.promise.sinks
-            or self.task.check
-        ):
+        if not self._can_judge(lesson, plain.details):
             options = "" if self._resources.stack else "--database, --relay, "
-            error = NOTHING_STABLE.format(options) if baseline else _OTHER_INPUT
+            error = NOTHING_STABLE.format(options) if lesson.promise.baseline else _OTHER_INPUT
             raise BaselineFailed(amended(plain, error=error, verdicts=()))
         if (run := rejudged(plain, self.promise)).has_failed:
             raise BaselineFailed(run)
@@ -170,7 +255,8 @@ class Baselines:
         self.announce("Starting the application without input, to see which topics it reads.")
         idle = task.with_application(is_restarted=False)
         idle = idle._replace(input=NO_INPUT, listings={}, check="")
-        run = self._execute(idle, Learned(), BASELINE, Role(PLAIN, until=sources.has_subscribed))
+        role = Role(PLAIN, until=sources.has_subscribed)
+        run = self.execute(idle, Learned(), BASELINE, role, Ticket(self._priority))
         topics = sources.topics_read(run.details.history)
         if not topics and run.has_failed:
             raise BaselineFailed(run)
@@ -230,7 +316,11 @@ class Baselines:
 
     def confirm(self) -> None:
         """Learn from a fresh baseline what varies slowly or rarely, such as a date."""
-        if _is_usable(run := self._paced(self.order)):
+        run = self._paced(self.order)
+        is_equal = not (run.has_failed or self.subjects_differing_in(run.details.history))
+        if run.details.has_overlapped and not is_equal:
+            run = self._paced_alone(self.order)
+        if _is_usable(run):
             self.samples.append(run)
             lesson = self._lesson()
             baseline = lesson.promise.baseline
@@ -241,8 +331,13 @@ class Baselines:
                 self.samples.pop()  # It shows the bug again, rather than excusing it.
 
     def history_of(self, order: Order) -> Sequence[Event] | None:
-        """Run a baseline with some records in some order; None if its results are incomplete."""
-        run = self._paced(order)
+        """Run a baseline with some records in some order; None if its results are incomplete.
+
+        Unlike the other methods, this one is thread-safe.
+        """
+        run = self._paced(order, Ticket(Priority.BASELINE))
+        if run.details.has_overlapped and not _is_usable(run):
+            run = self._paced_alone(order)
         return run.details.history if _is_usable(run) else None
 
     def subjects_differing_in(self, history: Sequence[Event]) -> set[str]:
@@ -281,21 +376,61 @@ class Baselines:
     def _depends_on_order(self, output: str) -> bool:
         return any(f"{name}.".startswith(f"{output}.") for name in self.order_dependent)
 
-    def _add(self, *, repeats: int, needs_partial: bool) -> None:
+    def _half(self) -> Order | None:
+        """Return the order of the baseline with fewer records, if there can be one."""
         assert self.task.rules is not None
         half = self.task.input.second_half(self.order)
-        has_partial = needs_partial and self.task.rules.has_fixed_input and half != self.order
-        orders = [self.order] * repeats
-        if has_partial:
-            orders.append(half)
-        with ThreadPoolExecutor(self._job_count, "tidings baseline") as pool:
-            # Only the main thread notices Ctrl-C.
-            runs = list((pool.map if self._job_count > 1 else map)(self._paced, orders))
+        return half if self.task.rules.has_fixed_input and half != self.order else None
+
+    def _add(self, *, repeats: int, needs_partial: bool) -> None:
+        half = self._half() if needs_partial else None
+        orders = [self.order] * repeats + ([] if half is None else [half])
+        if self._neighbors.capacity > 1 and self._priority is not Priority.ALONE:
+            jobs = [self._job_for(order) for order in orders]
+            runs = [job.future.result() for job in jobs]
+            self._has_overlapped |= any(run.details.has_overlapped for run in runs)
+        else:
+            runs = list(map(self._paced, orders))
         self.samples += map(_usable, runs[:repeats])
         if needs_partial:
-            self._partial = runs[-1].details.history if has_partial and _is_usable(runs[-1]) else ()
+            self._partial = ()
+        if half is not None:
+            if runs[-1].details.has_overlapped and not _is_usable(runs[-1]):
+                runs[-1] = self._paced_alone(half)
+            self._partial = runs[-1].details.history if _is_usable(runs[-1]) else ()
 
-    def _paced(self, order: Order) -> Run[Result]:
+    def _begin_spares(self) -> None:
+        """Use spare room for the two baselines that most services turn out to need."""
+        orders = filter(None, (self.order, self._half()))
+        self._spares = [self._begin(order, Priority.SPARE) for order in orders]
+
+    def _cancel_spares(self, *, but: Order | None = None) -> None:
+        for job in self._spares:
+            job.ticket.is_cancelled = job.order != but
+        self._spares = [job for job in self._spares if job.order == but]
+
+    def _job_for(self, order: Order) -> _Job:
+        """Return a baseline that was begun in advance and is still valid, or else begin one."""
+        for job in [job for job in self._spares if job.order == order]:
+            self._spares.remove(job)
+            then, now = job.learned, self.learned
+            if (then.essential_inputs, then.awaits_reader) == (
+                now.essential_inputs,
+                now.awaits_reader,
+            ):
+                job.ticket.priority = min(job.ticket.priority, self._priority)
+                return job
+            job.ticket.is_cancelled = True
+        return self._begin(order, self._priority)
+
+    def _begin(self, order: Order, priority: Priority) -> _Job:
+        ticket = Ticket(priority)
+        return _Job(order, self.learned, ticket, self._pool.submit(self._paced, order, ticket))
+
+    def _paced_alone(self, order: Order) -> Run[Result]:
+        return self._paced(order, Ticket(Priority.ALONE))
+
+    def _paced(self, order: Order, ticket: Ticket | None = None) -> Run[Result]:
         task, words = self.task, PACED.words if self.order else "the same input"
         gaps = -(-IDS_PER_RECORD_MAX * len(self.order) // SEQUENCE_GAP) or 1
         step = SEQUENCE_GAP * gaps * next(self._shifts) if order == self.order else 0
@@ -308,8 +443,9 @@ class Baselines:
                 task._replace(check=""),
                 role._replace(is_complete=lambda _: not has_stages),
             )
-        self.announce(f"Running a baseline with {words}.")
-        run = self._run(task, BASELINE, role)
+        if ticket is None or ticket.priority is not Priority.SPARE:
+            self.announce(f"Running a baseline with {words}.")
+        run = self._run(task, BASELINE, role, ticket)
         return amended(run, hints=[*run.details.hints, f"This was a baseline with {words}."])
 
     def _role(self, variation: Variation | None) -> Role:
@@ -321,17 +457,19 @@ class Baselines:
             guards_databases=not self.samples,
         )
 
-    def _run(self, task: Task, plan: Plan, role: Role) -> Run[Result]:
+    def _run(self, task: Task, plan: Plan, role: Role, ticket: Ticket | None = None) -> Run[Result]:
         """Run without results to match, and judge by the required sinks that this shows."""
-        learned = self.learned
-        promise = learned.promise
+        learned, promise = self.learned, self.learned.promise
         if self.samples:  # An application that never commits everything need not be awaited again.
             promise = replace(self.stated, commits=self.promise.commits)
+        # Until the sinks are known, outputs in two of them would look like repeats.
+        lenient = replace(promise, once=False) if promise and role.learns_sinks else promise
+        learned = learned._replace(promise=lenient)
+        run = self.execute(task, learned, plan, role, ticket or Ticket(self._priority))
+        if ticket is None:  # Otherwise this is another thread.
+            self._has_overlapped |= run.details.has_overlapped
         if not role.learns_sinks or promise is None:
-            return self._execute(task, learned._replace(promise=promise), plan, role)
-        # Until then, outputs in two sinks would look like repeats.
-        lenient = learned._replace(promise=replace(promise, once=False))
-        run = self._execute(task, lenient, plan, role)
+            return run
         return rejudged(run, promise.requiring(find_parallel_sinks(promise, run.details.history)))
 
     def _lesson(self) -> Lesson:
@@ -343,6 +481,10 @@ class Baselines:
         self._learn(promise=lesson.promise)
         if baseline is not None and baseline.has_listed_values:
             self._learn(has_listed_values=True)
+
+
+def _refuse(*_: object) -> NoReturn:
+    raise NotRun
 
 
 def _has_new_ids(output: Output) -> bool:

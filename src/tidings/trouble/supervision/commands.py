@@ -1,20 +1,20 @@
 """Runs a command, which is a test suite or an application, with the trouble of a plan."""
 
 import tempfile
-import threading
-from collections.abc import Callable, Generator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from collections import deque
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from functools import partial, reduce
 from itertools import chain, count
 from math import inf
 from pathlib import Path
-from queue import SimpleQueue
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.embedded import EmbeddedLog, NewRecord
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
+from tidings.system.fence import blocks_sudo
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.databases import RunDatabase, changes_of
 from tidings.trouble.environment import RESET_VARIABLE
@@ -39,12 +39,15 @@ from tidings.trouble.runs.judging import record_promise
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.baselines import Baselines
 from tidings.trouble.supervision.examiner import Examiner
-from tidings.trouble.supervision.fenced_shell import fenced_shell
+from tidings.trouble.supervision.fenced_shell import LACKED_PRIVILEGES, fenced_shell
+from tidings.trouble.supervision.footprint import Footprint, Footprints
 from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.neighbors import Cancelled, Neighbors, Priority, Ticket, Turn
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.result import End, Result
+from tidings.trouble.supervision.result import End, Result, amended
 from tidings.trouble.supervision.run_context import RunContext
+from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.supervisor import Supervisor
 from tidings.trouble.supervision.task import (
     FOLDER_VARIABLE,
@@ -55,104 +58,166 @@ from tidings.trouble.supervision.task import (
 from tidings.trouble.supervision.variations import Role
 from tidings.trouble.supervision.work import has_records
 
+SET_UP_ATTEMPTS = 3
+"""How often a run is begun if its broker, its databases or its containers fail."""
+
+ALONE_RUNS_MAX = 3
+"""How often a run that has failed beside others is repeated alone, until it fails again."""
+
+_POLL_S = 0.1
+
 _RunShell = Callable[[str], list[str]]
 
 
 class CommandRunner:
-    """Runs a task once for each plan, on as many brokers at a time as it has.
+    """Runs a task once for each plan, on as many brokers at a time as `neighbors` allows.
 
     The first run, and the baselines before it, show what the options do not say. They must finish
     before other runs begin. The resources must be `opened`.
     """
 
-    def __init__(self, task: Task, resources: Resources, *brokers: HostedBroker) -> None:
+    def __init__(
+        self, task: Task, resources: Resources, *brokers: HostedBroker, is_automatic: bool = False
+    ) -> None:
+        """With `is_automatic`, runs overlap only if they cannot meet. Call `close` in the end."""
         self.resources = resources
-        self.baselines = Baselines(task, resources, partial(self._execute, None), len(brokers))
+        self.neighbors = Neighbors(
+            brokers, task.application.instance_count, is_automatic=is_automatic
+        )
+        self.baselines = Baselines(task, resources, self._execute, self.neighbors)
         self.examiner = Examiner(self.baselines)
-        self._job_count = len(brokers)
-        self._idle_brokers: SimpleQueue[HostedBroker] = SimpleQueue()
-        for broker in brokers:
-            self._idle_brokers.put(broker)
+        self.warn: Callable[[str], object] = str
+        """Is told about each run that has to be repeated."""
+        self._footprints = Footprints(self.neighbors.close) if is_automatic else None
         # The first run that counts has the number 1, even if additional baselines precede it.
         self._extra_numbers = count(2)
         self._numbers = chain((1,), self._extra_numbers)
-        self.has_short_waits = False
-        """Whether runs give up on an idle application early, as those that shrink a failure do."""
 
     @property
     def task(self) -> Task:
         """The task, with the sources that the first start has shown."""
         return self.baselines.task
 
-    def run(self, plan: Plan, cancelled: threading.Event | None = None) -> Run[Result]:
-        """Run the command on an empty broker, with the trouble of a plan.
+    def close(self) -> None:
+        """Cancel all runs, and wait for the baselines that were begun in advance."""
+        self.neighbors.stop()
+        self.baselines.close()
+
+    def run(self, plan: Plan, *, has_short_waits: bool = False) -> Run[Result]:
+        """Run the command on an empty broker, with the trouble of a plan and without neighbors.
 
         Raises:
             InvalidRequest: A command cannot be started, or the promise cannot be judged.
         """
-        return self.examiner.run(plan, partial(self._execute, cancelled))
-
-    def _execute(
-        self,
-        cancelled: threading.Event | None,
-        task: Task,
-        learned: Learned,
-        plan: Plan,
-        role: Role,
-    ) -> Run[Result]:
-        broker = self._idle_brokers.get()
-        try:
-            return self.resources.protection.settle(
-                partial(self._run, broker, task, learned, plan, role, cancelled=cancelled)
-            )
-        finally:
-            self._idle_brokers.put(broker)
+        return self.examiner.run(plan, Ticket(Priority.ALONE, _name_of(plan), has_short_waits))
 
     def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result], None, None]:
-        """Yield the runs of some plans, in order. Closing the iterator cancels the rest."""
-        if self._job_count == 1:
+        """Yield the runs of some plans. Closing the iterator cancels the rest.
+
+        With `--jobs` they come in order, and otherwise as soon as they have a verdict.
+        """
+        neighbors, left = self.neighbors, deque(plans)
+        if neighbors.capacity == 1 or neighbors.obstacle:
             yield from map(self.run, plans)
             return
-        cancelled = threading.Event()
-        pool = ThreadPoolExecutor(self._job_count, "tidings trouble")
-        try:
-            yield from pool.map(partial(self.run, cancelled=cancelled), plans)
-        finally:
-            cancelled.set()
-            pool.shutdown(cancel_futures=True)
+        tickets: dict[Future[Run[Result]], Ticket] = {}
+        with ThreadPoolExecutor(neighbors.capacity, "tidings trouble") as pool:
+            try:
+                while left or tickets:
+                    if left and all(ticket.has_begun for ticket in tickets.values()):
+                        ticket = Ticket(Priority.ORDINARY, _name_of(left[0]))
+                        tickets[pool.submit(self._run_beside, left.popleft(), ticket)] = ticket
+                    awaited = list(tickets) if neighbors.is_automatic else list(tickets)[:1]
+                    wait(awaited, _POLL_S, FIRST_COMPLETED)
+                    for future in filter(Future.done, awaited):
+                        del tickets[future]
+                        yield future.result()
+            except KeyboardInterrupt:
+                neighbors.stop()  # Only this thread notices it.
+                raise
+            finally:
+                for ticket in tickets.values():
+                    ticket.is_cancelled = True
 
-    def _run(
-        self,
-        broker: HostedBroker,
-        task: Task,
-        learned: Learned,
-        plan: Plan,
-        role: Role,
-        *,
-        cancelled: threading.Event | None,
+    def _run_beside(self, plan: Plan, ticket: Ticket) -> Run[Result]:
+        """Run a plan that may have neighbors. If it has had any, a failure must recur alone."""
+        try:
+            first = self.examiner.run(plan, ticket)
+            if not (first.has_failed and first.details.has_overlapped):
+                return first
+            self.warn(f"Seed {plan.seed} has failed beside other runs, and is repeated alone.")
+            # The first run has shown that waiting does not help.
+            ticket.priority, ticket.has_short_waits = Priority.ALONE, True
+            if (run := self.examiner.run(plan, ticket)).fails_like(first):
+                return first
+            ticket.has_short_waits = False
+            for _ in range(ALONE_RUNS_MAX - 1):
+                if (run := self.examiner.run(plan, ticket)).has_failed:
+                    return run
+            self.neighbors.close("a failure beside other runs has not recurred alone")
+            doubt = (
+                f"beside other runs, seed {plan} {first.details.failure}, but that did not recur "
+                f"in {ALONE_RUNS_MAX} runs alone: see {first.details.output}"
+            )
+            return self.examiner.noted(amended(run, neighbor_doubt=doubt))
+        finally:
+            self.neighbors.note_verdict(ticket)
+
+    def _execute(
+        self, task: Task, learned: Learned, plan: Plan, role: Role, ticket: Ticket
     ) -> Run[Result]:
+        """Attempt a run until an attempt counts. Raises Cancelled if it is no longer needed."""
+        failure_count = 0
+        while True:
+            try:
+                with self.neighbors.turn(ticket) as turn:
+                    attempt = partial(self._run, turn, task, learned, plan, role)
+                    run = self.resources.protection.settle(attempt)
+            except SetUpFailed as error:
+                failure_count += 1
+                if failure_count == SET_UP_ATTEMPTS:
+                    raise
+                self.warn(f"The set-up of {ticket.name} failed, and is tried again: {error}")
+                ticket.priority = Priority.ALONE  # A neighbor may have had what it needs.
+                continue
+            if self.neighbors.is_cancelled(ticket):
+                raise Cancelled
+            if self._has_lacked_privileges(run.details):
+                self.neighbors.close("the application changes its user")
+            elif not turn.is_void:
+                return amended(run, has_overlapped=turn.has_overlapped)
+
+    def _has_lacked_privileges(self, result: Result) -> bool:
+        """Whether a run has failed because of a fence that only its footprint needed."""
+        is_watched = self.neighbors.is_watching and not self.resources.databases
+        if not (is_watched and result.failure and blocks_sudo()):
+            return False
+        return bool(LACKED_PRIVILEGES.search(result.describe()))
+
+    def _run(self, turn: Turn, task: Task, learned: Learned, plan: Plan, role: Role) -> Run[Result]:
         is_extra = role.variation is not None
         number = next(self._extra_numbers if is_extra else self._numbers)
         name = f"{'baseline' if is_extra else 'run'}-{number}"
-        resources, promise = self.resources, learned.promise
+        resources, promise, broker = self.resources, learned.promise, turn.broker
         broker.begin_trouble(plan, scope=task.scope)
         broker.trouble.expect_instances(
             task.application.instance_count, has_input_command=bool(task.input.shell_command)
         )
-        broker.restart(clear_data=True, quarantine_clients=True)
         folder = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=task.folder.absolute()))
         with ExitStack() as stack:
-            if resources.stack is not None:
-                log = task.folder / f"{name}-dependencies.log"
-                stack.enter_context(resources.stack.running(broker, log))
-            databases = [
-                stack.enter_context(database.copy(number, folder, task.ignores_table))
-                for database in resources.databases
-            ]
+            with _as_set_up():
+                broker.restart(clear_data=True, quarantine_clients=True)
+                if resources.stack is not None:
+                    log = task.folder / f"{name}-dependencies.log"
+                    stack.enter_context(resources.stack.running(broker, log))
+                databases = [
+                    stack.enter_context(database.copy(number, folder, task.ignores_table))
+                    for database in resources.databases
+                ]
             environment = {RUN_VARIABLE: str(number), FOLDER_VARIABLE: str(folder)}
             application = _application_of(task, learned, broker, databases, environment)
             work_timeout_s, timeout_s = None, application.idle_timeout_s or inf
-            if self.has_short_waits and timeout_s > COMMIT_TIMEOUT_S and not is_extra:
+            if turn.ticket.has_short_waits and timeout_s > COMMIT_TIMEOUT_S and not is_extra:
                 application = application._replace(idle_timeout_s=None)
                 work_timeout_s = COMMIT_TIMEOUT_S
             run_input = _input_of(task, broker)
@@ -171,12 +236,7 @@ class CommandRunner:
                     broker.with_log(partial(has_records, topic=topic)) for topic in promise.origins
                 ):
                     application = application._replace(is_restarted=True)
-                # Input that arrives during a start or restart would otherwise be skipped.
-                is_paced = role.variation is not None and role.variation.is_paced
-                if learned.starts_at_end or task.input.shell_command or is_paced:
-                    broker.trouble.position_groups(promise.sources)
-                elif task.is_short_form or resources.services:
-                    broker.trouble.position_groups(promise.sources, in_sources=False)
+                self._position_groups(broker, task, learned, role)
             elif role.until is not None:
                 broker.record()
             if task.is_short_form:
@@ -192,9 +252,13 @@ class CommandRunner:
                 databases=databases,
                 shell=shell,
                 work_timeout_s=work_timeout_s,
+                footprint=stack.enter_context(self._watching(folder, turn)),
             )
             supervisor = Supervisor(
-                context, host=broker.host, idle_option="--idle-timeout", cancelled=cancelled
+                context,
+                host=broker.host,
+                idle_option="--idle-timeout",
+                is_cancelled=lambda: turn.is_void or self.neighbors.is_cancelled(turn.ticket),
             )
             result = supervisor.run(task.folder / f"{name}.log")
             events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
@@ -208,6 +272,36 @@ class CommandRunner:
             classes += _foreseen_writes(task, result)
         has_failed = bool(result.failure)
         return Run(plan, has_failed, events, result, opportunities, result.symptoms, classes)
+
+    def _position_groups(
+        self, broker: HostedBroker, task: Task, learned: Learned, role: Role
+    ) -> None:
+        """Give groups offsets. Input that arrives during a start would otherwise be skipped."""
+        assert learned.promise is not None
+        is_paced = role.variation is not None and role.variation.is_paced
+        if learned.starts_at_end or task.input.shell_command or is_paced:
+            broker.trouble.position_groups(learned.promise.sources)
+        elif task.is_short_form or self.resources.services:
+            broker.trouble.position_groups(learned.promise.sources, in_sources=False)
+
+    def _watching(self, folder: Path, turn: Turn) -> AbstractContextManager[Footprint | None]:
+        if self._footprints is None or not self.neighbors.is_watching:
+            return nullcontext()
+        return self._footprints.watching(folder, moves_ports=turn.may_overlap)
+
+
+@contextmanager
+def _as_set_up() -> Iterator[None]:
+    try:
+        yield
+    except SetUpFailed:
+        raise
+    except (TidingsError, OSError) as error:
+        raise SetUpFailed(str(error)) from error
+
+
+def _name_of(plan: Plan) -> str:
+    return f"seed {plan.seed}" if plan.seed else "a baseline"
 
 
 def _opportunities(broker: HostedBroker, result: Result) -> list[Opportunity]:

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from math import inf
 
 from tidings.errors import InvalidRequest
-from tidings.system.fence import HIDDEN_PROCESS, Hidden, Target, WriteLock, fence
+from tidings.system.fence import HIDDEN_PROCESS, Binding, Decision, Hidden, Target, WriteLock, fence
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
@@ -42,8 +42,16 @@ class DatabaseGuard:
         run: RunContext,
         relays: Sequence[Relay],
         on_transaction: Callable[[str, int], None],
+        is_own_port: Callable[[int], bool],
     ) -> None:
-        """`on_transaction` gets a variable and a process group that is about to write SQLite."""
+        """Prepare to watch a run.
+
+        Args:
+            run: The run.
+            relays: Its relays, once it has been deployed.
+            on_transaction: Gets a variable and a process group that is about to write SQLite.
+            is_own_port: Tells the ports of the run's own servers, for its footprint.
+        """
         self._run, databases = run, run.databases
         self._protection = run.resources.protection
         self._by_relay = {database.relay_variable: database for database in databases}
@@ -52,6 +60,7 @@ class DatabaseGuard:
         self.hint = ""
         """Explains a denial that need not matter, as when `su` connects to the system log."""
         self._on_transaction = on_transaction
+        self._is_own_port = is_own_port
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
         self._needs_use = run.role.guards_databases
@@ -78,21 +87,40 @@ class DatabaseGuard:
         ):
             self._why_unfenced = "it does not reach containers"
         else:
-            has_files = any(database.dependency is None for database in self._databases)
-            try:
-                self._fenced_thread = stack.enter_context(
-                    fence(self._is_allowed, watches_files=has_files)
-                )
-            except OSError as error:
-                self._why_unfenced = str(error.strerror)
+            self._why_unfenced = self._raise_fence(stack)
         if self._why_unfenced:
             self._protection.warn_of_no_fence(self._why_unfenced)
+        if (footprint := self._run.footprint) is not None and self._fenced_thread is None:
+            # A process can have only one fence, so the footprint shares the guard's.
+            reason = self._why_unfenced or self._raise_fence(stack)
+            if reason:
+                footprint.note_obstacle(f"nothing shows what the application shares ({reason})")
+
+    def _raise_fence(self, stack: ExitStack) -> str:
+        """Return why there can be no fence; empty if there is one."""
+        is_watched = self._run.footprint is not None
+        has_files = is_watched or any(database.dependency is None for database in self._databases)
+        try:
+            self._fenced_thread = stack.enter_context(
+                fence(self._decide, watches_files=has_files, watches_ports=is_watched)
+            )
+        except OSError as error:
+            return str(error.strerror)
+        return ""
 
     def launch(self, start: Callable[[], Running]) -> Running:
         """Start a process of the application."""
         return self._fenced_thread.submit(start).result() if self._fenced_thread else start()
 
+    def _decide(self, target: Target) -> Decision:
+        if self._databases and not self._is_allowed(target):
+            return False
+        footprint = self._run.footprint
+        return footprint is None or footprint.decide(target, self._is_own_port)
+
     def _is_allowed(self, target: Target) -> bool:
+        if isinstance(target, Binding):
+            return True
         if isinstance(target, Hidden):
             self.hint = f"A connection was denied: {HIDDEN_PROCESS}, or add --no-fence."
             return False
@@ -123,6 +151,10 @@ class DatabaseGuard:
             )
         self._run.shell.check()
         for database, gate in self._gates:
+            if gate.server_wide and self._run.footprint is not None:
+                self._run.footprint.note_obstacle(
+                    f"the application uses {gate.server_wide}, which the whole server shares"
+                )
             had_kill = gate.is_trusted or self._had_trouble()
             self._protection.review(gate, database, _CLIENT, had_kill=had_kill)
 

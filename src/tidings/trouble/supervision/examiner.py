@@ -5,11 +5,10 @@ records, and without the dead letters that have no results.
 """
 
 import threading
-from collections.abc import Iterable, Iterator, Sequence
-from functools import lru_cache
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations, islice, product, starmap
 
-from tidings.trouble.history.events import Content
+from tidings.trouble.history.events import Content, Event
 from tidings.trouble.history.outputs import NO_EFFECT
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise
@@ -19,7 +18,8 @@ from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.learning import expecting
 from tidings.trouble.promises.verdict import Breach, Doubts, ignoring
 from tidings.trouble.runs.search import Run
-from tidings.trouble.supervision.baselines import BaselineFailed, Baselines, Execute
+from tidings.trouble.supervision.baselines import BaselineFailed, Baselines, NotRun
+from tidings.trouble.supervision.neighbors import Priority, Ticket
 from tidings.trouble.supervision.orders import Orders
 from tidings.trouble.supervision.result import End, Result, rejudged
 from tidings.trouble.supervision.task import Task
@@ -39,25 +39,48 @@ _UNKNOWN_ORDER = "that depends on the order of records, which the run does not s
 
 _NO_RESULT = "the input led to no result that could be seen: add --sink, --sink-command or --check"
 
+_Histories = Mapping[Order, Sequence[Event] | None]
+
 
 class Examiner:
     """Runs plans, and judges them. Several threads may call `run`."""
 
-    def __init__(self, baselines: Baselines) -> None:
+    def __init__(self, baselines: Baselines, histories: _Histories | None = None) -> None:
+        """With the `histories` of another examiner, this one confirms no differences."""
         self.baselines = baselines
         self._doubts: Doubts = {}
-        self._lock = threading.Lock()
+        self._lock = threading.Condition(threading.Lock())
+        self._running_orders: set[Order] = set()
         self._is_prepared = False
-        self._confirmations_left = CONFIRMATIONS_MAX
+        self._confirmations_left = CONFIRMATIONS_MAX if histories is None else 0
         self._wrong_subjects: set[str] = set()
-        self._history_of = lru_cache(HISTORIES_MAX)(baselines.history_of)
+        self._histories = dict(histories or {})
 
     @property
     def doubts(self) -> Doubts:
         """What only the user can judge, in the baselines and the runs so far."""
-        return self._doubts | self.baselines.doubts
+        return self._doubts | self.baselines.doubts | self.baselines.neighbor_doubts
 
-    def run(self, plan: Plan, execute: Execute) -> Run[Result]:
+    def ignoring(self, names: Sequence[str]) -> "Examiner | None":
+        """Return an examiner for `passes`; see `Baselines.ignoring`."""
+        baselines = self.baselines.ignoring(names)
+        return None if baselines is None else Examiner(baselines, self._histories)
+
+    def passes(self, run: Run[Result]) -> bool | None:
+        """Whether a finished run passes without a doubt; None if that needs another baseline."""
+        earlier, self._doubts = self._doubts, {}
+        try:
+            run = rejudged(run, self.baselines.promise)
+            with self._lock:
+                run = self.noted(self._examine(run, Ticket(Priority.ALONE), was_learned=True))
+        except NotRun:
+            return None
+        else:
+            return not (run.has_failed or self.doubts)
+        finally:
+            self._doubts = self._doubts | earlier
+
+    def run(self, plan: Plan, ticket: Ticket) -> Run[Result]:
         """Run a plan and judge it, after the baselines that this needs."""
         with self._lock:
             if not self._is_prepared:
@@ -67,13 +90,13 @@ class Examiner:
                 except BaselineFailed as failure:
                     return failure.run
                 if first.plan == plan:
-                    return self._noted(first)
+                    return self.noted(first)
             was_learned = len(self.baselines.samples) > 1
-        run = self._execute(self.baselines.task, plan, execute)
+        run = self._execute(self.baselines.task, plan, ticket)
         with self._lock:
-            return self._noted(self._examine(run, execute, was_learned=was_learned))
+            return self.noted(self._examine(run, ticket, was_learned=was_learned))
 
-    def _execute(self, task: Task, plan: Plan, execute: Execute) -> Run[Result]:
+    def _execute(self, task: Task, plan: Plan, ticket: Ticket) -> Run[Result]:
         baselines, learned, settles = self.baselines, self.baselines.learned, False
         if learned.promise is not None and (baseline := learned.promise.baseline) is not None:
             unawaited = [*self.doubts, *map(ignoring, baselines.order_dependent)]
@@ -86,9 +109,10 @@ class Examiner:
             settles = baseline.ends_at_stop or (
                 baseline.has_stages and bool(baselines.order_dependent)
             )
-        return execute(task, learned, plan, Role(settles=settles))
+        return baselines.execute(task, learned, plan, Role(settles=settles), ticket)
 
-    def _noted(self, run: Run[Result]) -> Run[Result]:
+    def noted(self, run: Run[Result]) -> Run[Result]:
+        """Add the doubts about a run to `doubts`, and return the run."""
         task, doubts = self.baselines.task, run.details.doubts
         if task.rules is not None and not (task.rules.only_sinks or task.check):
             promise = self.baselines.promise
@@ -111,16 +135,16 @@ class Examiner:
         differences = sum(verdict.difference_count for verdict in run.details.verdicts)
         return differences, len(run.details.doubts.keys() - self.doubts.keys())
 
-    def _examine(self, run: Run[Result], execute: Execute, *, was_learned: bool) -> Run[Result]:
+    def _examine(self, run: Run[Result], ticket: Ticket, *, was_learned: bool) -> Run[Result]:
         baselines = self.baselines
-        if not any(self._open_count(run)) or run.details.end is End.CANCELLED:
+        if not any(self._open_count(run)):
             return run
         if run.has_failed and not run.details.has_only_differences:
             return run if was_learned else rejudged(run, baselines.stated)
         baselines.complete()
         run = rejudged(run, baselines.promise)
         if any(self._open_count(run)) and not was_learned and run.details.end is not End.IDLE:
-            run = self._execute(baselines.task, run.plan, execute)  # It was not awaited.
+            run = self._execute(baselines.task, run.plan, ticket)  # It was not awaited.
         if not any(self._open_count(run)):
             return run
         subjects = baselines.subjects_differing_in(run.details.history)
@@ -136,7 +160,7 @@ class Examiner:
         if run.has_failed:
             self._wrong_subjects |= subjects
         elif doubts := [text for text in run.details.doubts.values() if _UNKNOWN_ORDER in text]:
-            return self._in_one_partition(run, execute, doubts[0])
+            return self._in_one_partition(run, ticket, doubts[0])
         return run
 
     def _explained(self, run: Run[Result]) -> Run[Result]:
@@ -183,7 +207,26 @@ class Examiner:
             baselines.order_dependent |= baselines.subjects_differing_in(history)
         return None if history is None else expecting(baselines.promise, history)
 
-    def _in_one_partition(self, run: Run[Result], execute: Execute, doubt: str) -> Run[Result]:
+    def _history_of(self, order: Order) -> Sequence[Event] | None:
+        """Return the history of a baseline. Other runs can be examined while it runs."""
+        while order in self._running_orders:
+            self._lock.wait()
+        if order in self._histories:
+            return self._histories[order]
+        self._running_orders.add(order)
+        self._lock.release()
+        try:
+            history = self.baselines.history_of(order)
+        finally:
+            self._lock.acquire()
+            self._running_orders.remove(order)
+            self._lock.notify_all()
+        self._histories[order] = history
+        if len(self._histories) > HISTORIES_MAX:
+            del self._histories[next(iter(self._histories))]
+        return history
+
+    def _in_one_partition(self, run: Run[Result], ticket: Ticket, doubt: str) -> Run[Result]:
         """Repeat a run in one partition, so that its order is certain."""
         task = self.baselines.task
         inputs = task.input.topics
@@ -192,7 +235,7 @@ class Examiner:
         self._doubts.setdefault(("--partitions", "1"), doubt)
         source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
         task = task._replace(input=task.input.with_topics([source]))
-        return self._explained(self._execute(task, run.plan, execute))
+        return self._explained(self._execute(task, run.plan, ticket))
 
 
 def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:

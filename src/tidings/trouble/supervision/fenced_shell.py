@@ -16,6 +16,7 @@ from typing import IO
 
 from tidings.errors import InvalidRequest
 from tidings.system.fence import (
+    Binding,
     Decision,
     Hidden,
     Server,
@@ -38,7 +39,7 @@ _CLIENT = "a command"
 _PROGRAM = r"(?<![\w.-])(?:{})(?=\s)"
 _REMOTE = re.compile(_PROGRAM.format("(?:docker|podman)(?:-compose)?|nerdctl|kubectl|ssh"))
 _PRIVILEGED = re.compile(_PROGRAM.format("sudo|doas|su"))
-_LACKED_PRIVILEGES = re.compile("no new privileges|effective uid is not 0|snap-confine")
+LACKED_PRIVILEGES = re.compile("no new privileges|effective uid is not 0|snap-confine")
 
 _PLAIN_WORD = re.compile(r"[\w./(][\w./-]*")
 
@@ -153,7 +154,7 @@ class _FencedShell(Shell):
         try:
             lines = super().run(command, variables)
         except InvalidRequest as error:
-            if has_fence and (command in self._hidden or _LACKED_PRIVILEGES.search(str(error))):
+            if has_fence and (command in self._hidden or LACKED_PRIVILEGES.search(str(error))):
                 self._note_privileged(command)
                 self._is_outdated = True
             raise
@@ -161,7 +162,7 @@ class _FencedShell(Shell):
         return lines
 
     def _decide(self, command: str, target: Target, *, is_remote: bool) -> Decision:
-        if isinstance(target, WriteLock):
+        if isinstance(target, WriteLock | Binding):
             return True
         if isinstance(target, Hidden):
             self._hidden.add(command)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tidings.trouble.history import Event
+from tidings.trouble.history.outputs import FAILED_REQUESTS
 from tidings.trouble.promises import Promise, Verdict, judge
 from tidings.trouble.promises.baseline import Column
 from tidings.trouble.promises.verdict import Breach, Doubts
@@ -18,6 +19,9 @@ LOG_LINES_MAX = 32
 """How many lines of a failed run's output are printed."""
 
 TESTED_NOTHING = "tested nothing"
+
+ONE_JOB = ("--jobs", "1")
+"""The option for a doubt that only runs with neighbors have raised."""
 
 
 class End(Enum):
@@ -78,13 +82,22 @@ class Result(NamedTuple):
     """The generated ids that a baseline could not skip."""
     unread_stores: Mapping[str, str] = {}
     """Why the writes to a dependency are not in the history, by its name."""
+    has_overlapped: bool = False
+    """Whether the search has let another run overlap this one."""
+    neighbor_doubt: str = ""
+    """Says that the same plan has failed beside other runs, although this run has passed."""
 
     @property
     def doubts(self) -> Doubts:
-        """Those of all verdicts."""
-        return {
-            option: text for verdict in self.verdicts for option, text in verdict.doubts.items()
-        }
+        """The doubts of all verdicts, and the doubt about neighbors."""
+        doubts = {option: text for v in self.verdicts for option, text in v.doubts.items()}
+        return doubts | {ONE_JOB: self.neighbor_doubt} if self.neighbor_doubt else doubts
+
+    @property
+    def taken_count(self) -> int:
+        """The number of inputs that have reached the application, without failed requests."""
+        failed_count = sum(event.topic == FAILED_REQUESTS for event in self.history)
+        return min((verdict.inputs for verdict in self.verdicts), default=0) - failed_count
 
     @property
     def has_only_differences(self) -> bool:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.promises import Promise
+from tidings.trouble.supervision.footprint import Footprint
 from tidings.trouble.supervision.inputs.records import NO_INPUT
 from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.learned import Learned
@@ -34,3 +35,5 @@ class RunContext:
     """Runs the user's commands around this run."""
     work_timeout_s: float | None = None
     """Replaces the default idle timeout while records are unprocessed."""
+    footprint: Footprint | None = None
+    """Set if the search needs to know whether this run could meet another."""

@@ -8,12 +8,17 @@ from dataclasses import dataclass
 from pathlib import Path, PurePath
 from typing import IO, Protocol
 
+from tidings.errors import InvalidRequest
 from tidings.trouble.hosted_broker import HostedBroker
 
 LINE_BYTES_MAX = 64 * 1024
 """A longer line of output is split."""
 
 _ENGINES = ("docker", "podman", "nerdctl", "docker-compose", "podman-compose")
+
+
+class SetUpFailed(InvalidRequest):
+    """Something that Tidings provides for a run has failed, so the run is worth another attempt."""
 
 
 def engine_arguments(command: Sequence[str]) -> Sequence[str]:

@@ -4,9 +4,8 @@ The supervisor polls. In each turn it restarts the processes that have ended, an
 phases of the run.
 """
 
-import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -58,7 +57,7 @@ class Supervisor:
         *,
         host: str,
         idle_option: str,
-        cancelled: threading.Event | None = None,
+        is_cancelled: Callable[[], bool] = lambda: False,
     ) -> None:
         """Prepare a run.
 
@@ -66,14 +65,14 @@ class Supervisor:
             run: What to run.
             host: The broker's host name.
             idle_option: How the user sets the idle timeout, for remarks.
-            cancelled: Ends the run at once when it is set.
+            is_cancelled: Tells whether the run has to end at once.
         """
         self._run = run
         self._application = run.application
         self._thread = run.broker
         self._role = run.role
         self._idle_option = idle_option
-        self._cancelled = cancelled or threading.Event()
+        self._is_cancelled = is_cancelled
         self._started_s = time.perf_counter()
         self._wiring = Wiring(run, host)
         self._work: Work
@@ -165,7 +164,8 @@ class Supervisor:
     ) -> End:
         deployment = self._wiring.deployment
         while not self._is_overdue():
-            if self._cancelled.wait(POLL_S):
+            time.sleep(POLL_S)
+            if self._is_cancelled():
                 return End.CANCELLED
             self._wiring.guard.check()
             # Without trouble to blame, a restart would only fail in the same way.

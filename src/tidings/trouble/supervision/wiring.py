@@ -7,6 +7,7 @@ from typing import IO
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
+from tidings.system.local_ports import is_served_by
 from tidings.system.process import Process
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
@@ -32,7 +33,8 @@ class Wiring:
         self._host = host
         self.databases = run.databases
         self.relays: list[Relay] = []
-        self.guard = DatabaseGuard(run, self.relays, self._note_transaction)
+        self.guard = DatabaseGuard(run, self.relays, self._note_transaction, self._is_own_port)
+        self._relay_ports: set[int] = set()
         self._errors_at_start: dict[str, str] = {}
         self._session_errors: dict[str, str] = {}
         self.deployment: Deployment
@@ -73,6 +75,7 @@ class Wiring:
             has_started,
             self.deployment.process_groups if application.command or not stack else None,
             run.resources.forwardings,
+            run.footprint.port_of if run.footprint else int,
             run.shell,
             # The ports of an input command follow the ports of the instances.
             lambda: application.shell_variables(self._address_of(application.instance_count)),
@@ -90,6 +93,7 @@ class Wiring:
             # The first database has the last word on the variables of its command-line client.
             for relay in reversed(self.relays):
                 port = await relay.listen(number)
+                self._relay_ports.add(port)
                 variables[relay.dependency.variable] = relay.dependency.value(port, environment)
                 for database in self.databases:
                     if database.dependency is relay.dependency:
@@ -97,6 +101,18 @@ class Wiring:
 
         self._thread.with_log(add_relays)
         return variables | {INSTANCE_VARIABLE: str(number + 1)}
+
+    def _is_own_port(self, port: int) -> bool:
+        """Whether a local port belongs to the run's broker, its relays or its own processes."""
+        thread, count = self._thread, self._application.instance_count
+        # The variables of the schema registry and of the reset have URLs.
+        urls = " ".join(self._application.environment.values())
+        return (
+            port in self._relay_ports
+            or any(port in thread.trouble.cluster.nodes.ports_of(n) for n in range(count))
+            or str(port) in re.findall(r"http://[^/\s]+:(\d+)", urls)
+            or bool(is_served_by(port, self.deployment.process_groups()))
+        )
 
     def _end_sessions(self, number: int) -> None:
         """Skip the timeout after which a server would abort the transactions of a dead process."""

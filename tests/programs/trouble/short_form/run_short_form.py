@@ -1,8 +1,9 @@
 """Runs services in the short form of `tidings trouble`, and updates the README.
 
 This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
-and those of the other catalogs, with only the options that cannot be learned. The output of each
-search is in build/trouble/short-form. The exit status is 1 after a false alarm.
+those of `holding.py`, and those of the other catalogs, with only the options that cannot be
+learned. The output of each search is in build/trouble/short-form. The exit status is 1 after a
+false alarm.
 """
 
 import argparse
@@ -88,6 +89,14 @@ TEMPTING = {
     "ledger": (_SQLITE, _KEYS),
 }
 
+HOLDING = {
+    "held-at-an-assignment": (),
+    "held-at-a-revocation": (),
+    "held-at-a-restart": (),
+    "held-after-a-pause": (),
+    "held-at-a-return": ("--instances=2",),
+}
+
 _UNLEARNABLE = (
     "--input=",
     "--input-schema",
@@ -113,8 +122,8 @@ class Case(NamedTuple):
         return FOLDER / f"{self.name}-{variant}"
 
 
-def _own_command(name: str, variant: str) -> list[str]:
-    return [sys.executable, str(Path(__file__).with_name("service.py")), name, variant]
+def _own_command(name: str, variant: str, file: str = "service.py") -> list[str]:
+    return [sys.executable, str(Path(__file__).with_name(file)), name, variant]
 
 
 def _bug_command(bug: services.Bug, variant: str) -> list[str]:
@@ -136,6 +145,8 @@ def _library_command(bug: libraries.Bug, _variant: str) -> list[str]:
 def cases() -> Iterator[Case]:
     for name, options in TEMPTING.items():
         yield Case(name, (_INPUT, *options), partial(_own_command, name))
+    for name, options in HOLDING.items():
+        yield Case(name, (_INPUT, *options), partial(_own_command, name, file="holding.py"))
     yield Case("api", (_REQUESTS, _POSTGRES), partial(_own_command, "api"))
     for bug in services.BUGS:
         options = [o.replace("{orders}", "orders.jsonl") for o in _unlearnable(bug.options)]

@@ -4,6 +4,7 @@ import os
 import sys
 import tempfile
 from collections.abc import Sequence
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,12 +20,18 @@ from tidings.cli.applications.command_options import (
 from tidings.cli.applications.launcher import system_options
 from tidings.cli.applications.search_launcher import (
     TakesBrokerSettings,
+    fixed_resource,
     has_compose_file,
     launched_search,
 )
 from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions, input_options
-from tidings.cli.applications.trouble.session import INCONCLUSIVE, PASSED, Session
+from tidings.cli.applications.trouble.session import (
+    INCONCLUSIVE,
+    PASSED,
+    Session,
+    describe_obstacle,
+)
 from tidings.cli.applications.trouble.short_form import (
     ResultOptions,
     learned_promise,
@@ -40,6 +47,7 @@ from tidings.cli.settings.topics import TopicCounts
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
+from tidings.system.headroom import cpu_count
 from tidings.system.process import STOP_TIMEOUT_S
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.history.outputs import SENT_REQUESTS
@@ -54,6 +62,7 @@ from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.protection import Protection
 from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.services import SetUpFailed, engine_arguments
 from tidings.trouble.supervision.task import (
     INSTANCES_MAX,
     TIME_LIMIT_S,
@@ -68,6 +77,16 @@ _NOT_REPLAYED = ("--runs", "--seed", "--jobs", "--junit")
 """The options with a value that a replay does not need."""
 
 JOBS_MAX = 64
+
+JOBS_PER_CPU = 3
+AUTOMATIC_JOBS_MAX = 8
+"""The limits on the runs that overlap without --jobs. A run mostly waits."""
+
+
+class _SetUpError(click.ClickException):
+    """Ends a search without a verdict. The command line is not to blame, so no usage is shown."""
+
+    exit_code = click.UsageError.exit_code
 
 
 class _Replayable(TakesBrokerSettings):
@@ -104,8 +123,8 @@ class _Replayable(TakesBrokerSettings):
 @click.option(
     "--jobs",
     type=click.IntRange(1, JOBS_MAX),
-    default=1,
-    help="Number of parallel runs. Runs must not share state: see TROUBLE_RUN and TROUBLE_FOLDER.",
+    help="Number of parallel runs. Runs must not share state: see TROUBLE_RUN and TROUBLE_FOLDER. "
+    "Default: 1, but without --source, as many as fit once a baseline has shared nothing.",
 )
 @click.option(
     "--keep-going", is_flag=True, help="Continue after a failure, and group failures by cause."
@@ -201,7 +220,7 @@ def trouble(
     *,
     runs: int,
     plan: Plan | None,
-    jobs: int,
+    jobs: int | None,
     keep_going: bool,
     no_shrink: bool,
     strict: bool,
@@ -232,33 +251,57 @@ def trouble(
     The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested. A search with
     a difference that only you can judge is inconclusive: it exits with 0, or with --strict, with 3.
     """  # noqa: D301 -- click's \b keeps the lines of a paragraph
-    if port and max(jobs, options["instances"]) > 1:
+    if port and max(jobs or 1, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
     try:
         task, resources = task_of(**options)
         arguments = click.get_current_context().meta[_ARGUMENTS]
         replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
+        is_free = task.is_short_form and not (jobs or plan) and runs > 1
+        automatic_count = _automatic_count(task, port) if is_free else 0
         search = launched_search(
             task,
             resources,
-            broker_count=1 if plan else jobs,
+            broker_count=automatic_count or (1 if plan else jobs or 1),
             port=port,
             partitions=options["partitions"],
         )
         with search as (task, resources, brokers), resources.opened():
-            runner = CommandRunner(task, resources, *brokers)
+            runner = CommandRunner(task, resources, *brokers, is_automatic=bool(automatic_count))
             session = Session(runner, replayed, junit, shrinks=not no_shrink)
-            status = session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
+            with closing(runner):
+                status = (
+                    session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
+                )
         sys.exit(PASSED if status == INCONCLUSIVE and not strict else status)
     except KeyboardInterrupt:
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
+    except SetUpFailed as error:
+        raise _SetUpError(str(error)) from error
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     except BrokenPipeError:
         raise  # Click exits quietly on a broken pipe.
     except (TidingsError, OSError) as error:
         raise click.ClickException(str(error)) from error
+
+
+def _automatic_count(task: Task, port: int) -> int:
+    """Return how many runs may overlap. If the options let runs meet, say so, and return 0."""
+    application, fixed = task.application, fixed_resource(port)
+    reasons = (
+        (fixed, f"they would share {fixed}"),
+        (application.dependencies, "they would share the server of --relay"),
+        (task.shell_commands, "nothing shows what your shell commands share, such as --setup"),
+        (engine_arguments(application.command), "nothing shows what containers share"),
+        (not application.is_fenced, "only the fence shows what they share"),
+    )
+    for applies, reason in reasons:
+        if applies:
+            say(describe_obstacle(reason, allows_jobs=not fixed), err=True)
+            return 0
+    return min(AUTOMATIC_JOBS_MAX, max(2, round(JOBS_PER_CPU * cpu_count())))
 
 
 def task_of(

@@ -2,25 +2,31 @@
 
 import shlex
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
 from tidings.cli.applications.trouble.coverage import describe_coverage
 from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagnose_trouble
 from tidings.cli.applications.trouble.learned import describe_learned
-from tidings.cli.applications.trouble.transcript import Transcript
+from tidings.cli.applications.trouble.transcript import Forecast, Transcript
 from tidings.cli.output import counted
+from tidings.errors import TidingsError
 from tidings.trouble.environment import BROKER_VARIABLES
 from tidings.trouble.history import What
+from tidings.trouble.history.events import has_client
 from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.planning.pairs import pairs_of
 from tidings.trouble.planning.plan import BASELINE, Plan
+from tidings.trouble.planning.retries import RETRIES_MAX, Retries
 from tidings.trouble.promises.judge import topics_with
 from tidings.trouble.promises.losses import SHARED_ROWS
 from tidings.trouble.promises.order import UNSORTED_LISTING
 from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
+from tidings.trouble.promises.verdict import Doubts
 from tidings.trouble.report import write_report
 from tidings.trouble.report.stories import bystanders
 from tidings.trouble.runs.causes import Cause, group_by_cause
@@ -28,7 +34,9 @@ from tidings.trouble.runs.junit import Case, write_junit
 from tidings.trouble.runs.search import Finding, Run, plans_after, shrink_with_short_waits
 from tidings.trouble.runs.summary import describe_finding, describe_kinds, describe_run
 from tidings.trouble.supervision.commands import CommandRunner
-from tidings.trouble.supervision.result import TESTED_NOTHING, End, Result
+from tidings.trouble.supervision.result import ONE_JOB, TESTED_NOTHING, End, Result
+from tidings.trouble.supervision.second_opinion import second_opinion
+from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.task import Task
 
 PASSED = 0
@@ -36,6 +44,9 @@ FAILED = 1
 INCONCLUSIVE = 3
 
 DOUBTS_SHOWN_MAX = 10
+
+KEPT_RUNS_MAX = 200
+"""The most runs whose histories are kept for a second opinion."""
 
 REPORT_LOG_LINES = 200
 """How much of the application's output a report has."""
@@ -76,9 +87,10 @@ class Session:
         self._runner = runner
         self._learns_sinks = runner.task.learns_sinks
         self._out = Transcript(runner.task.folder)
-        runner.baselines.announce = self._announce
+        runner.baselines.announce = self._out.save
         self._junit = junit
-        self._run_count = 0
+        self._forecast = Forecast()
+        runner.warn, runner.neighbors.on_change = self._out.warn, self._show_progress
         self._shrinks = shrinks
         self._has_saved_failure = False
         self._options = options
@@ -89,6 +101,10 @@ class Session:
         self._logs_with_exits: list[str] = []
         # The result of each seed, not counting repeats.
         self._cases: dict[int, Case] = {}
+        self._failures: list[Run[Result]] = []
+        self._shown_doubts: set[tuple[str, ...]] = set()
+        self._kept_runs: dict[int, list[Run[Result]]] = defaultdict(list)
+        self._untested_seeds: set[int] = set()
 
     @property
     def _task(self) -> Task:
@@ -96,20 +112,25 @@ class Session:
 
     def explore(self, run_count: int, *, keep_going: bool) -> int:
         """Run a baseline, then seeds chosen from its results, by default until one fails."""
+        try:
+            with self._keeping_results():
+                return self._explore(run_count, keep_going=keep_going)
+        except SetUpFailed as error:
+            if not self._failures:
+                raise
+            self._out.warn(f"The search cannot go on: {error}")
+            self._list_failures(self._failures)
+            return FAILED
+
+    def _explore(self, run_count: int, *, keep_going: bool) -> int:
         baseline = self._count(self._run(BASELINE))
-        if baseline.has_failed:
-            return self._report_failures([baseline])
-        failures = []
-        # The runs of a test suite are not alike enough for positions within classes.
-        plans = plans_after(baseline, run_count - 1, is_targeted=self._task.promise is not None)
-        with closing(self._runner.run_all(plans)) as runs:
-            for run in map(self._count, map(self._print, runs)):
-                if run.has_failed:
-                    failures.append(run)
-                    if not keep_going:
-                        break
-        if failures:
-            return self._report_failures(failures)
+        if not baseline.has_failed:
+            # The runs of a test suite are not alike enough for positions within classes.
+            plans = plans_after(baseline, run_count - 1, is_targeted=self._task.promise is not None)
+            for _ in range(1 + RETRIES_MAX):
+                plans = self._run_round(plans, baseline, keep_going=keep_going)
+        if self._failures:
+            return self._report_failures(self._failures)
         if run_count > 1 and not self._events:
             self._out.say("\n".join(self._coverage(baseline)))
             self._out.say(_NO_TROUBLE)
@@ -117,15 +138,48 @@ class Session:
             return FAILED
         return self._report_success(baseline)
 
+    def _run_round(
+        self, plans: Sequence[Plan], baseline: Run[Result], *, keep_going: bool
+    ) -> list[Plan]:
+        """Run some plans; return further plans for the faults that have not had their chance."""
+        retries = Retries(pairs_of(baseline.classes, baseline.opportunities))
+        finished: list[tuple[Plan, list[str]]] = []
+        further: list[Plan | None] = []
+        self._forecast.begin(len(plans), baseline.details.seconds)
+        with closing(self._runner.run_all(plans)) as runs:
+            for run in runs:
+                self._forecast.note_run()
+                events = self._count(self._print(run)).events
+                if run.has_failed and not keep_going:
+                    self._forecast.begin(0, 0)
+                    return []
+                if self._task.is_short_form and not run.has_failed:
+                    self._untested_seeds.discard(run.plan.seed)
+                    if retries.has_missed_all(run.plan, run.names):
+                        self._untested_seeds.add(run.plan.seed)
+                    if _is_starved(run.details, baseline.details):
+                        further.append(retries.after_starved(run.plan, run.names))
+                        # Later faults have met only the requests that were bound to fail.
+                        events = [e for e in events if not e.step] + [e for e in events if e.step][
+                            :1
+                        ]
+                    else:
+                        finished.append((run.plan, run.names))
+                self._events += events
+        covered = {event.pair for event in self._events}
+        further += (retries.after_missed(plan, names, covered) for plan, names in finished)
+        return sorted(filter(None, further), key=lambda plan: plan.seed)
+
     def replay(self, plan: Plan) -> int:
         """Run one plan."""
         run = self._count(self._run(plan))
+        self._events += run.events
         if missed := sorted((plan.only or frozenset()) - set(run.names)):
             self._out.warn(f"These events of the seed did not occur: {', '.join(missed)}.")
         return self._report_failures([run]) if run.has_failed else self._report_success(run)
 
-    def _run(self, plan: Plan) -> Run[Result]:
-        return self._print(self._runner.run(plan))
+    def _run(self, plan: Plan, *, has_short_waits: bool = False) -> Run[Result]:
+        return self._print(self._runner.run(plan, has_short_waits=has_short_waits))
 
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
@@ -151,8 +205,11 @@ class Session:
         outcome = result.failure or ("inconclusive" if result.doubts else "ok")
         is_shown = result.failure and not self._has_saved_failure
         (self._out.say if is_shown else self._out.save)(f"{', '.join(facts)}: {outcome}")
-        self._run_count += 1
-        self._out.progress(f"{counted(self._run_count, 'run')} so far.")
+        if not (result.failure or self._has_saved_failure):
+            self._print_new_doubts()
+        if obstacle := self._runner.neighbors.obstacle:
+            self._warn_once(describe_obstacle(obstacle))
+        self._show_progress()
         for verdict in result.verdicts:
             self._differences = verdict.warnings | self._differences
         if result.exits:
@@ -162,9 +219,15 @@ class Session:
             self._warn_once(f"The command was killed {timeout} after SIGTERM: see --stop-timeout.")
         return run
 
-    def _announce(self, line: str) -> None:
-        self._out.save(line)
-        self._out.progress(line)
+    def _print_new_doubts(self) -> None:
+        """Name each doubt at once, since the rest of the search may take long."""
+        for option, sentence in self._runner.examiner.doubts.items():
+            if option not in self._shown_doubts and len(self._shown_doubts) < DOUBTS_SHOWN_MAX:
+                self._shown_doubts.add(option)
+                self._out.say(f"In doubt: {sentence}. {_remedy_for([option])}".strip())
+
+    def _show_progress(self) -> None:
+        self._out.progress(self._forecast.describe(self._runner.neighbors.running))
 
     def _warn_once(self, text: str) -> None:
         if text not in self._warnings:
@@ -174,8 +237,10 @@ class Session:
     def _count(self, run: Run[Result]) -> Run[Result]:
         """Add a run to the totals. Report the first failure at once, in case we are stopped."""
         result, details = run.details, ""
-        self._events += run.events
+        if len(self._kept_runs) < KEPT_RUNS_MAX:
+            self._kept_runs[run.plan.seed].append(run)
         if run.has_failed:
+            self._failures.append(run)
             details = f"{result.describe()}\nRepeat it with:\n  {self._replay_command(run.plan)}"
         self._save(run.plan.seed, Case(_case_name(run), result.seconds, result.symptom, details))
         if run.has_failed and run.plan.seed and not self._has_saved_failure:
@@ -187,7 +252,7 @@ class Session:
     def _save(self, seed: int, case: Case) -> None:
         self._cases[seed] = case
         if self._junit is not None:
-            doubts = self._describe_doubts()
+            doubts = _describe_doubts(self._runner.examiner.doubts)
             write_junit(self._junit, [c._replace(doubts=doubts) for c in self._cases.values()])
 
     def _report_success(self, run: Run[Result]) -> int:
@@ -207,22 +272,34 @@ class Session:
             (self._out.say if line.startswith("Covered") else self._out.save)(line)
         kinds = Counter(event.kind for event in self._events)
         self._out.say(f"Trouble that occurred: {describe_kinds(kinds)}.")
-        runs, doubts = counted(len(self._cases), "run"), self._describe_doubts()
-        outcome = (
-            f"{doubts}\nThe search is inconclusive after {runs}" if doubts else f"{runs} passed"
-        )
-        self._out.say(f"{outcome}. What was tried, and what was not: {self._out.path}")
-        return INCONCLUSIVE if doubts else PASSED
+        runs = counted(len(self._cases), "run")
+        if self._untested_seeds:
+            self._out.say(f"{len(self._untested_seeds)} of {runs} had none of the planned faults.")
+        details = f"What was tried, and what was not: {self._out.path}"
+        if not self._runner.examiner.doubts:
+            self._out.say(f"{runs} passed. {details}")
+            return PASSED
+        doubts, opinion = second_opinion(self._runner.examiner, self._kept_runs.values())
+        self._out.say(_describe_doubts(doubts))
+        self._out.say(f"The search is inconclusive after {runs}. {details}")
+        if opinion and len(self._kept_runs) < len(self._cases):
+            opinion += " The later runs were not judged again."
+        if opinion:
+            self._out.say(opinion)
+        return INCONCLUSIVE
 
-    def _describe_doubts(self) -> str:
-        doubts = self._runner.examiner.doubts
-        sentences = list(dict.fromkeys(doubts.values()))
-        lines = [f"  {sentence}." for sentence in sentences[:DOUBTS_SHOWN_MAX]]
-        if len(sentences) > DOUBTS_SHOWN_MAX:
-            lines.append(f"  and {len(sentences) - DOUBTS_SHOWN_MAX} more")
-        if options := shlex.join(chain(*doubts)):
-            lines.append(f"If that is intended, add: {options}")
-        return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
+    @contextmanager
+    def _keeping_results(self) -> Iterator[None]:
+        """Repeat the doubts so far if Ctrl-C or an error ends the search."""
+        try:
+            yield
+        except (KeyboardInterrupt, TidingsError, OSError):
+            self._out.progress("")
+            if self._cases and not self._failures:
+                doubts = _describe_doubts(self._runner.examiner.doubts)
+                ending = f"The search ended early, after {counted(len(self._cases), 'run')}"
+                self._out.say(f"{doubts}\n{ending} without a failure.".strip())
+            raise
 
     def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
         return describe_coverage(
@@ -274,17 +351,10 @@ class Session:
         return shrink_with_short_waits(
             failure,
             self._run,
-            self._run_briefly,
+            partial(self._run, has_short_waits=True),
             has_timed_out=lambda run: run.details.end in _TIMEOUTS,
             now_s=time.perf_counter,
         )
-
-    def _run_briefly(self, plan: Plan) -> Run[Result]:
-        self._runner.has_short_waits = True
-        try:
-            return self._run(plan)
-        finally:
-            self._runner.has_short_waits = False
 
     def _list_failures(self, failures: Sequence[Run[Result]]) -> None:
         """List the failures after the first, which has been reported."""
@@ -352,6 +422,36 @@ class Session:
         if command := self._task.application.command:
             arguments += ("--", *command)
         return shlex.join(["tidings", "trouble", *arguments])
+
+
+def describe_obstacle(obstacle: str, *, allows_jobs: bool = True) -> str:
+    """Say why runs do not overlap."""
+    remedy = " If they cannot affect each other, add --jobs 2." if allows_jobs else ""
+    return f"Runs wait for each other, because {obstacle}.{remedy}"
+
+
+def _is_starved(run: Result, baseline: Result) -> bool:
+    """Whether trouble has cost a run most of its input, or everything that it writes to Kafka."""
+    has_written, had_written = (
+        any(event.what is What.PRODUCED and has_client(event) for event in result.history)
+        for result in (run, baseline)
+    )
+    return 2 * run.taken_count < baseline.taken_count or (had_written and not has_written)
+
+
+def _describe_doubts(doubts: Doubts) -> str:
+    sentences = list(dict.fromkeys(doubts.values()))
+    lines = [f"  {sentence}." for sentence in sentences[:DOUBTS_SHOWN_MAX]]
+    if len(sentences) > DOUBTS_SHOWN_MAX:
+        lines.append(f"  and {len(sentences) - DOUBTS_SHOWN_MAX} more")
+    lines += filter(None, [_remedy_for(list(doubts))])
+    return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
+
+
+def _remedy_for(options: Sequence[tuple[str, ...]]) -> str:
+    words = shlex.join(chain(*(option for option in options if option != ONE_JOB)))
+    remedies = ["To search without neighbors, add: --jobs 1"] if ONE_JOB in options else []
+    return "\n".join([*remedies, f"If that is intended, add: {words}"] if words else remedies)
 
 
 def _describe_faults(run: Run[Result]) -> str:

@@ -1,9 +1,14 @@
 """The output of a search: a few lines on the terminal, and all details in a file."""
 
+import shutil
+import threading
 import time
+from collections import Counter
+from collections.abc import Sequence
+from math import ceil
 from pathlib import Path
 
-from tidings.cli.output import say, say_text, show_progress
+from tidings.cli.output import counted, say, say_text, show_progress
 from tidings.inputs.escaping import visible
 
 SILENCE_MAX_S = 60.0
@@ -11,12 +16,13 @@ SILENCE_MAX_S = 60.0
 
 
 class Transcript:
-    """Writes the file `search.log` in a folder."""
+    """Writes the file `search.log` in a folder. Any thread may use it."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "search.log"
         self.path.write_bytes(b"")
         self._said_s = time.perf_counter()
+        self._terminal = threading.RLock()
 
     def say(self, text: str) -> None:
         """Print some lines, and save them."""
@@ -24,24 +30,58 @@ class Transcript:
         self.save(text)
 
     def _print(self, text: str) -> None:
-        show_progress("")
-        say_text(text)
-        self._said_s = time.perf_counter()
+        with self._terminal:
+            show_progress("")
+            say_text(text)
+            self._said_s = time.perf_counter()
 
     def warn(self, line: str) -> None:
         """Print a line to standard error, and save it."""
-        show_progress("")
-        say(line, err=True)
+        with self._terminal:
+            show_progress("")
+            say(line, err=True)
         self.save(line)
 
     def progress(self, line: str) -> None:
         """Show a line until the next one. After a long silence, print it."""
-        if time.perf_counter() > self._said_s + SILENCE_MAX_S:
-            self._print(line)
-        else:
-            show_progress(line)
+        with self._terminal:
+            if line and time.perf_counter() > self._said_s + SILENCE_MAX_S:
+                self._print(line)
+            else:
+                show_progress(line[: shutil.get_terminal_size().columns - 1])
 
     def save(self, text: str) -> None:
         """Add details to the file."""
         with self.path.open("a", encoding="utf-8", errors="replace") as file:
             file.write(visible(text, keep="\n") + "\n")
+
+
+class Forecast:
+    """Estimates how long the runs of a search have left."""
+
+    def __init__(self) -> None:
+        self._total = self._done = 0
+        self._began_s = self._baseline_s = 0.0
+
+    def begin(self, run_count: int, baseline_s: float) -> None:
+        """Note that some runs begin now, after a baseline that took `baseline_s`."""
+        self._total, self._done = run_count, 0
+        self._began_s, self._baseline_s = time.perf_counter(), baseline_s
+
+    def note_run(self) -> None:
+        """Note that one of these runs has ended."""
+        self._done += 1
+
+    def describe(self, running: Sequence[str]) -> str:
+        """Return a line with the runs in progress, and an estimate if there is one."""
+        counts = Counter(running)
+        names = [name if count == 1 else f"{count} baselines" for name, count in counts.items()]
+        doing = f"Running {', '.join(names)}." if running else ""
+        if self._done >= self._total:
+            return doing
+        if self._done:
+            left_s = (time.perf_counter() - self._began_s) * (self._total / self._done - 1)
+        else:
+            left_s = self._baseline_s * self._total / max(1, len(running))
+        left = f"{round(left_s / 60)} min" if left_s >= 90 else f"{10 * ceil(left_s / 10)} s"
+        return f"{counted(self._total - self._done, 'run')} left, about {left}. {doing}".strip()

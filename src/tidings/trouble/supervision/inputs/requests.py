@@ -7,10 +7,11 @@ from pathlib import Path
 
 from tidings.trouble.history import Event
 from tidings.trouble.history.outputs import SENT_REQUESTS
+from tidings.trouble.http_input.dependencies import second_half
 from tidings.trouble.http_input.listeners import Endpoint, Listeners
 from tidings.trouble.http_input.sender import Sender, accepted_writes, record_of
 from tidings.trouble.http_input.syntax import Request
-from tidings.trouble.http_input.variables import endpoints, has_literal_id, needs_of, read_requests
+from tidings.trouble.http_input.variables import endpoints, has_literal_id, read_requests
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.supervision.inputs.source import (
     Course,
@@ -59,14 +60,9 @@ class RequestInput(InputSource):
         return RequestDelivery(self.requests, recipient)
 
     def second_half(self, order: Order) -> Order:
-        """Return the second half of the requests, and the earlier requests that they need."""
-        kept = set(super().second_half(order))
-        for listing, index in reversed(order):
-            if "connector.class" in self.requests[index].body:  # It sets up Kafka Connect.
-                kept.add((listing, index))
-            if (listing, index) in kept:
-                kept.update((listing, needed) for needed, _ in needs_of(self.requests[index]))
-        return tuple(entry for entry in order if entry in kept)
+        """Return the later requests of each kind, and the earlier requests that they need."""
+        kept = second_half(self.requests)
+        return tuple((listing, index) for listing, index in order if index in kept)
 
     def essential_inputs(
         self, plain: Sequence[Event], shifted: Sequence[Event], *, are_disputed: bool
@@ -102,7 +98,7 @@ class RequestDelivery(Delivery):
         self._sender = Sender(
             requests,
             recipient.selection or range(len(requests)),
-            Listeners(recipient.forwardings, recipient.process_groups),
+            Listeners(recipient.forwardings, recipient.process_groups, recipient.port_of),
             recipient.broker.record(),
             () if recipient.selection else recipient.learned.essential_inputs,
         )

@@ -30,6 +30,8 @@ class Recipient(NamedTuple):
     process_groups: Callable[[], Collection[int]] | None
     """Returns the process groups of its local processes; None if it has only containers."""
     forwardings: Mapping[Endpoint, Forwarding]
+    port_of: Callable[[int], int]
+    """Returns the port at which a local process listens if it has asked for a fixed port."""
     shell: Shell
     shell_variables: Callable[[], Mapping[str, str]]
     """Returns the variables of `InputSource.shell_command`, whose clients get no trouble."""

@@ -1,0 +1,127 @@
+"""Tells whether the machine has room for more work. Only Linux reports enough for that.
+
+There is room if a CPU is idle. On a busy machine there is room too while this process and its
+descendants mostly wait for something else than a CPU, since they then use less than their share.
+"""
+
+import os
+import sys
+import time
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+
+from tidings.system.memory_limit import read_memory_limit
+
+INTERVAL_S = 0.5
+"""The shortest time over which the use of the CPUs is measured."""
+
+IDLE_CPUS_MIN = 0.5
+
+DEMAND_PER_CPU_MAX = 0.5
+"""How many of our threads may on average use or wait for each CPU of a busy machine."""
+
+DEMAND_HALF_LIFE_S = 15.0
+"""How long a burst of that demand counts. A service that is idle now may soon start again."""
+
+OWN_CPU_SHARE_MAX = 0.7
+"""All threads of this process share one interpreter, however many CPUs are idle."""
+
+MEMORY_MARGIN = 2
+"""A further process needs this many times the memory of the largest so far."""
+
+_CPU_QUOTA = Path("/sys/fs/cgroup/cpu.max")
+
+
+def cpu_count() -> float:
+    """Return the number of CPUs that this process may use, within its container's quota."""
+    quota = inf
+    with suppress(OSError, ValueError):  # The file has "max" if there is no quota.
+        allowed_us, period_us = map(int, _CPU_QUOTA.read_text().split())
+        quota = allowed_us / period_us
+    return min(quota, len(_cpus()))
+
+
+def _cpus() -> set[int]:
+    cpus = set(range(os.cpu_count() or 1))
+    if sys.platform == "linux":
+        cpus = os.sched_getaffinity(0)
+    return cpus
+
+
+class Headroom:
+    """Measures the spare CPU time and memory. It is not thread-safe."""
+
+    def __init__(self) -> None:
+        self._limit_bytes = read_memory_limit() or inf
+        self._mean_demand = 0.0
+        self.restart()
+
+    def restart(self) -> None:
+        """Begin a new measurement, because further work has just been started."""
+        self._since_s, self._own_s = time.perf_counter(), time.process_time()
+        self._idle_s, self._demands_s = _idle_s(), dict(_demands_s())
+
+    def has_room(self, process_count: int, further_count: int) -> bool:
+        """Whether further child processes fit beside those that run. Poll this."""
+        elapsed_s = time.perf_counter() - self._since_s
+        if elapsed_s < INTERVAL_S:
+            return False
+        own_s, idle_s, earlier_s = self._own_s, self._idle_s, self._demands_s
+        self.restart()
+        demand_s = sum(now_s - earlier_s.get(path, 0) for path, now_s in self._demands_s.items())
+        demand, weight = demand_s / elapsed_s, 0.5 ** (elapsed_s / DEMAND_HALF_LIFE_S)
+        self._mean_demand = weight * self._mean_demand + (1 - weight) * demand
+        is_light = 0 < max(demand, self._mean_demand) <= DEMAND_PER_CPU_MAX * cpu_count()
+        size_bytes = _largest_child_bytes()
+        spare_bytes = min(_available_bytes(), self._limit_bytes - (process_count + 1) * size_bytes)
+        return (
+            (is_light or self._idle_s - idle_s >= IDLE_CPUS_MIN * elapsed_s)
+            and self._own_s - own_s <= OWN_CPU_SHARE_MAX * elapsed_s
+            and spare_bytes >= MEMORY_MARGIN * further_count * size_bytes
+        )
+
+
+def _idle_s() -> float:
+    """Return the total idle time of the CPUs that this process may use."""
+    names, idle_s = {f"cpu{number}" for number in _cpus()}, 0.0
+    if sys.platform == "linux":
+        with suppress(OSError):
+            rows = map(str.split, Path("/proc/stat").read_text().splitlines())
+            idle_s = sum(int(row[4]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
+    return idle_s
+
+
+def _demands_s() -> Iterator[tuple[Path, float]]:
+    """Yield how long each thread of this process or a descendant has used or waited for a CPU."""
+    children: dict[str, list[Path]] = defaultdict(list)
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError, IndexError):  # It has ended.
+            parent = (process / "stat").read_bytes().rpartition(b")")[2].split()[1]
+            children[parent.decode()].append(process)
+    left = [Path("/proc", str(os.getpid()))]
+    while left:
+        process = left.pop()
+        left += children.pop(process.name, ())
+        with suppress(OSError, ValueError):
+            for thread in (process / "task").iterdir():
+                used_ns, waited_ns, _ = map(int, (thread / "schedstat").read_bytes().split())
+                yield thread, (used_ns + waited_ns) / 1e9
+
+
+def _available_bytes() -> int:
+    with suppress(OSError, IndexError):
+        text = Path("/proc/meminfo").read_text()
+        return 1024 * int(text.partition("MemAvailable:")[2].split()[0])
+    return 0
+
+
+def _largest_child_bytes() -> int:
+    size_bytes = 0
+    if sys.platform == "linux":
+        import resource  # noqa: PLC0415 -- Windows lacks it
+
+        size_bytes = 1024 * resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss
+    return size_bytes

@@ -1,0 +1,77 @@
+"""Plans faults again that a run was meant to have, but did not.
+
+A target does not fire if an earlier fault has cut the run's work short, or if the run has fewer
+moments of its class than the baseline. A fault that hits a request of the set-up, such as the
+creation of an account, does fire, but leaves nothing for the run to test.
+"""
+
+from collections.abc import Collection, Sequence
+
+from tidings.trouble.cluster.moments import LAYOUT_MOMENTS
+from tidings.trouble.planning.moment_classes import target_name
+from tidings.trouble.planning.pairs import Pair
+from tidings.trouble.planning.plan import Plan
+
+RETRIES_MAX = 2
+"""How often one seed is planned again."""
+
+
+class Retries:
+    """Derives a further plan from a run that has not had its faults."""
+
+    def __init__(self, pairs: Sequence[Pair]) -> None:
+        self._pairs = {
+            _prefix(target_name(pair.observed.identity, kind, 1)): pair
+            for pair in pairs
+            for kind in pair.variants
+        }
+
+    def after_missed(
+        self, plan: Plan, fired: Sequence[str], covered: Collection[object]
+    ) -> Plan | None:
+        """Return a plan with the unfired faults of a run, except the pairs that are `covered`."""
+        faults, layouts = self._split(plan)
+        missed = [n for n in faults if n not in fired and self._pair(n).key not in covered]
+        if self.has_missed_all(plan, fired):
+            # No other fault was in the way, so the run did not get as far as their positions.
+            missed = [_moved(name, 1 + _position(name) // 3) for name in faults]
+        return plan.with_only((*missed, *layouts)) if missed else None
+
+    def has_missed_all(self, plan: Plan, fired: Sequence[str]) -> bool:
+        """Whether a plan has faults, and none of them has fired."""
+        faults, _ = self._split(plan)
+        return bool(faults) and set(faults).isdisjoint(fired)
+
+    def after_starved(self, plan: Plan, fired: Sequence[str]) -> Plan | None:
+        """Return a plan in which the fault that has cost the run its input comes last."""
+        faults, layouts = self._split(plan)
+        culprit = next((name for name in fired if name in faults), None)
+        if culprit is None:
+            return None
+        faults.remove(culprit)
+        last = self._pair(culprit).observed.occurrences[-1].first
+        # The final moment may follow the last request, so one shortly before it is safer.
+        if (later := last - last // 4) > _position(culprit):
+            faults.append(_moved(culprit, later))
+        return plan.with_only((*faults, *layouts)) if faults else None
+
+    def _split(self, plan: Plan) -> tuple[list[str], list[str]]:
+        """Return a plan's faults and its layouts. A step that is only foreseen may never come."""
+        known = [name for name in sorted(plan.only or ()) if _prefix(name) in self._pairs]
+        layouts = [name for name in known if self._pair(name).kind.at in LAYOUT_MOMENTS]
+        return [name for name in known if name not in layouts], layouts
+
+    def _pair(self, name: str) -> Pair:
+        return self._pairs[_prefix(name)]
+
+
+def _prefix(name: str) -> str:
+    return name[:-2]
+
+
+def _position(name: str) -> int:
+    return int(name[-2:], 16)
+
+
+def _moved(name: str, position: int) -> str:
+    return f"{_prefix(name)}{position:02x}"

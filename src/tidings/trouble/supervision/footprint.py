@@ -1,0 +1,142 @@
+"""Watches what an application touches, as evidence of whether two of its runs could meet.
+
+The `fence` shows each file that a process writes, each server that it connects to, and each address
+that it listens on. A run may use its own folder, its broker, its relays, and temporary files with
+new names. Anything else is an *obstacle*. A fixed TCP port is no obstacle, since a run with
+neighbors gets a port of its own instead.
+"""
+
+import re
+import secrets
+import tempfile
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from tidings.inputs.addresses import write_address
+from tidings.system.fence import Binding, Decision, Hidden, OtherPort, Server, Target, WriteLock
+from tidings.system.local_ports import is_local, is_taken
+
+OWN_PORTS = range(10_000, 20_000)
+"""The ports that stand in for fixed ports. The system never picks them for a connection."""
+
+_PORT_ATTEMPTS_MAX = 100
+
+TEMPORARY_NAMES_MAX = 100_000
+
+_STATELESS = re.compile(
+    r"^/dev/(null|zero|u?random|tty|pts/\d+|log)$|^/proc/|\.pyc(\.\d+)?$|/hsperfdata_[^/]+/\d+$"
+    r"|^(/var)?/run/(nscd|systemd/(journal|resolve|userdb))/"
+)
+"""Devices, caches and services of the system, through which no run can affect another."""
+
+_GENERATED_NAME = re.compile(r"\d{4}|[0-9a-f]{8}|^\w{8}$|^tmp\w{6}|^etilqs_")
+
+
+class Footprints:
+    """What the runs of one search have touched. It is thread-safe."""
+
+    def __init__(self, on_obstacle: Callable[[str], None]) -> None:
+        """`on_obstacle` gets the reason why runs could meet, before the call takes effect."""
+        self.on_obstacle = on_obstacle
+        self._lock = threading.Lock()
+        self._ports: set[int] = set()
+        self._temporary_folders = {Path(name).resolve() for name in (tempfile.gettempdir(), "/tmp")}  # noqa: S108 -- the JVM ignores TMPDIR
+        # The run that has each entry of a temporary folder; None for those older than the search.
+        self._owners: dict[Path, Path | None] = {}
+        for folder in self._temporary_folders:
+            with suppress(OSError):
+                self._owners |= dict.fromkeys(folder.iterdir())
+
+    @contextmanager
+    def watching(self, folder: Path, *, moves_ports: bool) -> Iterator["Footprint"]:
+        """Yield the footprint of the run whose own files are in `folder`."""
+        footprint = Footprint(self, folder.resolve(), moves_ports=moves_ports)
+        try:
+            yield footprint
+        finally:
+            with self._lock:
+                self._ports.difference_update(footprint.ports.values())
+
+    def new_port(self) -> int | None:
+        """Reserve a free port until the end of a run; None if none was found."""
+        with self._lock:
+            for _ in range(_PORT_ATTEMPTS_MAX):
+                port = secrets.choice(OWN_PORTS)
+                if port not in self._ports and not is_taken(port):
+                    self._ports.add(port)
+                    return port
+        return None
+
+    def is_private(self, path: Path, folder: Path) -> bool:
+        """Whether a file belongs only to the run with this folder."""
+        if path.is_relative_to(folder) or _STATELESS.search(str(path)):
+            return True
+        if path in self._temporary_folders:  # It creates a file without a name.
+            return True
+        entries = (
+            entry for entry in (path, *path.parents) if entry.parent in self._temporary_folders
+        )
+        entry = next(entries, None)
+        if entry is None or not _GENERATED_NAME.search(entry.name):
+            return False
+        with self._lock:
+            has_room = len(self._owners) < TEMPORARY_NAMES_MAX
+            return has_room and self._owners.setdefault(entry, folder) == folder
+
+
+class Footprint:
+    """What one run touches."""
+
+    def __init__(self, search: Footprints, folder: Path, *, moves_ports: bool) -> None:
+        self._search = search
+        self._folder = folder
+        self._moves_ports = moves_ports
+        self._lock = threading.Lock()
+        self._listened: set[int] = set()
+        self.ports: dict[int, int] = {}
+        """The port that stands in for each fixed port."""
+        self.note_obstacle = search.on_obstacle
+
+    def port_of(self, port: int) -> int:
+        """Return the port at which this run listens if it asks for a fixed port."""
+        with self._lock:
+            if self._moves_ports and port not in (*self.ports, *self.ports.values()):
+                if (own := self._search.new_port()) is None:
+                    self.note_obstacle(f"no port was free to stand in for {port}")
+                else:
+                    self.ports[port] = own
+            return self.ports.get(port, port)
+
+    def decide(self, target: Target, is_own_port: Callable[[int], bool]) -> Decision:
+        """Allow a call, perhaps with another port. `is_own_port` knows the run's own servers."""
+        match target:
+            case Binding(0, _):
+                pass
+            case Binding(port, is_tcp=True):
+                self._listened.add(port)
+                return self._moved(port)
+            case Binding(port, _):
+                self.note_obstacle(f"the application listens on UDP port {port}")
+            case Server(address, port) if is_local(address) and self._is_listened(port):
+                return self._moved(port)
+            case Server(address, port):
+                # A connection to a closed port is refused, as one to an absent collector is.
+                if not is_local(address) or (not is_own_port(port) and is_taken(port)):
+                    self.note_obstacle(
+                        f"the application connects to {write_address(address, port)}"
+                    )
+            case Hidden():
+                self.note_obstacle("a process of the application has changed its user")
+            case WriteLock(path, _, _) | (Path() as path):
+                if not self._search.is_private(path, self._folder):
+                    self.note_obstacle(f"the application writes to {path}")
+        return True
+
+    def _is_listened(self, port: int) -> bool:
+        return port in self._listened or port in list(self.ports.values())
+
+    def _moved(self, port: int) -> Decision:
+        own = self.port_of(port)
+        return True if own == port else OtherPort(own)
