@@ -12,7 +12,7 @@ from tidings.simulator.runs import draw_plan, simulate
 
 @pytest.mark.parametrize(
     ("design", "candidates", "expected"),
-    [(MISTAKES, range(16), MISTAKES_EXPECTED), (CLONES, (1, 5, 16), CLONES_EXPECTED)],
+    [(MISTAKES, range(60), MISTAKES_EXPECTED), (CLONES, (1, 5, 16), CLONES_EXPECTED)],
     ids=[MISTAKES, CLONES],
 )
 def test_reads_return_the_acknowledged_bytes_or_an_error(design, candidates, expected) -> None:

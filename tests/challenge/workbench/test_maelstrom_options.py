@@ -39,7 +39,9 @@ def test_maelstrom_options_are_accepted(tmp_path: Path) -> None:
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert (tmp_path / "node-logs" / "n1.log").exists()
-    log_lines = [line.split(" ", 1) for line in result.stderr.splitlines()]
+    lines = result.stderr.splitlines()
+    assert "Warning: --no-ssh has no effect on the kafka workload." in lines
+    log_lines = [line.split(" ", 1) for line in lines if not line.startswith("Warning: ")]
     assert {direction for direction, _ in log_lines} == {"send", "recv"}
     assert json.loads(log_lines[0][1])["body"]["type"] == "init"
 

@@ -199,15 +199,18 @@ def test_command_reads_the_terminal_and_obeys_ctrl_z_and_ctrl_c(shell, caller):
 
 
 @pytest.mark.real
-def test_slots_and_format_levels_are_logged_but_not_shown_on_a_terminal(shell, tmp_path):
+def test_slots_and_format_levels_are_logged_only_for_debugging(tmp_path):
     # The broker listens while it still reads its journal. Only a request waits for that.
     client = [sys.executable, "-m", "tidings", "topics", "list"]
-    line = shlex.join([*RUN, f"--data={tmp_path}", "--log-level=info", "--", *client])
-    shown = shell.type(f"{line}; echo status $?\n", until="status 0")
-    logged = shell.type(f"{line} 2>&1 | cat; echo status $?\n", until="status 0")
-    assert "INFO" in shown
+
+    def log_at(level):
+        line = [*RUN, f"--data={tmp_path / level}", f"--log-level={level}", "--", *client]
+        return subprocess.run(line, capture_output=True, text=True, check=True).stderr
+
+    info, debug = log_at("info"), log_at("debug")
+    assert "INFO" in info
     for term in (" slots,", "format levels"):
-        assert (term in shown, term in logged) == (False, True)
+        assert (term in info, term in debug) == (False, True)
 
 
 @pytest.fixture

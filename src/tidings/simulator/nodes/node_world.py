@@ -116,6 +116,10 @@ class SimulatedBatches(KeyedBatches):
         """See `BatchFormat`. Plain text has no checksum."""
         return bytes(data).isascii() or super().is_intact(data)
 
+    def is_empty(self, data: bytes) -> bool:
+        """See `BatchFormat`. Plain text is a record."""
+        return not data.isascii() and super().is_empty(data)
+
     def transaction_of(self, data: bytes) -> int:
         """See `BatchFormat`. Nodes skip work that needs the producer of a bare number."""
         if data.isdigit():
