@@ -119,8 +119,8 @@ def has_compose_file() -> bool:
 def fixed_resource(port: int) -> str:
     """Return the part of the current command line that rules out several brokers, if any."""
     context = click.get_current_context()
-    if option := chosen_system(context).option:
-        return f"the services of {option}"
+    if (system := chosen_system(context)).option:
+        return f"the services of the {'compose file' if system.compose else 'Procfile'}"
     names = [
         word.partition("=")[0] for word in context.meta[_BROKER_WORDS] if word.startswith("--")
     ]
