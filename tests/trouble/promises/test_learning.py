@@ -615,3 +615,20 @@ def test_small_numbers_count_as_generated_only_where_the_schema_says_so() -> Non
     histories = [run({TABLE: [{**order, "writer": pid} for order in ORDERS]}) for pid in (81, 94)]
     assert learn(SHORT_FORM, histories, Rules()).doubts
     assert not learn(SHORT_FORM, histories, Rules(), unshifted=[(TABLE, "writer")]).doubts
+
+
+@pytest.mark.parametrize(
+    ("state", "is_suggested"),
+    [
+        ({"status": "PENDING", "errored": 0}, True),
+        ({"status": "FAILED"}, False),
+        ({"errored": 1}, False),
+    ],
+)
+def test_longer_wait_is_not_suggested_for_a_record_that_was_given_up(state, is_suggested) -> None:
+    history = History().write_input(*ORDERS).fetch(0, 5).add(What.TROUBLE)
+    row = Content("1", json.dumps(state))
+    history.add(What.APPEARED, topic="table outbox", first=0, last=0, records=(row,))
+    verdict = judge(promise("orders", "invoices", "order_id"), history.events)
+    verdict.note_timeout(60, "--idle-timeout")
+    assert ("--idle-timeout" in str(verdict)) is is_suggested

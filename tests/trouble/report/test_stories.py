@@ -58,7 +58,7 @@ def loss_among_faults(*kinds: str) -> tuple[list[Verdict], list]:
 
 
 def test_faults_that_did_not_touch_the_lost_record_are_folded_away() -> None:
-    verdicts, events = loss_among_faults("killed application", "failed delivery", "outage")
+    verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
     assert bystanders(verdicts, events) == [0, 1, 2, 3, 5, 6]
     steps = describe_loss(verdicts, events).splitlines()
     assert [step for step in steps if "trouble" in step] == ["  trouble: failed delivery"]
@@ -67,11 +67,24 @@ def test_faults_that_did_not_touch_the_lost_record_are_folded_away() -> None:
 
 
 def test_earlier_fault_that_lasts_stays_in_the_story() -> None:
-    verdicts, events = loss_among_faults("failed delivery", "slow answer", "outage")
+    verdicts, events = loss_among_faults("failed delivery", "slow answer", "deadlock")
     assert bystanders(verdicts, events) == [0, 1, 3, 4, 5, 6]
 
 
 def test_no_fault_is_folded_away_if_more_is_wrong_than_a_loss() -> None:
-    verdicts, events = loss_among_faults("killed application", "failed delivery", "outage")
+    verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
     verdicts[0].add(Violation(kind=Breach.DIFFERENT, sentence="", locations=(), events=(1,)))
     assert not bystanders(verdicts, events)
+
+
+def test_failed_write_after_the_commit_stays_in_the_story() -> None:
+    verdicts, events = loss_among_faults("slow answer", "deadlock", "failed delivery")
+    assert bystanders(verdicts, events) == [0, 1, 2, 3, 5]
+
+
+def test_faults_before_a_row_was_first_listed_stay_in_its_story() -> None:
+    history = History().add(What.TROUBLE, kind="failed delivery").add(What.TROUBLE, kind="deadlock")
+    history.add(What.APPEARED, topic="the outbox", first=0, last=0, records=(Content("7"),))
+    verdict, location = Verdict(source="the outbox", sink="invoices"), ("the outbox", 0, 0)
+    verdict.add(Violation(kind=Breach.LOST, sentence="", locations=(location,), events=(2,)))
+    assert not bystanders([verdict], history.events)

@@ -14,7 +14,7 @@ from tidings.trouble.history.keys import (
     wrapped_keys,
 )
 from tidings.trouble.history.listings import PREEXISTING
-from tidings.trouble.history.outputs import SENT_REQUESTS
+from tidings.trouble.history.outputs import SENT_REQUESTS, Medium, medium_of
 from tidings.trouble.promises.baseline import Baseline
 from tidings.trouble.promises.commits import (
     judge_commits,
@@ -25,9 +25,11 @@ from tidings.trouble.promises.differences import judge_results
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.losses import judge_duplicates, judge_missing, name_of
 from tidings.trouble.promises.matching import key_of_output
+from tidings.trouble.promises.names import marks_giving_up
 from tidings.trouble.promises.order import judge_order
 from tidings.trouble.promises.promise import Promise
 from tidings.trouble.promises.records import LoggedRecord
+from tidings.trouble.promises.rows import rows_of
 from tidings.trouble.promises.uncommitted import judge_uncommitted
 from tidings.trouble.promises.verdict import Verdict, and_more
 
@@ -50,6 +52,7 @@ def judge(promise: Promise, events: Sequence[Event]) -> Verdict:
     _check_outputs_are_new(flow)
     verdict = verdict_of(flow)
     if verdict.has_missing_outputs:
+        verdict.has_given_up = _has_given_up(flow)
         _remark_on_start(flow, verdict)
         if not (flow.outputs or promise.source == SENT_REQUESTS):
             _remark_on_topics(promise, events, verdict)
@@ -127,6 +130,21 @@ def _judge_offsets(flow: Flow, source: str, verdict: Verdict) -> None:
             f"offsets, because {len(groups)} groups read {source}: name the application's "
             f"group, one of {', '.join(sorted(groups)[:_NAMES_SHOWN_MAX])}"
         )
+
+
+def _has_given_up(flow: Flow) -> bool:
+    """Whether trouble has left a row that is marked as failed, as in an outbox."""
+    troubles = (index for index, event in enumerate(flow.events) if event.what is What.TROUBLE)
+    first_trouble = next(troubles, len(flow.events))
+    return any(
+        marks_giving_up(column, value)
+        for name in flow.topics.names
+        if medium_of(name) is Medium.TABLE
+        for record in flow.topics.records_of(name)
+        if record.event > first_trouble and record.removed is None
+        for row in rows_of(record)
+        for column, value in row.items()
+    )
 
 
 def _remark_on_start(flow: Flow, verdict: Verdict) -> None:

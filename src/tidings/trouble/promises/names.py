@@ -22,6 +22,8 @@ _DEAD_LETTERS = re.compile(
     r"($|[^a-z])"
 )
 
+_GIVEN_UP = re.compile(r"(?i)(^|_)(failed|errored|dead|abandoned|discarded|exhausted)($|_)")
+
 _INTERNAL = re.compile(r"^_|-(changelog|repartition)$|^(changelog|repartition)__")
 
 
@@ -38,6 +40,13 @@ def describes_delivery(column: str) -> bool:
 def is_for_dead_letters(output: str) -> bool:
     """Whether a topic or table seems to hold the records that could not be processed."""
     return bool(_DEAD_LETTERS.search(leaf_of(output.replace(".", "_"))))
+
+
+def marks_giving_up(column: str, value: str) -> bool:
+    """Whether a value of a row seems to say that the application has stopped retrying a record."""
+    if leaf_of(column) in ("status", "state"):
+        return bool(_GIVEN_UP.search(value))
+    return bool(_GIVEN_UP.search(leaf_of(column))) and value not in ("", "0", "false")
 
 
 def is_internal(topic: str) -> bool:

@@ -79,6 +79,8 @@ class Verdict(msgspec.Struct, kw_only=True):
     """The number of violations that only the comparison with a baseline has found."""
     may_catch_up: bool = True
     """Whether an output may still follow after the commit of its input."""
+    has_given_up: bool = False
+    """Whether a row of the application says that it has stopped retrying a record."""
 
     @property
     def is_kept(self) -> bool:
@@ -102,7 +104,8 @@ class Verdict(msgspec.Struct, kw_only=True):
     def note_timeout(self, timeout_s: float, option: str) -> None:
         """Remark that the judge gave up waiting, if more time could have changed the verdict."""
         is_pending = self.counts.keys() & {Breach.UNPROCESSED, Breach.LATE}
-        if is_pending or (self.may_catch_up and Breach.LOST in self.counts):
+        may_change = is_pending or (self.may_catch_up and Breach.LOST in self.counts)
+        if may_change and not self.has_given_up:
             self.remarks.append(
                 f"The judge gave up waiting after {timeout_s:g} s without progress. If the "
                 f"application needs longer, use {option}."

@@ -16,7 +16,7 @@ from tidings.trouble.history.events import Event, What
 from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.kinds import KINDS
 from tidings.trouble.kinds.inputs import MorePartitions
-from tidings.trouble.kinds.kind import KindRole
+from tidings.trouble.kinds.kind import Effect, KindRole
 from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.records import Topics
 from tidings.trouble.promises.rows import facts_of
@@ -35,11 +35,15 @@ _MARGIN_S = 1.0
 FAULTS_MAX = 8
 """The maximum number of faults in the story of a lost record."""
 
+_LASTING_S = 15.0
+"""How long after its start a fault such as an outage may still touch a record."""
+
 _CONTEXT = (What.TROUBLE, What.RESTARTED, What.JOINED, What.LEFT, What.REFUSED, What.RESUMED)
 """The first two have priority if a story is too long."""
 
 _MAJOR = [kind for kind in KINDS if kind.role is not KindRole.MINOR]
 _MAJOR_KINDS = {kind.name for kind in _MAJOR if kind.at not in LAYOUT_MOMENTS}
+_FAILED_WRITES = {kind.name for kind in _MAJOR if kind.effect is Effect.WRITE_DROPPED}
 _MAJOR_LAYOUTS = {kind.name for kind in _MAJOR} - _MAJOR_KINDS - {MorePartitions.name}
 
 
@@ -70,22 +74,25 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
 def faults_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     """Return the indexes of the faults that may have touched a record without outputs.
 
-    Those are the faults between the commit before the record and its last trace. Faults that the
-    client library usually handles count only if there is no other.
+    Those are the faults between the commit before the record and the commit after it. Where the
+    history does not rule out an earlier or a later fault, that fault is included too. Faults that
+    the client library usually handles count only if there is no other.
     """
     troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
     begin, last = _turn_of(violation, events), max(_related(violation, events))
     is_final = events[last].what is What.COMMITTED
     end = last if is_final else len(events)
-    during = [index for index in troubles if begin < index < end]
     major = [index for index in troubles if events[index].kind in _MAJOR_KINDS]
-    faults = [index for index in major if index in during]
-    # An outage lasts, and so do the effects of a rebalance.
+    faults = [index for index in major if begin < index < end]
+    earlier, later = [i for i in major if i < begin], [i for i in major if i > end]
     is_refused = any(event.what is What.REFUSED for event in events[begin:end])
-    if is_refused or not faults:
-        faults[:0] = [index for index in major if index < begin][-1:]
-    # An outbox sends a record after its commit.
-    faults = faults or [index for index in major if index > end] or during
+    if is_refused or not (faults and is_final):
+        faults += [i for i in earlier if events[i].at > events[begin].at - _LASTING_S] or earlier[
+            -1:
+        ]
+    # A send that nobody waits for can fail after the commit.
+    faults += [index for index in later if events[index].kind in _FAILED_WRITES]
+    faults = faults or later or [index for index in troubles if begin < index < end]
     layouts = [index for index in troubles if events[index].kind in _MAJOR_LAYOUTS]
     return sorted({*faults, *layouts}) or troubles
 
