@@ -49,21 +49,23 @@ endef
 
 ## Development
 
-test: static unit  ## Run the static checks and the tests, with real servers and clients.
+# The type checker needs one core for a minute, so the tests start beside it.
+test: lint  ## Run the static checks and the tests that need only Python; TESTS=tests/kafka selects one area.
+	@$(MAKE) --no-print-directory --jobs 2 --keep-going basic-tests imports types-linux
 
-quick: setup imports  ## Run the linter and all tests without a server; TESTS=tests/kafka selects one area.
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/pytest -q -n 2 --dist worksteal -m "not real" $(TESTS)
+quick: test
 
-static: setup  ## Check style, types for Linux, and import rules in parallel.
-	@$(MAKE) --no-print-directory --jobs 4 types-linux lint imports collection
+test-all: test  ## Also run the slow tests, and those with real servers, browsers and other languages.
+	@$(MAKE) --no-print-directory extended-tests
+
+static: imports types-linux lint  ## Check style, import rules, and types for Linux.
 
 lint: setup
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
-	@command -v npm >/dev/null || tests/support/servers/install_from_debian
-	$(BIN)/python -m tests.programs.biome check
+
+imports: setup
+	$(BIN)/lint-imports
 
 TYPE_CHECKS := types-linux types-darwin types-win32
 .PHONY: $(TYPE_CHECKS)
@@ -73,39 +75,22 @@ types: $(TYPE_CHECKS)  ## Check types for Linux, macOS and Windows.
 $(TYPE_CHECKS): types-%: setup
 	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
 
-# Caches the rewritten test modules, which each worker would otherwise compile itself.
-collection: setup
-	@$(BIN)/pytest --collect-only -m real >/dev/null || true # `unit` reports the errors.
+# Query and table processes lower their own priority by 10, and would starve beside the workers.
+# From 15, they can fall only to 19.
+PYTEST = nice -n 15 $(BIN)/pytest -q --dist worksteal --durations 10 $(TESTS)
 
-imports: setup
-	$(BIN)/lint-imports
+# There are more workers than cores, because tests with real processes spend time waiting.
+CORES = $(shell getconf _NPROCESSORS_ONLN)
+WORKERS = $(shell echo $$(($(CORES) < 10 ? $(CORES) + 2 : 12)))
 
-HALVES := real-tests other-tests
+basic-tests: setup
+	$(PYTEST) -n $(WORKERS) -m "not extended"
 
-unit: setup
+extended-tests: WORKERS = 6
+extended-tests: setup  ## Run only what test-all adds. As root on Debian, it installs the servers and clients.
 	tests/support/servers/install_from_debian
-	@rm -rf build/skipped
-	@$(MAKE) --no-print-directory --jobs 2 --keep-going $(HALVES) SKIPPED=build/skipped; status=$$?; \
-	  $(BIN)/python -m tests.support.skip_summary $(HALVES:%=build/skipped/%.json); exit $$status
-
-# More workers than cores, because tests with real servers and clients mostly wait.
-WORKERS := 6
-PYTEST = $(BIN)/pytest --dist worksteal --durations 20 $(SKIPPED:%=--skipped-to=%/$@.json) $(TESTS)
-# Both suites show their progress at once, so each prints only whole lines.
-# Status 5 means that TESTS has nothing for this half.
-IN_LINES := bash -o pipefail -c '"$$@" 2>&1 | grep --text --line-buffered ""$(if $(TESTS), || [ $$? = 5 ])' --
-
-# Query and table processes lower their own priority by 10, and would starve beside the other
-# workers. From 15, they can fall only to 19.
-real-tests: setup
-	@$(IN_LINES) nice -n 15 $(PYTEST) -n $(WORKERS) -m real
-
-# These only compute, and are a third of the work. Each worker would import all of their modules,
-# so on a few cores they run in one process. With its higher priority, both halves end together.
-COMPUTE_WORKERS = $(shell cores=$$(getconf _NPROCESSORS_ONLN); echo $$((cores < 4 ? 0 : cores / 2)))
-
-other-tests: setup
-	@$(IN_LINES) nice -n 10 $(PYTEST) -q -n $(COMPUTE_WORKERS) --maxprocesses $(WORKERS) -m "not real"
+	$(BIN)/python -m tests.programs.biome check
+	$(PYTEST) -n $(WORKERS) -m extended
 
 format: setup
 	$(BIN)/ruff check --fix-only .

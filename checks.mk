@@ -1,12 +1,13 @@
-# The checks and benchmarks that take too long for `make test`. The Makefile includes this file.
+# The checks and benchmarks that take too long for `make test-all`. The Makefile includes this file.
 
 ## Simulation and fuzzing
 
-# These targets run whole sweeps, of which `make test` runs samples.
+# These targets run whole sweeps, of which `make test-all` runs samples.
 sweeps sanitizers isolation: export TIDINGS_TEST_SWEEPS := 1
 
 sweeps: setup  ## Run the tests with all their seeds and combinations; TESTS=tests/engine selects one area.
-	@$(MAKE) --no-print-directory unit COMPUTE_WORKERS=logical
+	tests/support/servers/install_from_debian
+	$(PYTEST) -n 6
 
 SIM_DESIGNS := journal gossip offset-list naive
 SIM_SEEDS := 2000
@@ -140,7 +141,7 @@ bench-cluster: setup  ## Benchmark clusters on etcd and S3, and on PostgreSQL; O
 	tests/support/servers/install_from_debian
 	$(BIN)/python benchmarks/cluster $(OPTIONS)
 
-RELEASED := b0504b2f
+RELEASED := 85450868
 
 regressions: setup  ## Fail if a request takes 3 % more instructions than in RELEASED (needs idle cores).
 	tests/support/servers/install_from_debian valgrind:valgrind

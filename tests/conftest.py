@@ -4,17 +4,16 @@ import gc
 import logging
 import os
 import shutil
-from functools import cache
 from pathlib import Path
 
 import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support import skip_summary
+from tests.support import skip_summary, tiers
 from tests.support.sweeps import IS_SWEEPING, sample
 
-pytest_addoption = skip_summary.pytest_addoption
+pytest_runtest_protocol = tiers.pytest_runtest_protocol
 pytest_terminal_summary = pytest.hookimpl(trylast=True)(skip_summary.pytest_terminal_summary)
 
 settings.register_profile(
@@ -52,23 +51,6 @@ def pytest_unconfigure():
     """Collect garbage once, which reports leaks. Pytest and Python would repeat it many times."""
     gc.collect()
     gc.freeze()
-
-
-@cache
-def may_have_real_tests(file: Path) -> bool:
-    return b"mark.real" in file.read_bytes()
-
-
-def pytest_ignore_collect(collection_path, config):
-    """With `-m real`, skip the other files. Importing them would take each worker ten seconds."""
-    is_candidate = config.option.markexpr == "real" and collection_path.match("test_*.py")
-    return True if is_candidate and not may_have_real_tests(collection_path) else None
-
-
-def pytest_itemcollected(item):
-    """Reject a test that neither `-m real` nor `-m "not real"` would run."""
-    if item.get_closest_marker("real") and not may_have_real_tests(item.path):
-        raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.real` in the test's own file.")
 
 
 def pytest_collection_modifyitems(config, items):

@@ -148,6 +148,7 @@ def mirror(tmp_path, monkeypatch):
     return SimpleNamespace(folder_of=folder_of, install=install_lock, target=tmp_path / "target")
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_uv_installs_from_the_mirror_of_pip_and_checks_hashes(mirror):
     lock = write_wheel(mirror.folder_of("sound"), "sound")
@@ -157,6 +158,7 @@ def test_uv_installs_from_the_mirror_of_pip_and_checks_hashes(mirror):
     assert (mirror.target / "sound-1.dist-info").exists()
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize("marker", ["", " ; python_version >= '3'"])
 @pytest.mark.parametrize("has_source", [False, True])
@@ -176,6 +178,7 @@ def test_settings_of_pip_become_those_of_uv():
     assert variables == {"UV_EXTRA_INDEX_URL": "file:/a file:/b"}
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_run_tells_registry_clients_about_the_missing_extra():
     command = [sys.executable, "-c", WITHOUT_REGISTRY]

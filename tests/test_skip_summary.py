@@ -22,9 +22,9 @@ def test_server(program):
 """
 
 
-def run_without_programs(folder, *options):
+def run_without_programs(folder):
     (folder / "test_servers.py").write_text(SUITE)
-    command = [sys.executable, "-m", "pytest", "-p", skip_summary.__name__, *options]
+    command = [sys.executable, "-m", "pytest", "-p", skip_summary.__name__]
     variables = {
         "PATH": "",
         "CI": "",
@@ -43,15 +43,6 @@ def test_run_ends_with_each_cause_and_its_remedy(tmp_path):
         "      -> Install Go 1.26 or newer.",
     ]
     assert (ROOT / skip_summary.DEBIAN_INSTALLER).exists()
-
-
-def test_runs_are_combined_and_an_unfinished_one_is_named(tmp_path, capsys):
-    path = tmp_path / "skipped" / "first.json"
-    assert "etcd" not in run_without_programs(tmp_path, f"--skipped-to={path}")
-    skip_summary.main([path, path, path.with_stem("second")])
-    output = capsys.readouterr().out
-    assert "4 skipped: etcd is not installed" in output
-    assert output.endswith("second did not finish.\n")
 
 
 def test_failed_download_takes_one_line():

@@ -58,6 +58,7 @@ def missing_docstrings(tree: ast.Module) -> list[int]:
     return [1, *lines] if tree.body and not ast.get_docstring(tree) else lines
 
 
+@pytest.mark.extended
 def test_modules_and_public_definitions_have_docstrings() -> None:
     assert offenders(MODULES, missing_docstrings) == []
 
@@ -169,6 +170,7 @@ def stale_state_uses(tree: ast.Module) -> list[int]:
     return list(lines)
 
 
+@pytest.mark.extended
 def test_no_coroutine_keeps_mutable_state_across_an_await() -> None:
     paths = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in STATE_READERS]
     assert offenders(paths, stale_state_uses) == []

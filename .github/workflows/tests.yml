@@ -33,7 +33,7 @@ jobs:
         with:
           node-version: 20
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make types test
+      - run: make types test-all
       - if: github.event_name == 'schedule'
         run: make sweeps sim-mutants
 

@@ -113,6 +113,7 @@ def _children(process: int) -> list[int]:
     return [int(child) for child in pids]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_terminated_benchmark_leaves_no_process_behind() -> None:
     with start_or_skip(databases.postgres):
@@ -131,6 +132,7 @@ def test_terminated_benchmark_leaves_no_process_behind() -> None:
     assert not [child for child in started if Path(f"/proc/{child}").exists()]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_cluster_benchmark_reports_results_for_each_cluster_size(tmp_path: Path) -> None:
     with start_or_skip(databases.postgres):

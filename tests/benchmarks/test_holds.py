@@ -35,6 +35,7 @@ def test_table_lists_the_longest_steps_first_and_counts_those_above_the_limit() 
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_timed_broker_reports_the_steps_of_its_tasks(tmp_path) -> None:
     with holds._timed_broker(str(tmp_path)) as broker:

@@ -38,6 +38,7 @@ def assert_valid(results: Json) -> None:
 
 
 # The test of the README runs `journal` in the same way.
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "design", sample(["gossip"], sweep=["naive", "offset-list", "gossip", "journal"])
 )
@@ -51,6 +52,7 @@ def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path
         assert results["messages"]["lost"] > 0, "the partitions dropped no messages"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("design", sample(["journal"], sweep=["gossip", "journal"]))
 def test_design_with_kills_and_pauses_is_valid(design: str, tmp_path: Path) -> None:
     # This seed always leaves a node alive. Clients of dead nodes wait until they time out.
@@ -61,6 +63,7 @@ def test_design_with_kills_and_pauses_is_valid(design: str, tmp_path: Path) -> N
         assert f'"f":"{fault}","value":["n' in history
 
 
+@pytest.mark.extended
 def test_journal_without_gossip_is_valid(tmp_path: Path) -> None:
     options = "--node-count 3 --concurrency 2n --rate 60 --latency 5"
     node = ("--bin", sys.executable, "--", "-m", "tidings", "maelstrom", "--no-gossip")
@@ -77,10 +80,14 @@ def test_local_index_skips_records_sent_to_other_nodes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("design", MODULES)
-def test_design_imports_nothing_after_init(design: str, tmp_path: Path) -> None:
+def test_design_is_valid_on_two_nodes_and_imports_nothing_after_init(
+    design: str, tmp_path: Path
+) -> None:
     node = ROOT / "tests/support/challenge/nodes/complete.py"
-    options = "--node-count 2 --rate 60 --time-limit 2 --recovery-time 0"
+    options = "--node-count 2 --rate 60 --time-limit 2"
     results = run_challenge(
         tmp_path, *options.split(), "--bin", sys.executable, "--", str(node), design
     )
     assert results["verdict"]["tallies"]["send"]["ok"] > 0
+    if design != "local-index":
+        assert_valid(results)

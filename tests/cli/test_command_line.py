@@ -201,6 +201,7 @@ def test_produced_records_have_keys_and_headers(run: Run, kafka: RunningBroker) 
     ]
 
 
+@pytest.mark.extended
 def test_many_short_lines_are_split_into_batches(run: Run, kafka: RunningBroker) -> None:
     run("produce", "news", stdin="x\n" * 150_000)
     assert len(kafka.records("news")) == 150_000

@@ -64,6 +64,7 @@ def completions(group, arguments, prefix):
     return [(item.value, item.type, item.help) for item in items]
 
 
+@pytest.mark.extended
 def test_outline_completions_match_real_completions(outlined_main):
     cases = [([], ""), ([], "to"), (["trouble", "pytest"], "--r")]
     for path, command in COMMANDS.items():

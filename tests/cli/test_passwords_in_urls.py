@@ -43,6 +43,7 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.extended
 @isolated
 def test_no_command_prints_a_part_of_a_password(tmp_path):
     os.chdir(tmp_path)

@@ -80,6 +80,7 @@ def test_aliases_work_end_to_end(run, kafka):
     assert kafka.committed("g", "news") == {0: 0, 1: 0}
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("answer", "options", "is_deleted"),

@@ -105,6 +105,7 @@ def read_ids(run, command, folder, status=0):
 COMMANDS = ["sql", "export", "consume", "search"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize(
     "spoil", [throttled, without_partitions, truncated_to(0), truncated_to(20)]

@@ -48,6 +48,7 @@ def test_compiled_code_is_used_when_available() -> None:
     assert State().fold_usual is fold_usual
 
 
+@pytest.mark.extended
 @needs_compiled_code
 def test_consecutive_batches_take_the_fast_path() -> None:
     state = State()
@@ -117,6 +118,7 @@ def transient_state(state: State) -> tuple[object, ...]:
     return entries, state.index_size, state.open_stored_bytes
 
 
+@pytest.mark.extended
 @needs_compiled_code
 @pytest.mark.parametrize("level", [1, STREAMS_LEVEL, NEWEST_LEVEL])
 def test_compiled_and_python_folds_agree(level: int) -> None:

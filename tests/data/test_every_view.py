@@ -76,6 +76,7 @@ def rows_in_console(console, query):
     return answer["rows"]
 
 
+@pytest.mark.extended
 def test_all_views_agree(broker, console, tmp_path):
     query = " union all ".join(
         f"select '{name}' as topic, list(value.status order by \"offset\") from {{0}}{name}"
@@ -144,6 +145,7 @@ def test_refused_rebuild_fails_the_command_and_the_table_goes_on(broker):
         assert (result.exit_code, "is unchanged" in result.stderr) == (status, bool(status))
 
 
+@pytest.mark.extended
 def test_local_imports_of_a_proto_file_are_registered(broker, tmp_path, monkeypatch):
     files = {
         "order": 'import "shop/item.proto"; import "shop/money.proto"; /* import "../x"; */ '

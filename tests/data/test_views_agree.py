@@ -95,6 +95,7 @@ def test_json_differs_for_different_records_and_encodes_back(topics, dialect):
     assert exact_count > 0.8 * total, "warnings must be the exception"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("target", list(ColumnPurpose))
 def test_rows_differ_for_different_records_and_agree_with_filters(topics, target):
     decoder, records = topics

@@ -130,6 +130,7 @@ async def test_proof_extends_deletion_to_another_name_of_the_order_store() -> No
 ORDER_NAMES = [f"postgres://{host}/production" for host in ("db", "pooler", "10.0.0.7")]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("gap_s", [0, 0.004, 0.012, 0.03, 0.5, 3])
 @pytest.mark.parametrize("recorded", [None, *ORDER_NAMES], ids=["new", "first", "second", "third"])
 @on_virtual_time

@@ -8,7 +8,7 @@ from tests.support.servers import databases
 from tests.support.servers.skipping import start_or_skip
 from tests.support.stores.small_s3 import small_s3
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 LARGE_BYTES = 200_000
 

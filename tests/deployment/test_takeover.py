@@ -98,6 +98,7 @@ async def test_old_name_comes_back_and_its_brokers_need_a_proof(*, is_copy) -> N
         await successor.blobs.put("data", b"x")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("url", ["s3://copy/log", BUCKET_URL], ids=["other URL", "same URL"])
 @pytest.mark.parametrize("outage_s", [15, 19.6, 20.1, 20.6, 21.5, 22.8, 23.9, 24.3, 26])
 @on_virtual_time

@@ -278,6 +278,7 @@ def test_systemd_unit_allows_event_loop_socket_pair() -> None:
         assert left.family.name in allowed
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
 def test_systemd_unit_passes_systemd_analyze(tmp_path: Path) -> None:
     program = tmp_path / "tidings"
@@ -303,6 +304,7 @@ def store() -> Iterator[str]:
         yield databases.postgres_url(server.address)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_documented_postgres_role_and_database_are_sufficient(store: str) -> None:
     page = (EXAMPLES.parent / "docs" / "guides" / "cluster.md").read_text()
@@ -321,6 +323,7 @@ def test_documented_postgres_role_and_database_are_sufficient(store: str) -> Non
     asyncio.run(main())
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_laptop_cluster_serves_and_stops_all_brokers(store: str) -> None:
     variables = {

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.real
 PAGE = ROOT / "docs" / "guides" / "security.md"
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed")
 def test_documented_commands_set_up_tls_and_sasl(tmp_path: Path) -> None:
     section = PAGE.read_text().split("\n## ")[1]

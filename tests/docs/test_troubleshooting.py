@@ -205,6 +205,7 @@ def test_startup_fails_on_unsupported_url_option(symptoms: Row) -> None:
     check_startup_error(symptoms, "--store", f"{url}&channel_binding=require")
 
 
+@pytest.mark.extended
 @row("the blob store is not the cluster's")
 def test_startup_fails_on_blob_store_of_another_cluster(symptoms: Row) -> None:
     with start_or_skip(databases.postgres) as first, start_or_skip(databases.postgres) as second:
@@ -223,6 +224,7 @@ def postgres_and_s3() -> Iterator[tuple[list[str], SmallS3]]:
         yield ["--order", databases.postgres_url(postgres.address), "--blobs", blobs], s3
 
 
+@pytest.mark.extended
 @row("credentials have expired")
 @isolated
 def test_startup_fails_on_expired_credentials(symptoms: Row) -> None:
@@ -234,6 +236,7 @@ def test_startup_fails_on_expired_credentials(symptoms: Row) -> None:
 # Clients cannot connect ---------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 @row("other machines are refused")
 @isolated
 def test_default_listener_refuses_other_addresses(symptoms: Row) -> None:
@@ -243,6 +246,7 @@ def test_default_listener_refuses_other_addresses(symptoms: Row) -> None:
             socket.create_connection(("127.0.0.2", port))
 
 
+@pytest.mark.extended
 @row("requests time out after the first connection")
 def test_unreachable_advertised_address_times_out_produce(symptoms: Row) -> None:
     with (
@@ -260,6 +264,7 @@ def tls_options(folder: Path) -> list[object]:
     return ["--listen", "SSL://127.0.0.1:0", "--ssl-keystore-location", keystore]
 
 
+@pytest.mark.extended
 @row("a client without TLS is disconnected")
 def test_tls_listener_disconnects_plaintext_client(symptoms: Row, tmp_path: Path) -> None:
     with (
@@ -303,6 +308,7 @@ def test_connection_limit_is_enforced_and_logged_once(symptoms: Row) -> None:
         assert limited.output.count("refused a connection") == 1
 
 
+@pytest.mark.extended
 @row("the broker is out of files")
 @pytest.mark.parametrize("is_secure", [False, True])
 def test_open_file_limit_is_reported_and_broker_stays_healthy(
@@ -327,6 +333,7 @@ def test_open_file_limit_is_reported_and_broker_stays_healthy(
 # Producers get errors -----------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 @row("the disk is full")
 @isolated
 def test_full_disk_returns_storage_error_until_space_is_freed(
@@ -367,6 +374,7 @@ threads.TIMEOUT_S = 2.0
 """
 
 
+@pytest.mark.extended
 @row("the order store stalls")
 def test_stalled_sync_is_reported_until_it_ends(symptoms: Row, tmp_path: Path) -> None:
     trigger = tmp_path / "stall"
@@ -384,6 +392,7 @@ def test_stalled_sync_is_reported_until_it_ends(symptoms: Row, tmp_path: Path) -
         stalled.wait_until(lambda: stalled.metric(symptoms.metric) == 0, "the end of the stall")
 
 
+@pytest.mark.extended
 @row("the blob store refuses writes")
 @isolated
 def test_denied_blob_upload_is_reported(symptoms: Row) -> None:
@@ -401,6 +410,7 @@ def test_denied_blob_upload_is_reported(symptoms: Row) -> None:
                 producer.purge()
 
 
+@pytest.mark.extended
 @row("uploads to the blob store hang")
 @isolated
 def test_hanging_blob_upload_is_reported(symptoms: Row) -> None:
@@ -494,6 +504,7 @@ def test_default_segment_ms_delays_compaction(symptoms: Row, broker: ObservedBro
         broker.wait_until(is_compacted, "compaction")
 
 
+@pytest.mark.extended
 @row("everything is gone after a restart")
 def test_memory_broker_loses_records_on_restart(symptoms: Row) -> None:
     with observed_broker("--memory") as first:
@@ -512,6 +523,7 @@ def test_disk_sync_per_flush_is_visible_in_metrics(symptoms: Row, broker: Observ
         assert send(broker, "news", b"x") is None
 
 
+@pytest.mark.extended
 @row("one request delays all others")
 def test_request_blocking_event_loop_is_reported(symptoms: Row) -> None:
     prelude = (
@@ -523,6 +535,7 @@ def test_request_blocking_event_loop_is_reported(symptoms: Row) -> None:
         slow.wait_for_output(f"request produce {symptoms.pattern}")
 
 
+@pytest.mark.extended
 @row("Tidings was installed without a C compiler")
 def test_missing_c_extension_is_reported(symptoms: Row) -> None:
     prelude = "import sys; sys.modules['tidings.protocol.batches._walk'] = None"

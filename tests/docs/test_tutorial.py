@@ -74,6 +74,7 @@ def follow_page(page, folder, environment, programs):
     return results
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_readme_and_tutorial_work_in_order(tmp_path):
     folder, environment = create_checkout(tmp_path)

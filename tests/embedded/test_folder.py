@@ -159,6 +159,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.extended
 def test_append_with_commit_is_exactly_once_across_kills(tmp_path: Path) -> None:
     orders = [b"%d" % number for number in range(120)]
 

@@ -120,6 +120,7 @@ def produce(address: str) -> list[bytes]:
     return values
 
 
+@pytest.mark.extended
 def test_kafka_clients_and_library_interoperate_on_one_folder(
     tmp_path: Path,
 ) -> None:

@@ -15,6 +15,7 @@ from tidings.image.scripts import install_scripts
 from tidings.image.tools import connection, load_tool
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_entry_point_runs_broker_from_kafka_variables(tmp_path):
     install_scripts(tmp_path)

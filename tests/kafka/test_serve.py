@@ -64,6 +64,7 @@ def connect(port: int) -> socket.socket:
     return socket.create_connection(("127.0.0.1", port), timeout=WAIT_TIMEOUT_S)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("closed_streams", ["2>&-", "<&- 2>&-"])
 def test_serve_exits_cleanly_with_closed_standard_streams(closed_streams: str) -> None:
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--memory"]
@@ -85,6 +86,7 @@ def test_command_runs_without_standard_streams() -> None:
     assert subprocess.run([*shell, "--version"], check=False).returncode == 0
 
 
+@pytest.mark.extended
 def test_sigterm_stores_lingering_records(tmp_path: Path) -> None:
     options = "--data", str(tmp_path), "--topic-defaults", "blob.linger.ms=5000"
     with running_broker(*options) as (process, port), connect(port) as client:
@@ -165,6 +167,7 @@ def test_sigterm_exits_cleanly_while_stores_are_opening() -> None:
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_sigterm_exits_cleanly_as_pid_1() -> None:
     """The kernel delivers a signal to PID 1 only if the process has a handler for it."""
     unshare = ["unshare", "--pid", "--fork", "--kill-child"]
@@ -176,6 +179,7 @@ def test_sigterm_exits_cleanly_as_pid_1() -> None:
         assert process.wait(WAIT_TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_port_in_use_error_suggests_the_port_option() -> None:
     with running_broker() as (_, port):
         command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", str(port)]
@@ -200,6 +204,7 @@ def test_topics_and_cluster_id_survive_sigkill(tmp_path: Path) -> None:
     assert after_restart.cluster_id == created.cluster_id
 
 
+@pytest.mark.extended
 def test_folder_in_use_error_names_the_owning_process(tmp_path: Path) -> None:
     with running_broker("--data", str(tmp_path)) as (process, _):
         command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--data", str(tmp_path)]
@@ -210,6 +215,7 @@ def test_folder_in_use_error_names_the_owning_process(tmp_path: Path) -> None:
     assert f"in use by process {process.pid}" in result.stderr
 
 
+@pytest.mark.extended
 def test_damaged_folder_error_names_the_slot_and_suggests_verify(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with running_broker("--data", str(data)) as (process, port), connect(port) as client:
@@ -260,6 +266,7 @@ def resident_bytes(process: subprocess.Popen[str]) -> int:
     return int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * resource.getpagesize()
 
 
+@pytest.mark.extended
 def test_idle_connections_use_bounded_memory() -> None:
     with (
         raised_file_limit() as files_max,
@@ -364,6 +371,7 @@ def log_of_short_run(*options, prelude: str = "") -> list[str]:
         return process.communicate()[1].splitlines()
 
 
+@pytest.mark.extended
 def test_first_start_logs_neither_format_levels_nor_a_high_file_limit(tmp_path: Path) -> None:
     prelude = "import tidings.kafka.serve as serve; serve.open_files_max = lambda: 20_000"
     lines = log_of_short_run("--data", tmp_path, "--topic=news", prelude=prelude)
@@ -373,6 +381,7 @@ def test_first_start_logs_neither_format_levels_nor_a_high_file_limit(tmp_path: 
     assert [line for line in lines if "allows fewer than 19744 connections" in line]
 
 
+@pytest.mark.extended
 def test_declared_topic_that_exists_is_kept_with_a_warning(tmp_path: Path) -> None:
     log_of_short_run("--data", tmp_path, "--topic=orders:3")
     changed, same = (log_of_short_run("--data", tmp_path, f"--topic=orders:{n}") for n in (5, 3))

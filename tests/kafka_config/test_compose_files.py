@@ -9,6 +9,7 @@ from tests.support.cli.serve_command import Command
 from tidings.kafka_config import cluster_signs
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("case", COMPOSE_FILES)
 def test_compose_file_yields_expected_settings(monkeypatch, tmp_path, case):
     monkeypatch.setattr(cluster_signs, "_is_on_network", case.get("siblings", []).__contains__)

@@ -9,6 +9,8 @@ import pytest
 from tests import ROOT
 from tests.support.platforms.portable_suites import SUITES
 
+pytestmark = pytest.mark.extended
+
 TESTS = ROOT / "tests"
 
 # Rewriting assertions would compile all of Tidings again, because it is a pytest plugin.

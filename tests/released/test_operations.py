@@ -13,6 +13,7 @@ from tests.support.servers.skipping import start_or_skip
 pytestmark = pytest.mark.real
 
 
+@pytest.mark.extended
 def test_empty_blob_store_is_refused_until_it_is_adopted():
     with start_or_skip(databases.postgres) as postgres:
         order = ["--order", operator.new_database(postgres, "journal")]

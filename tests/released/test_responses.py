@@ -47,6 +47,7 @@ METRIC_LABELS = {
 }
 
 
+@pytest.mark.extended
 def test_broker_responses_match_recorded_release(tmp_path):
     """The checks share one test so that parallel workers do not each start a broker."""
     with serving(tmp_path) as endpoints:

@@ -28,6 +28,7 @@ tidings_disk_size_bytes tidings_transaction_age_seconds process_max_fds
 """
 
 
+@pytest.mark.extended
 def test_broker_keeps_its_settings_services_and_output(tidings):
     """The checks share one test so that parallel workers do not each start a broker."""
     Path("tidings.toml").write_text(CONFIG)

@@ -152,6 +152,7 @@ def test_records_survive_injected_faults_and_restart(fresh_kafka):
     assert kafka.transactions() == {}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("option", ["--kafka-trouble=2", "--kafka-trouble-seed=1"])
 def test_pytest_plugin_accepts_released_options_and_fixtures(option, tmp_path):
     (tmp_path / "test_user.py").write_text(USER_TESTS)
@@ -205,6 +206,7 @@ def test_reset(fresh_kafka, kafka_broker):
 """
 
 
+@pytest.mark.extended
 def test_marks_keep_their_arguments_and_outcomes(tmp_path):
     (tmp_path / "test_user.py").write_text(MARKED_TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "-rf", "--assert=plain"]
@@ -216,6 +218,7 @@ def test_marks_keep_their_arguments_and_outcomes(tmp_path):
     assert any((tmp_path / ".pytest_cache").rglob("*.html"))
 
 
+@pytest.mark.extended
 def test_trouble_command_keeps_options_and_exit_codes(tidings):
     Path("application.py").write_text(APPLICATION)
     Path("orders.txt").write_text('{"order_id": 1}\n{"order_id": 2}\n')
@@ -388,6 +391,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "lines", "status"),
     [
@@ -428,6 +432,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("commit", "status"), [("late", 0), ("early", 1)])
 def test_source_has_one_partition_and_early_commit_is_reported(tidings, commit, status):
     Path("copier.py").write_text(COPIER)

@@ -139,6 +139,7 @@ def test_no_route_serves_a_visitor_whose_access_has_ended(ready, how, tmp_path):
             assert status == 403, route
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("how", ["deleted", "new-password", "revoked"])
 def test_request_in_progress_gets_no_record_after_access_has_ended(ready, how, tmp_path):
     visit = Visit(ready, f"waiting-{how}", tmp_path)

@@ -239,6 +239,7 @@ def restore_fixtures(proxy: str) -> None:
         assert send_request(proxy, "POST", path, json.dumps(body), headers) != 500
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("service", QUERIES)
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_request_gets_status_500(urls, service: str, seed: int) -> None:

@@ -78,6 +78,7 @@ def test_rest_proxy_obeys_the_weights_of_accept(send, accept, content_type):
     assert content_type in (None, response.getheader("Content-Type"))
 
 
+@pytest.mark.extended
 def test_registry_prefers_a_specific_range_to_a_wildcard(send):
     refused = "application/vnd.schemaregistry.v1+json"
     response = send("schema_registry", "GET", "/subjects", Accept=f"{refused};q=0, */*")

@@ -124,6 +124,7 @@ def failing_plan() -> Plan:
     )
 
 
+@pytest.mark.extended
 def test_shrink_finds_smaller_reproducible_failure() -> None:
     plan = failing_plan()
     smallest = shrink(simulate(plan), tries_max=12, show=lambda _: None).plan

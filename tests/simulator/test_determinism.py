@@ -4,6 +4,8 @@ import os
 import subprocess
 import sys
 
+import pytest
+
 from tidings.simulator.cluster_plan import CLUSTER
 from tidings.simulator.plan import CORRECT_DESIGNS
 from tidings.simulator.runs import draw_plan, simulate
@@ -31,6 +33,7 @@ def digests_in_subprocess(hash_seed: int) -> list[str]:
     return result.stdout.splitlines()
 
 
+@pytest.mark.extended
 def test_trace_is_independent_of_the_hash_seed() -> None:
     first = digests_in_subprocess(1)
     assert len(dict.fromkeys(first)) == len(SEEDS) * len(DESIGNS)

@@ -25,6 +25,7 @@ def test_mutant_matches_exactly_one_place_in_source(mutant: Mutant) -> None:
         assert f"def {name}(" in (ROOT / file).read_text()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("description", SAMPLE)
 def test_simulator_catches_mutant(description: str) -> None:
     (mutant,) = [mutant for mutant in MUTANTS if mutant.description == description]
@@ -36,6 +37,7 @@ def test_harmless_mutant_is_not_caught() -> None:
     assert catch(Mutant("harmless", "core/state.py", line, f"{line}\n"), range(1)) is None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("statement", "test"),
     [

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from tests.support.sweeps import sample
 from tidings.simulator.rollback_simulation import FAILOVER, FAILOVER_EXPECTED, RESTORED
 from tidings.simulator.runs import draw_plan, simulate
@@ -22,6 +24,7 @@ def test_rollback_stops_affected_nodes_and_loses_nothing_else() -> None:
     assert counts["store went back"] == SEEDS
 
 
+@pytest.mark.extended
 def test_failover_costs_only_the_lost_slots() -> None:
     counts: Counter[str] = Counter()
     for seed in range(FAILOVER_SEEDS_MAX):

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from tests.support.sweeps import sample, seeds
 from tidings.simulator.clients.compaction_churn import COMPACTION
 from tidings.simulator.clients.transaction_churn import TRANSACTIONS
@@ -37,5 +39,6 @@ def test_transactions_are_atomic_and_applied_once() -> None:
     assert_valid(TRANSACTIONS, SEEDS, TRANSACTION_EVENTS, sample(1, sweep=5))
 
 
+@pytest.mark.extended
 def test_readers_of_compacted_topic_see_latest_values() -> None:
     assert_valid(COMPACTION, SEEDS // 2, COMPACTION_EVENTS, sample(20, sweep=100))

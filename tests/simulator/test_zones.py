@@ -2,11 +2,14 @@
 
 from collections import Counter
 
+import pytest
+
 from tidings.engine.write.blob_gossip import BlobGossip
 from tidings.simulator.runs import draw_plan, simulate
 from tidings.simulator.zone_simulation import ZONES, ZONES_EXPECTED
 
 
+@pytest.mark.extended
 def test_no_record_is_lost_or_duplicated_when_a_zone_dies(monkeypatch):
     counts, handle = Counter(), BlobGossip.handle
 

@@ -169,6 +169,7 @@ def test_watchdog_logs_stall_and_exits_on_hang(monkeypatch, caplog, stalls_s, re
     assert (len(caplog.records), statuses) == (reports, exits)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_hung_sync_is_logged_and_stops_the_broker_without_loss(tmp_path):
     data, trigger = str(tmp_path / "data"), tmp_path / "hang"

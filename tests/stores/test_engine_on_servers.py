@@ -32,7 +32,7 @@ from tidings.stores.s3 import open_s3
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, Slot, TopicPartition
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 NEWS = TopicPartition("news", 0)
 SMALL_PAGES = PageFormat(10, 1000, 10**6, has_segments=True)

@@ -11,6 +11,7 @@ from tests.support.stores.real_loop import run_real
 from tidings.inputs.addresses import read_address
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("iteration_count", range(1, 4))
 def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recwarn) -> None:
     async def main() -> None:

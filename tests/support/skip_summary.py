@@ -1,14 +1,8 @@
-"""Summarizes skipped tests by cause, each with its remedy.
+"""Summarizes skipped tests by cause, each with its remedy."""
 
-As a program, it combines the files that several runs wrote with `pytest --skipped-to=FILE`.
-"""
-
-import json
 import re
-import sys
 from collections import defaultdict
 from collections.abc import Iterable
-from pathlib import Path
 
 Skip = tuple[str, str]
 """The file of a skipped test, and the reason."""
@@ -49,32 +43,9 @@ def summarize(skips: Iterable[Skip]) -> list[str]:
     return lines
 
 
-def pytest_addoption(parser):
-    parser.addoption(
-        "--skipped-to", type=Path, help="Write the skipped tests to a file instead of a summary."
-    )
-
-
 def pytest_terminal_summary(terminalreporter, config):
     reports = terminalreporter.stats.get("skipped", [])
     skips = [(report.nodeid.partition("::")[0], report.longrepr[2]) for report in reports]
-    if hasattr(config, "workerinput"):
-        return
-    if path := config.option.skipped_to:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(json.dumps(skips))
-    elif skips:
+    if skips and not hasattr(config, "workerinput"):
         terminalreporter.section("skipped tests")
         terminalreporter.line("\n".join(summarize(skips)))
-
-
-def main(paths: list[Path]) -> None:
-    """Print one summary for several runs."""
-    skips = [skip for path in paths if path.exists() for skip in json.loads(path.read_text())]
-    unfinished = [f"{path.stem} did not finish." for path in paths if not path.exists()]
-    lines = [*summarize(skips), *unfinished] or ["No test was skipped."]
-    sys.stdout.write("\n".join(["", *lines, ""]))
-
-
-if __name__ == "__main__":
-    main([Path(name) for name in sys.argv[1:]])

@@ -1,4 +1,4 @@
-"""Chooses between the samples that `make test` runs and the whole sweeps of `make sweeps`."""
+"""Chooses between the samples of `make test-all` and the whole sweeps of `make sweeps`."""
 
 import os
 from collections.abc import Callable, Iterator, Sequence

@@ -240,6 +240,7 @@ def test_corrupt_data_directory_stops_broker_with_cause(
     assert isinstance(raised.value.__cause__, Corrupt)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "program",
     [

@@ -80,6 +80,7 @@ def run_pytest(folder: Path, source: str, *options: str) -> str:
     return result.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["alone", "with xdist"])
 def test_each_test_gets_an_empty_broker(tmp_path: Path, options: tuple[str, ...]) -> None:
     assert "5 passed" in run_pytest(tmp_path, TESTS, *options)
@@ -111,10 +112,12 @@ class TestOtherOptions:
 """
 
 
+@pytest.mark.extended
 def test_overridden_fixture_sets_the_options_of_the_broker(tmp_path: Path) -> None:
     assert "2 passed, 1 xfailed" in run_pytest(tmp_path, OPTIONS_TESTS)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("versions", "expected"),
     [
@@ -139,6 +142,7 @@ def test_plugin_works_with_an_old_pytest_or_stays_out_of_its_way(tmp_path, versi
     assert all(text in result.stdout for text in expected), result.stdout + result.stderr
 
 
+@pytest.mark.extended
 def test_documentation_examples_pass(tmp_path: Path) -> None:
     text = "".join(guide.read_text() for guide in GUIDES)
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
@@ -148,6 +152,7 @@ def test_documentation_examples_pass(tmp_path: Path) -> None:
     assert f"{len(tests)} passed" in run_pytest(tmp_path, "\n".join(tests))
 
 
+@pytest.mark.extended
 def test_documented_broker_options_apply(tmp_path: Path) -> None:
     blocks = re.findall(r"^```python\n(.*?)^```", GUIDES[1].read_text(), re.DOTALL | re.MULTILINE)
     (fixture,) = [block for block in blocks if "def kafka_broker_options" in block]

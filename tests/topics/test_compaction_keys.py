@@ -70,6 +70,7 @@ def contents(data: bytes) -> list[tuple[int, int, bytes | None, bytes | None]]:
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
 @given(records=some_records, older=some_records, cut=st.integers(0, 3))
 def test_c_and_python_implementations_agree(records, older, cut) -> None:

@@ -100,6 +100,7 @@ def run_service(
     return invoke(folder, *promise_options, *options, *command)
 
 
+@pytest.mark.extended
 def test_broken_promise_report_has_rate_advice_and_replay_command(tmp_path) -> None:
     with forced(kind_named("lost acknowledgement")):
         result = run_service(tmp_path, "--runs", "2", "--once", is_idempotent=False)
@@ -126,6 +127,7 @@ def test_application_is_restarted_after_rejected_commit(tmp_path: Path) -> None:
     assert "Not judged: order" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("step", "options", "outcome", "violation", "starts"),
     [
@@ -149,6 +151,7 @@ def test_crash_hang_and_loss_are_distinguished(
     assert (tmp_path / "runs" / "run-1.log").read_text().count("started") == starts
 
 
+@pytest.mark.extended
 def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch) -> None:
     # Late input must wait for the commit, however long that takes.
     monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", math.inf)
@@ -212,6 +215,7 @@ def test_in_memory_deduplication_fails_after_kill(tmp_path: Path) -> None:
     assert "its session timed out" in (tmp_path / "runs" / "report.html").read_text()
 
 
+@pytest.mark.extended
 def test_stop_sends_one_sigterm_to_parent_process_only(tmp_path) -> None:
     setup = (
         "import subprocess\n"
@@ -277,6 +281,7 @@ def test_run_waits_for_all_child_processes(tmp_path: Path) -> None:
     assert (tmp_path / "ended").exists()
 
 
+@pytest.mark.extended
 def test_sigterm_interrupts_the_run_and_exits_130(tmp_path: Path) -> None:
     arguments = ["-m", "tidings", "trouble", "--", "sh", "-c", "echo > ready; exec sleep 60"]
     os.mkfifo(tmp_path / "ready")
@@ -289,6 +294,7 @@ def test_sigterm_interrupts_the_run_and_exits_130(tmp_path: Path) -> None:
     assert (process.returncode, errors) == (130, b"interrupted\n")
 
 
+@pytest.mark.extended
 def test_closed_output_ends_the_command_quietly(tmp_path: Path) -> None:
     arguments = ["-m", "tidings", "trouble", "--output", str(tmp_path), "--", "true"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
@@ -301,6 +307,7 @@ PRODUCE = ["--", sys.executable, "-c", PRODUCER]
 PROMISE = ["--source", "order", "--sink", "invoices"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("arguments", "status", "message"),
     [

@@ -23,7 +23,7 @@ from tidings.trouble.cluster.moments import At
 from tidings.trouble.runs import search
 from tidings.trouble.supervision import feeder
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 PAGE = (ROOT / "docs" / "guides" / "testing-your-app.md").read_text()
 

@@ -46,6 +46,7 @@ def check_services(urls: dict[str, str], offset: int) -> None:
     assert b"tidings_appended_records_total" in request(f"{urls['metrics']}/metrics")
 
 
+@pytest.mark.extended
 def test_services_restart_after_crash_when_idle_or_busy() -> None:
     command = [sys.executable, str(ROOT / "tests/support/crashing_broker.py"), "serve"]
     with ExitStack() as stack:

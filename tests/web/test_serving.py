@@ -191,6 +191,7 @@ def test_shutdown_cancels_requests_in_progress(caplog: pytest.LogCaptureFixture)
     assert not caplog.records
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "initial_bytes",
     [b"", b"GET /hello HT", b"GET /hello HTTP/1.1\r\nHost: localhost\r\n\r\n", UNFINISHED_REQUEST],

@@ -17,6 +17,7 @@ def test_acyclic_graph_has_no_components() -> None:
     assert components(range(10), lambda node: list(range(node + 1, 10))) == []
 
 
+@pytest.mark.extended
 def test_components_handle_long_chain_without_recursion() -> None:
     length = 200_000
     (ring,) = components([0], lambda node: [(node + 1) % length])

@@ -41,11 +41,13 @@ def assert_agreement(history: list[Event], expected: Expected) -> None:
         assert verdict.valid == expected.valid
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", sample(sorted(RUNS.keys() - {"large"}), sweep=RUNS))
 def test_maelstrom_run_verdict_matches_jepsen(name: str) -> None:
     assert_agreement(load_history(ORACLE / f"{name}.edn.gz"), RUNS[name])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("expected", GENERATED, ids=lambda expected: expected.name)
 def test_generated_history_verdict_matches_jepsen(expected: Expected) -> None:
     assert_agreement(expected.ops, expected)

@@ -77,6 +77,7 @@ def test_design_with_latency_and_partitions_is_valid(
     assert any(event.f == "start-partition" for event in outcome.history)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS_WITH_LIVE_NODE)
 @pytest.mark.parametrize("latency_ms", [0, 10, 100])
 @pytest.mark.parametrize("design", CORRECT)
@@ -199,6 +200,7 @@ PLANTED: dict[str, tuple[str, Callable[[pytest.MonkeyPatch], None]]] = {
 }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("bug", PLANTED)
 def test_simulation_detects_planted_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     design, plant = PLANTED[bug]

@@ -8,6 +8,7 @@ HANDLING_S = 0.001
 """The approximate latency of a message in Maelstrom, including the node's processing."""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("node_count", "workers_per_node"), [(2, 2), pytest.param(5, 4, marks=pytest.mark.sweep)]
 )

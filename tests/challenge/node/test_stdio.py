@@ -55,6 +55,7 @@ def first_reply(node: subprocess.Popen[bytes]) -> Any:
     return msgspec.json.decode(node.stdout.readline())["body"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("design", MODULES)
 def test_launcher_works_through_symlink_in_any_directory(
     design: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -74,6 +75,7 @@ LAUNCHERS = [[BIN / "tidings-maelstrom"], [BIN / "tidings-maelstrom-gossip"]] + 
 ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("launcher", LAUNCHERS, ids=lambda words: str(words[-1])[-20:])
 def test_launcher_prints_help_and_rejects_unknown_arguments(launcher: list[str]) -> None:
     if not (BIN.parent / ".venv").exists():

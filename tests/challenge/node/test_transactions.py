@@ -24,6 +24,7 @@ def simulate_transactions(seed: int, **conditions: Any) -> Verdict:
     return verdict
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 @pytest.mark.parametrize("conditions", [{}, KILLS, {**KILLS, "faults": (Fault.PARTITION,)}])
 def test_journal_transactions_are_valid(conditions: Any, seed: int) -> None:

@@ -76,6 +76,7 @@ def test_check_of_saved_history_gives_same_verdict(tmp_path: Path) -> None:
     assert lines[-1].splitlines()[-1] == text.splitlines()[-1]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_valid_run_exits_0(tmp_path: Path) -> None:
     options = "--node-count 1 --concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"
@@ -97,6 +98,7 @@ def test_valid_run_exits_0(tmp_path: Path) -> None:
     assert "VALID" in result.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_crashed_node_exits_2(tmp_path: Path) -> None:
     node = tmp_path / "node"
@@ -113,6 +115,7 @@ def test_crashed_node_exits_2(tmp_path: Path) -> None:
     assert "sorry" in result.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_interrupt_saves_partial_history_and_exits_130(tmp_path: Path) -> None:
     command = [*CLI, "challenge", "--bin", str(NODES / "memory_log.py"), "--node-count", "1"]

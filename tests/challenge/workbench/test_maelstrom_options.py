@@ -46,6 +46,7 @@ def test_maelstrom_options_are_accepted(tmp_path: Path) -> None:
     assert json.loads(log_lines[0][1])["body"]["type"] == "init"
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_repeated_runs_stop_at_first_invalid_run(tmp_path: Path) -> None:
     options = "--node-count 1 --time-limit 0.3 --rate 50 --recovery-time 0 --test-count 3 --seed 7"

@@ -10,7 +10,7 @@ from tests.support.servers.browser import Browser, find_browser
 from tidings.challenge.workbench.report.load import load_record
 from tidings.challenge.workbench.report.page import write_report
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")

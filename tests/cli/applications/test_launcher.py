@@ -85,6 +85,7 @@ os._exit(0)
 """
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_one_line_with_broker_settings_and_resets_works_with_run_and_trouble():
     port = str(free_port())
@@ -147,6 +148,7 @@ def test_advice_names_the_variable_and_the_ports_in_the_project(monkeypatch):
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize("storage", ["--memory", "--data=data"])
 def test_failing_suite_of_the_registry_gets_no_advice_on_addresses(storage):
@@ -187,6 +189,7 @@ for _ in range(2):
 """
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_suite_with_three_replicas_gets_a_line_that_works_with_run_and_trouble():
     Path("suite.py").write_text(REPLICATED_SUITE)
@@ -297,6 +300,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_services_of_a_procfile_are_killed_and_restarted_one_by_one(monkeypatch):
     monkeypatch.delenv("PORT", raising=False)
@@ -315,6 +319,7 @@ def test_services_of_a_procfile_are_killed_and_restarted_one_by_one(monkeypatch)
     assert log.count("shipping | started on 5100 migrated") == 2
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(("has_group", "join_delay_s"), [(True, 0), (False, 0), (False, 1000)])
 def test_later_service_that_starts_slowly_and_at_the_end_misses_nothing(
@@ -350,6 +355,7 @@ def test_source_is_not_chosen_before_all_services_read(monkeypatch):
     assert "the application reads invoices, orders" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_records_that_a_named_service_skips_after_a_kill_are_lost():
     Path("Procfile").write_text(f"billing: {shlex.join(service('send(order)', reset='end'))}\n")
@@ -360,6 +366,7 @@ def test_records_that_a_named_service_skips_after_a_kill_are_lost():
     assert "add --no-restart" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_run_starts_the_services_of_a_procfile_around_its_command():
     Path("Procfile").write_text("web: echo $$ $KAFKA_BROKERS > new; mv new seen; exec sleep 1000\n")

@@ -61,6 +61,7 @@ def remaining_output(process):
     return process.communicate(timeout=WAIT_TIMEOUT_S)[0]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_command_gets_broker_arguments_and_input_and_decides_the_status(tmp_path):
     options = shlex.split("--topic orders:3 --topic news --partitions 2 --variable MY_KAFKA")
@@ -84,6 +85,7 @@ def test_command_gets_broker_arguments_and_input_and_decides_the_status(tmp_path
     assert variables["SCHEMA_REGISTRY_URL"] == ready["schema_registry"]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_sigterm_reaches_the_command_and_its_leftovers_are_stopped():
     with running("trap 'echo bye; exit 3' TERM; sleep 1000 & echo ready; wait") as process:
@@ -103,6 +105,7 @@ def test_sigterm_during_the_start_of_the_command_reaches_it():
     assert result.returncode == 128 + signal.SIGTERM
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_sigint_reaches_all_processes_and_ends_tidings_in_the_same_way():
     with running("(echo ready; exec sleep 1000); echo next") as process:
@@ -140,6 +143,7 @@ def test_sigkill_right_after_the_start_of_the_command_leaves_no_process():
         assert (remaining_output(process), process.returncode) == (b"", -signal.SIGKILL)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_missing_program_has_the_status_of_shells():
     result = subprocess.run([*RUN, "no-such-program"], capture_output=True, text=True, check=False)
@@ -182,6 +186,7 @@ def shell():
             os.close(user)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize("caller", ["", "sh -c '\"$@\"; exit $?' script"], ids=["typed", "script"])
 def test_command_reads_the_terminal_and_obeys_ctrl_z_and_ctrl_c(shell, caller):

@@ -173,6 +173,7 @@ def test_standalone_broker_is_reported_as_not_in_a_cluster() -> None:
     assert "not part of a cluster" in result.stderr
 
 
+@pytest.mark.extended
 def test_console_shows_same_broker_states(cluster: str) -> None:
     with broker() as kafka:
         options = ["--broker", kafka.bootstrap_servers, "--metrics", cluster]

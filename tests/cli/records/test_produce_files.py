@@ -214,6 +214,7 @@ def test_timestamp_in_seconds_causes_a_warning(run) -> None:
     assert "line 1 is dated 1970" in result.stderr
 
 
+@pytest.mark.extended
 def test_kcat_json_output_can_be_produced(run, kafka) -> None:
     lines = [
         {"key": "a", "value": "two apples", "headers": [["h", "1"], ["n", None]], "timestamp": 5},

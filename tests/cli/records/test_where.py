@@ -90,6 +90,7 @@ def random_condition(rng: Random, depth: int) -> str:
     )
 
 
+@pytest.mark.extended
 def test_conditions_select_the_same_records_as_sql(run, kafka) -> None:
     rng = Random(2)
     conditions = PREDICATES + [random_condition(rng, rng.randint(1, 3)) for _ in range(60)]

@@ -129,6 +129,7 @@ def has(cell, value):
             return cell == value or (isinstance(cell, Decimal) and cell == Decimal(value))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("schema_type", TYPES)
 def test_every_valid_record_has_its_value(schema_type):
     rng, kinds = Random(schema_type), TYPES[schema_type]

@@ -98,6 +98,7 @@ def draw_value(data, avro_type):
     return {field["name"]: draw_value(data, field["type"]) for field in avro_type["fields"]}
 
 
+@pytest.mark.extended
 @settings(max_examples=sample(100, sweep=400))
 @given(schema_pairs(), st.data())
 def test_compatible_avro_reader_decodes_every_value(pair, data):

@@ -111,6 +111,7 @@ def check(case):
         check_spellings(client, case, references)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("schema_type", ["AVRO", "JSON", "PROTOBUF"])
 def test_schema_verdicts_match_other_registries(schema_type):
     with lzma.open(VERDICTS, "rt", encoding="utf-8") as file:

@@ -14,6 +14,7 @@ from random import Random
 
 import duckdb
 import pyarrow as pa
+import pytest
 
 import tidings
 from tests.support.sweeps import sample
@@ -111,6 +112,7 @@ def sorted_rows(rows: pa.RecordBatchReader) -> list[str]:
     return sorted(map(repr, zip(*columns, strict=True)))
 
 
+@pytest.mark.extended
 def test_generated_queries_match_plain_duckdb(tmp_path: Path) -> None:
     rng = Random(QUERY_COUNT)
     records = {

@@ -4,6 +4,8 @@ import asyncio
 import struct
 from contextlib import closing
 
+import pytest
+
 import tidings
 from tests.support.generated_records import zigzag
 from tests.support.realistic_records import record
@@ -67,6 +69,7 @@ def results(queries):
     return asyncio.run(run())
 
 
+@pytest.mark.extended
 def test_floats_compute_as_doubles(tmp_path):
     singles, doubles = (
         results([q.format(t=t, file=tmp_path / f"{t}.csv") for q in AS_WITH_DOUBLES])

@@ -119,6 +119,7 @@ def test_query_cannot_access_files_network_or_environment(
     assert list(tmp_path.iterdir()) == [secret]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("query", "timeout_s", "reason"),
     [
@@ -189,6 +190,7 @@ def test_concurrent_prepare_calls_start_one_process(monkeypatch: pytest.MonkeyPa
     with_queries(scenario)
 
 
+@pytest.mark.extended
 def test_large_result_is_truncated() -> None:
     async def scenario(queries: Queries, log: EmbeddedLog) -> None:
         done = await run_query(

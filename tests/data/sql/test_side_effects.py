@@ -33,6 +33,7 @@ def run_script(monkeypatch, tmp_path):
     return lambda script: asyncio.run(main(script))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("script", "count"),
     [

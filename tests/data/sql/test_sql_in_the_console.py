@@ -38,6 +38,7 @@ def test_sql_endpoint_returns_results_errors_and_table_schemas(console: Console)
     assert console.get("sql/topics/orders")["value.fruit"] == "text"
 
 
+@pytest.mark.extended
 def test_download_returns_all_rows_or_error(console: Console) -> None:
     def download(query: str, format_: str = "csv") -> dict[str, str]:
         _, body = console.request(

@@ -36,6 +36,7 @@ sys.exit(pytest.main(sys.argv[1:]))
 """
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_queries_work_with_duckdb_2() -> None:
     with skip_if_missing():

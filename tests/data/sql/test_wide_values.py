@@ -4,6 +4,8 @@ import asyncio
 import json
 from contextlib import closing
 
+import pytest
+
 import tidings
 from tidings.data.sql import views
 from tidings.data.sql.async_session import open_session
@@ -27,6 +29,7 @@ OTHERS = [
 ]
 
 
+@pytest.mark.extended
 def test_unused_fields_make_no_difference(monkeypatch):
     selections, used_fields = [], views._used_fields
 

@@ -20,10 +20,13 @@ from tidings.engine.read.joining import (
 )
 from tidings.errors import Corrupt
 
-pytestmark = pytest.mark.skipif(
-    importlib.util.find_spec("tidings.engine.read._joining") is None,
-    reason="the C extension is not built",
-)
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(
+        importlib.util.find_spec("tidings.engine.read._joining") is None,
+        reason="the C extension is not built",
+    ),
+]
 
 BLOB = memoryview(bytes(range(251)) * 11_000)
 CHILD = SectionRef(3, 4, 5, 6, 1)

@@ -41,6 +41,7 @@ async def written(blob_count=BLOBS, *, density=1.0, merges=False, settings=SMALL
     return history
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("member_count", "density", "merges", "gets_max"),
     [(1, 1.0, False, 2 * BLOBS), (4, 0.5, False, 2 * BLOBS), (1, 1.0, True, BLOBS)],

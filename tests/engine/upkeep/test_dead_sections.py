@@ -62,6 +62,7 @@ async def fill(log: Log) -> None:
     assert log.state.durable_pages == PAGE_COUNT
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [A, QUIET])
 @pytest.mark.parametrize("damaged", [*((page,) for page in range(PAGE_COUNT)), (1, 4, 7), (2, 9)])
 @on_virtual_time

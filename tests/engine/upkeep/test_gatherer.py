@@ -44,6 +44,7 @@ def extents_of(log: Log) -> tuple[Extent, ...]:
     return log.state.partitions[A].extents
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("every", "keys_max"), combinations([1, 3], [1000, 3]))
 @on_virtual_time
 async def test_gathered_extents_are_compacted_after_policy_change(

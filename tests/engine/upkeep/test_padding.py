@@ -60,6 +60,7 @@ async def purge(log: Log) -> None:
     await log.delete_records(A, await log.end_offset(A))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("delete", [delete_topic, purge])
 @pytest.mark.parametrize("batch_bytes", [16 * KIB, 256 * KIB], ids=["in slots", "in blobs"])
 @pytest.mark.parametrize("is_shared", [False, True], ids=["alone", "shared"])

@@ -305,6 +305,7 @@ async def test_upload_backlog_does_not_block_small_requests():
         assert await node.latency_s(bytes(10 * KIB), SECOND) < PUT_S
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_idempotent", [False, True])
 @pytest.mark.parametrize("was_fast", [False, True])
 @on_virtual_time

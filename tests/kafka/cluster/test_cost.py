@@ -32,6 +32,7 @@ def heartbeat_writes(limits: Limits) -> float:
     return float(limits.brokers)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("limits", "bytes_per_s", "batch_bytes"),
     [
@@ -62,6 +63,7 @@ def test_predicted_calls_match_the_engine(
     assert measured["order", "bytes"] == pytest.approx(predicted.order_bytes, rel=0.15, abs=5e5)
 
 
+@pytest.mark.extended
 def test_predicted_page_and_segment_puts_match_the_engine() -> None:
     # The blob store is fast enough that no records spill into blobs.
     limits, traffic = postgres_limits(1, put_s=0.001), Traffic(4e6, MEDIUM)

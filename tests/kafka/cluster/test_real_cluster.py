@@ -43,7 +43,7 @@ from tidings.client.connection import Connection, connect
 from tidings.protocol.batches.compression import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 LARGE = bytes(200_000)
 """A value too large to be stored inline in etcd or PostgreSQL."""

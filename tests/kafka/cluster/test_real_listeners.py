@@ -29,7 +29,7 @@ from tidings.client.cluster import join
 # Imported dynamically, because the type checker would resolve `kafka` to tests/kafka.
 kafka_python: Any = import_module("kafka")
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 INSIDE, OUTSIDE = "127.0.0.1", "127.0.0.2"
 """Two loopback addresses, so that the address identifies the listener."""

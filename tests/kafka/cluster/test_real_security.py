@@ -26,7 +26,7 @@ from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 from tidings.client.metrics_client import read_page
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 
 class SecureCluster(NamedTuple):

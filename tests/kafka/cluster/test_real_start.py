@@ -15,7 +15,7 @@ from tests.support.servers import databases
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 WAIT_TIMEOUT_S = 60.0
 

@@ -35,6 +35,7 @@ def zones():
         yield brokers
 
 
+@pytest.mark.extended
 def test_sigterm_keeps_the_order_of_the_first_idempotent_batches(zones, tmp_path):
     """The partition does not know the producer yet, so it would accept any sequence first (R4)."""
     stopping, other = zones

@@ -72,6 +72,7 @@ async def test_connection_is_closed_only_if_announced_offsets_stay_away(
         upkeep.cancel()
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_librdkafka_sends_offsets_after_the_coordinator_has_left() -> None:
     with start_or_skip(lambda: cluster_on("postgres")) as cluster:

@@ -44,6 +44,7 @@ async def start_with_failure(cluster: Cluster, other: str, store: str, failing: 
     return True
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("store", ["order", "blobs"])
 @pytest.mark.parametrize(
     ("other", "failure"),

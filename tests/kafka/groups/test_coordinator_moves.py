@@ -3,6 +3,8 @@
 import asyncio
 import random
 
+import pytest
+
 from tests.kafka.groups.test_simulated_groups import TROUBLE_S, disturb_and_settle
 from tests.support.kafka import simulated_coordinators
 from tests.support.kafka.simulated_coordinators import Coordinators
@@ -46,6 +48,7 @@ async def simulate(seed: int) -> dict[str, int]:
     return world.observations.counts
 
 
+@pytest.mark.extended
 def test_group_stabilizes_and_fences_commits_of_old_generations() -> None:
     event_counts: dict[str, int] = {}
     for seed in seeds(SEEDS, until=lambda: event_counts.keys() >= set(REQUIRED_EVENTS)):

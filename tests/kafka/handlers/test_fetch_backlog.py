@@ -79,6 +79,7 @@ async def one_by_one(log, offset, end=None):
     return records, ErrorCode.none
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("index_entries_max", [0, 120, 10_000])
 @pytest.mark.parametrize("configs", [None, EAGER_COMPACTION])
 @on_virtual_time
@@ -97,6 +98,7 @@ async def test_consumer_gets_each_batch_once_from_any_offset(configs, index_entr
             assert await consume(broker, offset, limit, version=version) == expected
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
 @pytest.mark.parametrize("index_entries_max", [0, 10_000])
 @on_virtual_time
@@ -228,6 +230,7 @@ async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
             offset = batches[-1].last_offset + 1
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
 @on_virtual_time
 async def test_small_batches_in_the_journal_are_read_as_one():

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.log import Log, NewBatch
@@ -88,6 +90,7 @@ async def test_small_record_does_not_overtake_a_multi_partition_request() -> Non
         assert [batch.data for batch in batches] == [SMALL, SMALL + b"er"]
 
 
+@pytest.mark.extended
 @on_virtual_time
 async def test_small_records_do_not_starve_a_large_one() -> None:
     async with busy_log(SlowDisk()) as appends:

@@ -18,9 +18,12 @@ from tests.support.kafka.supported_versions import versions_of
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
 
-pytestmark = pytest.mark.skipif(
-    produce_codec.read is produce_codec.read_in_python, reason="the C extension is not built"
-)
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(
+        produce_codec.read is produce_codec.read_in_python, reason="the C extension is not built"
+    ),
+]
 
 PLAIN = BATCHES["plain"]
 MULTI_TOPIC = [("a", [(0, PLAIN), (2, BATCHES["lz4"])]), ("b" * 200, [(1, BATCHES["idempotent"])])]

@@ -342,6 +342,7 @@ async def simulate(seed: int) -> None:
     assert not committed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(sample(2, sweep=5)))
 def test_v1_transactions_survive_broker_kills(seed: int) -> None:
     run(simulate(seed))

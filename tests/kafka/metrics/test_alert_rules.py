@@ -52,10 +52,12 @@ def promtool(*arguments: object) -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+@pytest.mark.extended
 def test_rules_are_valid() -> None:
     promtool("check", "rules", "--lint-fatal", RULES)
 
 
+@pytest.mark.extended
 def test_each_alert_fires_only_for_its_fault(tmp_path: Path) -> None:
     (group,) = yaml.safe_load(RULES.read_text())["groups"]
     assert [rule["alert"] for rule in group["rules"]] == list(SERIES)

@@ -252,6 +252,7 @@ def test_health_and_readiness_are_served_until_the_broker_stops(tmp_path: Path) 
         assert broker.process.wait(WAIT_TIMEOUT_S) == 0
 
 
+@pytest.mark.extended
 def test_metrics_after_a_restart_exclude_earlier_appends(tmp_path: Path) -> None:
     with running_broker(tmp_path) as broker:
         run_workload(broker.address)
@@ -264,6 +265,7 @@ def test_metrics_after_a_restart_exclude_earlier_appends(tmp_path: Path) -> None
     assert value(exported["tidings_partition_end_offset"], **labels) == 30
 
 
+@pytest.mark.extended
 def test_metrics_port_in_use_error_names_the_option(tmp_path: Path) -> None:
     with running_broker(tmp_path / "one") as broker:
         port = broker.base_url.rpartition(":")[2]

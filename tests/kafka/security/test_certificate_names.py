@@ -94,6 +94,7 @@ def test_distinguished_name_is_formatted_like_java(subject: bytes, expected: str
     assert name_of(subject) == expected
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_random_distinguished_names_match_the_installed_java(tmp_path: Path) -> None:
     rng = random.Random(1)

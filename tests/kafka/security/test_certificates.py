@@ -180,6 +180,7 @@ def test_self_check_detects_wrong_host_and_expired_certificate(authority: Author
     assert Certificates(expiring).expires_s == datetime(2099, 1, 1, tzinfo=UTC).timestamp()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("bits", "digest", "reason"), [("2048", "-sha1", "SHA-1"), ("1024", "-sha256", "too short")]
 )

@@ -17,7 +17,7 @@ from tests.support.servers import brokers, dependencies
 from tests.support.servers.skipping import start_or_skip
 from tidings.cli import main
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 WAIT_TIMEOUT_S = 60.0
 CLOSE_GRACE_S = 0.3

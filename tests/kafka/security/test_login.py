@@ -306,6 +306,7 @@ def test_expired_session_cannot_produce_on_the_fast_path(run: Run, reauth_ms_max
     run(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("host", "mechanism", "is_logged"),
     [("0.0.0.0", "PLAIN", True), ("0.0.0.0", SCRAM, False), ("127.0.0.1", "PLAIN", False)],

@@ -94,6 +94,7 @@ def test_secure_broker_serves_metrics_on_loopback_by_default(tmp_path: Path) -> 
         assert [page[name][0].value for name in GUEST_METRICS] == [0, 0]
 
 
+@pytest.mark.extended
 @private_network()
 def test_remote_metrics_require_tls_and_an_authorized_user(tmp_path: Path) -> None:
     with running_broker(tmp_path, "--metrics-host", "0.0.0.0") as url:
@@ -110,6 +111,7 @@ def test_remote_metrics_require_tls_and_an_authorized_user(tmp_path: Path) -> No
         assert top(loopback_url.replace("https", "http"))[0] == 1
 
 
+@pytest.mark.extended
 @private_network()
 def test_unfinished_handshakes_do_not_block_the_metrics(tmp_path: Path) -> None:
     async def scrape_with_idle_connections(port: int) -> None:

@@ -211,6 +211,7 @@ def test_close_reaches_the_client_despite_a_forked_socket_copy(
     run_on_loop(main())
 
 
+@pytest.mark.extended
 @private_network()
 def test_ipv6_wildcard_listener_accepts_ipv4() -> None:
     try:

@@ -194,6 +194,7 @@ async def outcome(handler, seed, topics):
         return responses, stored, committed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rule", RULES, ids=lambda config: config.name)
 @on_virtual_time
 async def test_fast_paths_match_the_general_handlers(rule, taken, monkeypatch):

@@ -174,6 +174,7 @@ def worlds() -> Iterator[list[World]]:
         world.loop.cancel_all()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("api", API_PARAMS)
 def test_large_request_yields_to_the_loop_and_has_linear_cost(
     worlds: list[World], api: Api

@@ -21,6 +21,7 @@ from tidings.testing import broker
 from tidings.web.lazy_server import serving
 
 pytestmark = [
+    pytest.mark.extended,
     pytest.mark.real,
     pytest.mark.skipif(not is_local("::1"), reason="this machine has no IPv6 loopback"),
 ]

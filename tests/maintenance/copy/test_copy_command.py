@@ -76,6 +76,7 @@ def copy_on_terminal(reply: bytes, *options: object) -> tuple[int, str]:
         os.close(terminal)
 
 
+@pytest.mark.extended
 def test_move_on_terminal_requires_confirmation(source: Path, tmp_path: Path) -> None:
     moved, before = tmp_path / "moved", contents(source)
     status, output = copy_on_terminal(b"\n", "--from", source, "--to", moved)

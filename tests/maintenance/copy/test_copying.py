@@ -112,11 +112,13 @@ def test_move_under_client_load_keeps_all_records(seed: int) -> None:
     run(run_move(seed, failing=0, kill_after=None))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 def test_move_survives_store_failures(seed: int) -> None:
     run(run_move(seed, failing=0.03, kill_after=None))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kill_after", sample([2, 30], sweep=[1, 2, 30]))
 def test_copier_resumes_after_a_kill_at_any_step(kill_after: int) -> None:
     run(run_move(0, failing=0.02, kill_after=kill_after))
@@ -154,6 +156,7 @@ async def run_backup(seed: int) -> None:
     assert report.is_sound, report.lines()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", sample([24], sweep=[0, 1, 24]))
 def test_backup_of_a_busy_log_is_a_consistent_snapshot(seed: int) -> None:
     run(run_backup(seed))

@@ -96,6 +96,7 @@ def broker(port: int, output: "tempfile._TemporaryFileWrapper[bytes]", *options:
     return Server(command, f"127.0.0.1:{port}", ready="listens on", output=output)
 
 
+@pytest.mark.extended
 def test_broker_moves_to_postgresql_without_losing_records(tmp_path: Path) -> None:
     port, folder = free_port(), str(tmp_path / "data")
     with (

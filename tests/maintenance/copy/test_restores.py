@@ -19,6 +19,7 @@ from tidings.deployment.stored_retention import RETENTION_CELL, decode_retention
 pytestmark = pytest.mark.real
 
 
+@pytest.mark.extended
 def test_restore_after_refused_starts_brings_the_stored_retention(tmp_path):
     with testing.broker(data=tmp_path / "backup") as broker:
         broker.create_topic("ledger")

@@ -34,6 +34,7 @@ def registry(broker, path, body=None):
         return json.load(response)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_move_needs_a_confirmation_and_keeps_schema_ids(tmp_path):
     with testing.broker() as old:

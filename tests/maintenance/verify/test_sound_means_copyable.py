@@ -61,6 +61,7 @@ async def back_up(source: MemoryStores, rng: Random) -> MemoryStores:
     return backup
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(12))
 @on_virtual_time
 async def test_purged_stores_are_copied_and_collected(seed: int) -> None:

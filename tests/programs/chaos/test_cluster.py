@@ -39,6 +39,7 @@ def skip_unless_supported(store: str) -> None:
         cluster_run.install_dependencies(store)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("store", "java"),

@@ -13,7 +13,7 @@ from confluent_kafka import KafkaException, Producer, TopicPartition
 from tests.programs.chaos.broker import START_TIMEOUT_S, FolderBroker
 from tests.programs.chaos.clients import WAIT_TIMEOUT_S, create_topics, open_consumer
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 MIB = 1024 * 1024
 DISK_BYTES = 32 * MIB

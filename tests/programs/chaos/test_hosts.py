@@ -10,6 +10,8 @@ import pytest
 from tests import ROOT
 from tests.support.servers.hosts import Network, in_namespaces, namespaces_unavailable_reason
 
+pytestmark = pytest.mark.extended
+
 PROGRAM = ROOT / "tests/support/servers/hosts_program.py"
 
 WAIT_TIMEOUT_S = 120.0

@@ -28,7 +28,7 @@ from tidings.client import admin
 from tidings.client.cluster import join
 from tidings.client.connection import connect
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 PARTITIONS = 2
 LINES = 400

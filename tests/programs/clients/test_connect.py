@@ -38,6 +38,7 @@ class LineConsumer:
             self.lines += [record.value().decode() for record in records if not record.error()]
 
 
+@pytest.mark.extended
 def test_connect_copies_each_line_once_across_worker_kill(tmp_path: Path) -> None:
     with skip_if_missing():
         dependencies.software_jars()

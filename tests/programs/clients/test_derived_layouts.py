@@ -65,6 +65,7 @@ def our_layout(entity: Entity) -> list[tuple[Any, ...]]:
     ]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("module", "version"), DERIVATIONS)
 def test_derived_version_matches_kafka_message_definition(module: str, version: int) -> None:
     is_old = version < DERIVATIONS[module, version].base_version

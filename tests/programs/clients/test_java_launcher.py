@@ -2,10 +2,13 @@
 
 import subprocess
 
+import pytest
+
 from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
 
 
+@pytest.mark.extended
 def test_jvm_warnings_go_to_stderr() -> None:
     with skip_if_missing():
         # This tag set matches no log messages, so the JVM prints a warning.

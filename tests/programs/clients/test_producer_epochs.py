@@ -18,7 +18,7 @@ from tidings.client.connection import Connection, connect
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 TOPIC = "news"
 TIMEOUT_MS = 30_000

@@ -16,7 +16,7 @@ from tests.support.clients.scenarios import EXPECTED
 
 __all__ = ["kafka_broker"]
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 PROGRAM = ROOT / "tests/support/clients/python_program.py"
 LIBRARIES = ("confluent_kafka", "kafka_python", "aiokafka")

@@ -19,7 +19,7 @@ from tests.support.clients.scenarios import EXPECTED
 from tests.support.servers.skipping import skip_if_missing
 from tests.support.sweeps import combinations
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")

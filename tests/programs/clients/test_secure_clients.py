@@ -130,6 +130,7 @@ def fails_to_connect(client: "Client", settings: ClientSettings) -> bool:
 Client = Callable[[ClientSettings], bytes | None]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", CLIENTS)
 def test_client_authenticates_with_each_mechanism(
     secure_broker: RunningBroker, client: Client
@@ -143,6 +144,7 @@ def silence_client_logs(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL, "kafka")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", sample(CLIENTS[1:2], sweep=CLIENTS))
 def test_wrong_credentials_fail_authentication(client: Client) -> None:
     with broker(security=Security(users={"alice": "secret"})) as secure_broker:
@@ -212,6 +214,7 @@ def test_regular_user_needs_acls_if_super_users_are_configured() -> None:
         assert produce_error(alice) == "TOPIC_AUTHORIZATION_FAILED"
 
 
+@pytest.mark.extended
 def test_java_tool_authenticates_with_properties_file(tmp_path: Path) -> None:
     with skip_if_missing():
         java = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*")
@@ -237,6 +240,7 @@ def test_java_tool_authenticates_with_properties_file(tmp_path: Path) -> None:
 SCENARIOS = ("produce-none", "idempotent", "admin-topics")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("client", "mechanism"),
     combinations(NON_PYTHON_CLIENTS, ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"]),

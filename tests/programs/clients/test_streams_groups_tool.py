@@ -106,6 +106,7 @@ def run_tool(address: str, *options: str) -> str:
     return process.stdout
 
 
+@pytest.mark.extended
 def test_tool_describes_resets_and_deletes_streams_group() -> None:
     with broker() as running:
         address = running.bootstrap_servers

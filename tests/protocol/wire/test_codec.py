@@ -98,6 +98,7 @@ def kio_round_trip(entity: Entity, data: bytes) -> bytes:
     return out.getvalue()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("module", "version"), VERSIONS)
 def test_response_encoding_matches_kio(module: str, version: int) -> None:
     entity = response_class(module, version)
@@ -140,6 +141,7 @@ def is_same(ours: Any, theirs: Any) -> bool:
     return bool(ours == theirs)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("module", "version"), VERSIONS)
 def test_request_decoding_matches_kio(module: str, version: int) -> None:
     entity = request_class(module, version)

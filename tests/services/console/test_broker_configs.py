@@ -9,6 +9,7 @@ from tidings.testing import broker
 pytestmark = pytest.mark.real
 
 
+@pytest.mark.extended
 def test_change_and_reset_replace_the_value_of_a_single_broker():
     with broker() as kafka, running_console("-b", kafka.bootstrap_servers) as console:
         admin = AdminClient({"bootstrap.servers": kafka.bootstrap_servers})

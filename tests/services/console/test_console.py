@@ -388,6 +388,7 @@ def test_unknown_host_header_is_rejected(kafka: RunningBroker) -> None:
             assert console.request("/api/topics", headers={"Host": host})[0] == status
 
 
+@pytest.mark.extended
 def test_embedded_console_works_with_unreachable_advertised_address() -> None:
     command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", "0"]
     # The console must not depend on the advertised address, which does not resolve.
@@ -493,6 +494,7 @@ def test_download_returns_all_matches_as_json_lines(console: Console) -> None:
 # Schemas ----------------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_schema_changes_require_schema_registry_option(
     console: Console, kafka: RunningBroker
 ) -> None:
@@ -515,6 +517,7 @@ def auth_headers(credentials: str) -> dict[str, str]:
     return {"Authorization": f"Basic {b64encode(credentials.encode()).decode()}", **CSRF_HEADER}
 
 
+@pytest.mark.extended
 def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
     users = tmp_path / "users"
     users.write_text("admin:admin-secret\nalice:alice-secret\n")

@@ -24,6 +24,7 @@ def wait_until(condition: Callable[[], bool]) -> None:
     assert any(condition() for _ in range(ATTEMPTS_MAX))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "start",
     [

@@ -21,7 +21,7 @@ from tidings.embedded import NewRecord
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 XSS_PAYLOAD = "<img src=x onerror=document.title='evil'><script>document.title='evil'</script>"
 LONG_NAME = "n" * 249

@@ -367,6 +367,7 @@ def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: s
     assert admin_view(server) == before
 
 
+@pytest.mark.extended
 def test_user_and_acls_created_in_console_take_effect(server: Server, browser: Browser) -> None:
     def ask_as_alice(path: str) -> int:
         login = b64encode(b"alice:secret").decode()
@@ -398,6 +399,7 @@ def test_user_and_acls_created_in_console_take_effect(server: Server, browser: B
     assert "alice" not in run(server, "admin", "acls", "list").output
 
 
+@pytest.mark.extended
 def test_authorization_error_page_names_missing_acl(server: Server, browser: Browser) -> None:
     for path, right, resource, option in (
         ("/access", "describe", "the cluster", "--cluster"),
@@ -413,6 +415,7 @@ def test_authorization_error_page_names_missing_acl(server: Server, browser: Bro
         page.wait_for_text(f"--principal reader --allow {right} {option}")
 
 
+@pytest.mark.extended
 def test_reader_sees_authorized_topic_and_group(server: Server) -> None:
     for path in ("/api/topics", "/api/topics/news", "/api/topics/news/records", "/api/groups"):
         status, response = server.console.request(path, headers=headers_of("reader"))

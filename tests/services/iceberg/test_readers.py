@@ -280,6 +280,7 @@ def test_table_grows_after_worker_is_killed(broker: TableBroker, is_busy: bool) 
     assert broker.process.poll() is None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("method", "path"),
     [

@@ -102,6 +102,7 @@ def comparable(cell):
     return "NaN" if repr(cell) == "nan" else cell
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", KINDS)
 def test_rebuilt_table_equals_a_new_one_or_is_refused(kind, monkeypatch):
     monkeypatch.setattr(upkeep, "MERGED_FILES_MIN", 2)
@@ -129,6 +130,7 @@ def test_rebuilt_table_equals_a_new_one_or_is_refused(kind, monkeypatch):
     assert refusals <= (0.75 * HISTORIES if formats else 0)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [kind for kind, (_, formats, _) in KINDS.items() if formats])
 def test_rebuild_with_a_wrong_format_can_always_be_undone(kind):
     values, formats, _ = KINDS[kind]

@@ -43,6 +43,7 @@ def cells(table: InMemoryTable) -> list:
     return [row["value"]["x"] for row in table.rows()]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("hint", [*HINTS, "string"])
 def test_rebuilt_rows_equal_fresh_rows_regardless_of_earlier_hints(hint: str) -> None:
     rng = Random(hint)
@@ -61,6 +62,7 @@ def test_rebuilt_rows_equal_fresh_rows_regardless_of_earlier_hints(hint: str) ->
             assert row["raw"] is None or same(value, json.loads(row["raw"]).get("x")), earlier
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("values", VALUE_GROUPS)
 @pytest.mark.parametrize("hint", ["long", "map"])
 def test_string_type_hint_is_reversible(values: list, hint: str) -> None:

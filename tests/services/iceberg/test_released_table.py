@@ -18,7 +18,7 @@ from pyiceberg.catalog import load_catalog
 
 from tests.support.iceberg.table_broker import duckdb_reader, running_broker
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 ARCHIVE = Path(__file__).with_name("table_3045ee27.tar.xz")
 

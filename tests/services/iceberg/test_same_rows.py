@@ -263,6 +263,7 @@ def broker(tmp_path_factory: pytest.TempPathFactory):
         yield running
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS)
 def test_query_table_and_export_match_produced_records(broker, seed, tmp_path) -> None:
     topic, generator, file = f"t{seed}", Generator(broker, seed), tmp_path / "rows.parquet"

@@ -19,7 +19,7 @@ from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tidings.kafka.cluster.preferences import preferred
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 WAIT_TIMEOUT_S = 120.0
 

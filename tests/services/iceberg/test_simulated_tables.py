@@ -91,6 +91,7 @@ def test_table_has_each_committed_record_once_under_faults(seed: int) -> None:
     run(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(2))
 def test_rebuilds_lose_no_row_under_faults(seed: int) -> None:
     async def request_rebuilds(world: TableWorld) -> None:

@@ -24,6 +24,7 @@ def record(name):
     return Schema(json.dumps({"type": "record", "name": name, "fields": []}), "AVRO")
 
 
+@pytest.mark.extended
 def test_copied_topic_preserves_schemas_and_ids():
     create, copy = re.findall(
         r"^(tidings topics create.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE

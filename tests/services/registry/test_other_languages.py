@@ -11,7 +11,7 @@ from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
 from tidings.testing import broker
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 WAIT_TIMEOUT_S = 120.0
 

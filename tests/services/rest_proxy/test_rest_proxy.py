@@ -321,6 +321,7 @@ def test_abandoned_poll_consumes_nothing(proxy: Proxy, stays_connected: bool) ->
         assert [record["value"] for record in proxy.read(instance)] == ["second"]
 
 
+@pytest.mark.extended
 def test_record_is_decoded_in_the_context_of_its_topic() -> None:
     with serving("--port", "0") as ready:
         proxy, registry = Proxy(ready["rest_proxy"]), Proxy(ready["schema_registry"])
@@ -520,6 +521,7 @@ def test_cross_site_requests_cannot_write(proxy: Proxy) -> None:
     )
 
 
+@pytest.mark.extended
 def test_acls_and_consumer_instances_are_per_user(tmp_path: Path) -> None:
     (tmp_path / "users").write_text("admin:one\nalice:two\n")
     listener = ["--listen", "inside=SASL_PLAINTEXT://127.0.0.1:0", "--users-file"]
@@ -546,6 +548,7 @@ def test_acls_and_consumer_instances_are_per_user(tmp_path: Path) -> None:
         assert alice.request("GET", direct.format("secret")).body["error_code"] == 40301
 
 
+@pytest.mark.extended
 def test_oversized_record_is_rejected_by_proxy(proxy: Proxy) -> None:
     status, body = proxy.produce("oversized", "before", "x" * 3_000_000, "after")
     assert status == 200

@@ -8,6 +8,8 @@ from tidings.simulator.faults.sweep import sweep
 from tidings.simulator.plan import Plan
 from tidings.simulator.runs import simulate
 
+pytestmark = pytest.mark.extended
+
 ON_SERVICES = Plan(
     design="journal",
     seed=2,

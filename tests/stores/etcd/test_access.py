@@ -27,6 +27,7 @@ from tidings.types import Slot
 pytestmark = pytest.mark.real
 
 
+@pytest.mark.extended
 def test_password_authentication_survives_server_restart() -> None:
     async def main(server: databases.Server) -> None:
         async with etcd_stores(f"etcd://{server.address}", 1) as (store,):
@@ -63,6 +64,7 @@ async def enable_auth(client: EtcdClient) -> None:
         await client.call(f"/etcdserverpb.Auth/{method}", request)
 
 
+@pytest.mark.extended
 def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
     with skip_if_missing():
         cert, key = databases.make_certificate(tmp_path)
@@ -82,6 +84,7 @@ def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
         run_real(main(server.address))
 
 
+@pytest.mark.extended
 def test_renewed_tls_files_are_used_for_the_next_connection(tmp_path, monkeypatch, caplog) -> None:
     monkeypatch.setattr(credential_files, "CHECK_INTERVAL_S", 0)
     ca, cert, key = (tmp_path / name for name in ("ca", "cert", "key"))

@@ -32,7 +32,7 @@ from tidings.stores.etcd.channels import CHANNEL_OPTIONS
 from tidings.stores.etcd.client import ROUNDS, EtcdClient
 from tidings.types import Slot
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 
 class RecordingClient(EtcdClient):

@@ -21,7 +21,7 @@ from tidings.stores.etcd.messages import RANGE, RangeResponse, _number, range_re
 from tidings.stores.etcd.watcher import Follower
 from tidings.types import Slot
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")

@@ -67,6 +67,7 @@ def url(request: pytest.FixtureRequest) -> Iterator[str]:
         yield f"etcd://{server.address}"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", CHECKS)
 def test_order_store_passes_contract_check(name: str, url: str) -> None:
     run_real(CHECKS[name](etcd_order(url)))
@@ -82,6 +83,7 @@ def restartable_server() -> Iterator[databases.Server]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", LINEARIZABILITY_CHECKS)
 def test_order_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
@@ -95,6 +97,7 @@ def test_order_store_is_linearizable_under_kills_and_pauses(
     assert faults
 
 
+@pytest.mark.extended
 def test_append_to_hung_server_is_unsettled_and_can_be_retried(
     restartable_server: databases.Server,
 ) -> None:
@@ -115,6 +118,7 @@ def test_append_to_hung_server_is_unsettled_and_can_be_retried(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_store_is_unavailable_while_server_is_down_then_reconnects(
     restartable_server: databases.Server,
 ) -> None:
@@ -141,6 +145,7 @@ def cluster() -> Iterator[list[databases.Server]]:
         yield members
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["kill", "pause"])
 def test_cluster_survives_loss_of_any_one_member(
     fault: str, cluster: list[databases.Server]
@@ -167,6 +172,7 @@ def test_cluster_survives_loss_of_any_one_member(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_unreachable_member_is_skipped(
     cluster: list[databases.Server],
 ) -> None:
@@ -182,6 +188,7 @@ def test_unreachable_member_is_skipped(
 # etcd-specific behavior ---------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_large_trim_deletes_all_keys_below_boundary(url: str) -> None:
     async def main() -> None:
         end = TRIM_STEP_SLOTS + 5
@@ -198,6 +205,7 @@ def test_large_trim_deletes_all_keys_below_boundary(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_range_requests_are_limited_and_unsorted(url: str) -> None:
     """A sorted or unlimited range request makes etcd load every value in the range."""
     ranges: list[Fields] = []
@@ -232,6 +240,7 @@ def test_range_requests_are_limited_and_unsorted(url: str) -> None:
         assert not fields.number(sort_order)
 
 
+@pytest.mark.extended
 def test_read_spanning_several_requests_returns_all_entries(url: str) -> None:
     async def main() -> None:
         entries = [b"%d" % slot for slot in range(2 * READ_SLOTS_MAX + 3)]
@@ -243,6 +252,7 @@ def test_read_spanning_several_requests_returns_all_entries(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_missing_slot_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -256,6 +266,7 @@ def test_missing_slot_raises_corrupt(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_append_at_trim_boundary_succeeds(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -268,6 +279,7 @@ def test_append_at_trim_boundary_succeeds(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_append_past_end_of_journal_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -279,6 +291,7 @@ def test_append_past_end_of_journal_raises_corrupt(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_missing_boundary_key_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -293,6 +306,7 @@ def test_missing_boundary_key_raises_corrupt(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_records_are_refused_before_the_quota_is_exceeded() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -320,6 +334,7 @@ def test_records_are_refused_before_the_quota_is_exceeded() -> None:
         run_real(main(f"etcd://{server.address}"))
 
 
+@pytest.mark.extended
 def test_compacted_entries_free_quota_although_the_file_keeps_its_size(url: str) -> None:
     async def main() -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -347,6 +362,7 @@ def test_compacted_entries_free_quota_although_the_file_keeps_its_size(url: str)
     run_real(main())
 
 
+@pytest.mark.extended
 def test_exceeded_quota_rejects_writes_but_serves_reads() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -370,6 +386,7 @@ def test_exceeded_quota_rejects_writes_but_serves_reads() -> None:
         run_real(main(f"etcd://{server.address}"))
 
 
+@pytest.mark.extended
 def test_request_over_max_request_bytes_names_the_option() -> None:
     async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
@@ -432,6 +449,7 @@ def test_grpc_error_is_definite_only_if_request_was_not_applied(
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_applied", [True, False])
 def test_append_is_read_back_after_no_space_error(is_applied: bool, url: str) -> None:
     async def main() -> None:
@@ -446,6 +464,7 @@ def test_append_is_read_back_after_no_space_error(is_applied: bool, url: str) ->
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_applied", [True, False])
 def test_swap_after_no_space_error_is_indeterminate_only_if_applied(
     is_applied: bool, url: str
@@ -484,6 +503,7 @@ async def store_with_one_no_space_error(
         yield store
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("code", [Code.UNAVAILABLE, Code.FAILED_PRECONDITION])
 def test_etcd_learner_is_skipped(code: grpc.StatusCode, url: str) -> None:
     calls: list[str] = []

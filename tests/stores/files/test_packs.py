@@ -318,6 +318,7 @@ def test_unknown_files_among_packs_are_ignored(tmp_path: Path) -> None:
     assert len(list(files.places())) == BLOB_COUNT
 
 
+@pytest.mark.extended
 def test_concurrent_puts_gets_and_deletes_stay_consistent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

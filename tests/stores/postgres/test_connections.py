@@ -173,6 +173,7 @@ async def fill_with_waiting_commits(stores: PostgresStores, administrator: Any) 
     return waiting
 
 
+@pytest.mark.extended
 def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
     counts: list[int] = []
 
@@ -207,6 +208,7 @@ def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct", "transaction pooler")
 def test_write_to_a_locked_table_is_refused_by_the_server(setup: Setup, monkeypatch) -> None:
     monkeypatch.setattr(limits, "LOCK_SHARE", 0.01)
@@ -222,6 +224,7 @@ def test_write_to_a_locked_table_is_refused_by_the_server(setup: Setup, monkeypa
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct")
 def test_server_ends_a_blocked_process_whose_client_left(setup: Setup) -> None:
     async def main() -> None:
@@ -239,6 +242,7 @@ def test_server_ends_a_blocked_process_whose_client_left(setup: Setup) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_commits_that_wait_for_a_replica_are_counted_and_never_cancelled(setup: Setup) -> None:
     async def main() -> None:
         async with setup.open() as stores, setup.administrator() as administrator:
@@ -254,6 +258,7 @@ def test_commits_that_wait_for_a_replica_are_counted_and_never_cancelled(setup: 
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct", "transaction pooler and no activity view")
 def test_waiting_commits_count_after_a_proxy_has_closed_their_connections(setup: Setup) -> None:
     async def main() -> None:
@@ -288,6 +293,7 @@ WRITES = {
 }
 
 
+@pytest.mark.extended
 @only("direct")
 @pytest.mark.parametrize("name", WRITES)
 def test_every_write_is_marked_while_it_commits(setup: Setup, name: str) -> None:
@@ -309,6 +315,7 @@ def test_every_write_is_marked_while_it_commits(setup: Setup, name: str) -> None
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct", "transaction pooler")
 def test_connection_that_is_closed_at_any_step_of_a_call_fails_only_the_call(setup: Setup) -> None:
     @types.coroutine
@@ -331,6 +338,7 @@ def test_connection_that_is_closed_at_any_step_of_a_call_fails_only_the_call(set
     run_real(main())
 
 
+@pytest.mark.extended
 def test_writes_continue_after_every_connection_is_lost(setup: Setup) -> None:
     async def main() -> None:
         async with (
@@ -346,6 +354,7 @@ def test_writes_continue_after_every_connection_is_lost(setup: Setup) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct", "session pooler")
 def test_server_ends_the_processes_of_lost_connections(setup: Setup, monkeypatch) -> None:
     monkeypatch.setattr(limits, "IDLE_S", TIMEOUT_S)
@@ -366,6 +375,7 @@ def test_server_ends_the_processes_of_lost_connections(setup: Setup, monkeypatch
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct", "switched role", "no activity view")
 def test_lock_of_a_half_sent_append_is_released(setup: Setup) -> None:
     async def main() -> None:
@@ -382,6 +392,7 @@ def test_lock_of_a_half_sent_append_is_released(setup: Setup) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct")
 def test_idle_connections_are_closed(setup: Setup, monkeypatch) -> None:
     monkeypatch.setattr(connections, "IDLE_S", TIMEOUT_S)
@@ -402,6 +413,7 @@ def test_idle_connections_are_closed(setup: Setup, monkeypatch) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @only("transaction pooler")
 def test_other_clients_of_a_pooler_keep_their_settings(setup: Setup) -> None:
     async def main() -> None:
@@ -417,6 +429,7 @@ def test_other_clients_of_a_pooler_keep_their_settings(setup: Setup) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @only("direct")
 @pytest.mark.parametrize(("configured", "expected"), [("0", "4s"), ("1s", "1s"), ("1min", "4s")])
 def test_lock_timeout_of_the_role_is_kept_if_stricter(setup, configured, expected) -> None:

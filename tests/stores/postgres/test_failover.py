@@ -24,7 +24,7 @@ from tidings.ports import Appended, Occupied, Unsettled
 from tidings.stores.postgres.bootstrap import BLOB_CONNECTIONS_MAX, ORDER_CONNECTIONS_MAX
 from tidings.types import Slot
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 Pair = tuple[databases.Server, databases.Server]
 

@@ -37,6 +37,7 @@ def open_with(address: str, options: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "options",
     [
@@ -50,6 +51,7 @@ def test_supported_options_are_accepted(server: databases.Server, options: str) 
     open_with(server.address, options)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "setting", "value"),
     [
@@ -76,6 +78,7 @@ def test_settings_reach_the_server(
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems lack some of these options")
 def test_keepalive_options_are_set_on_the_socket(server: databases.Server) -> None:
     options = "keepalives_idle=31&keepalives_interval=7&keepalives_count=4&tcp_user_timeout=9000"
@@ -101,6 +104,7 @@ def test_connect_timeout_applies_to_unresponsive_server() -> None:
         open_with(f"127.0.0.1:{silent.getsockname()[1]}", "connect_timeout=1")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -128,6 +132,7 @@ def test_unsupported_option_error_names_the_option(
         open_with(server.address, options)
 
 
+@pytest.mark.extended
 def test_option_rejected_by_pgbouncer_is_named_in_error(server: databases.Server) -> None:
     with (
         start_or_skip(lambda: databases.pgbouncer(server.address)) as pooler,
@@ -160,6 +165,7 @@ def test_ssl_options_are_translated_for_asyncpg(
     assert translated("sslrootcert=system")["sslrootcert"] == [str(roots)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mode", ["prefer", "require"])
 def test_unreadable_home_is_an_error_instead_of_a_wait(server, mode, tmp_path) -> None:
     home = tmp_path / "home"

@@ -64,11 +64,13 @@ def postgres_server() -> Iterator[databases.Server]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ORDER_CHECKS)
 def test_order_store_passes_contract_check(name: str, postgres_server: databases.Server) -> None:
     run_real(ORDER_CHECKS[name](postgres_order(postgres_server.address)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", BLOB_CHECKS)
 def test_blob_store_passes_contract_check(name: str, postgres_server: databases.Server) -> None:
     run_real(BLOB_CHECKS[name](postgres_blobs(postgres_server.address)))
@@ -84,6 +86,7 @@ def restartable_server() -> Iterator[databases.Server]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in ORDER_CHECKS if name.endswith("linearizable")])
 def test_order_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
@@ -97,6 +100,7 @@ def test_order_store_is_linearizable_under_kills_and_pauses(
     assert faults
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in BLOB_CHECKS if name.endswith("linearizable")])
 def test_blob_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
@@ -108,6 +112,7 @@ def test_blob_store_is_linearizable_under_kills_and_pauses(
     assert faults
 
 
+@pytest.mark.extended
 def test_append_to_hung_server_is_unsettled_and_can_be_retried(
     restartable_server: databases.Server,
 ) -> None:
@@ -130,6 +135,7 @@ def test_append_to_hung_server_is_unsettled_and_can_be_retried(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_stores_are_unavailable_while_server_is_down_then_reconnect(
     restartable_server: databases.Server,
 ) -> None:
@@ -151,6 +157,7 @@ def test_stores_are_unavailable_while_server_is_down_then_reconnect(
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("error", "expected"),
     [
@@ -186,6 +193,7 @@ def test_write_error_is_definite_only_if_statement_was_not_applied(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_fatal_error_is_indeterminate(
     postgres_server: databases.Server,
 ) -> None:
@@ -217,6 +225,7 @@ async def pool(address: str, count_max: int = 2) -> AsyncIterator[Connections]:
 # PostgreSQL-specific behavior ---------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_large_trim_deletes_all_rows_below_boundary(postgres_server: databases.Server) -> None:
     async def main() -> None:
         end = TRIM_STEP_SLOTS + 5
@@ -234,6 +243,7 @@ def test_large_trim_deletes_all_rows_below_boundary(postgres_server: databases.S
     run_real(main())
 
 
+@pytest.mark.extended
 def test_read_spanning_several_statements_returns_all_entries(
     postgres_server: databases.Server,
 ) -> None:
@@ -247,6 +257,7 @@ def test_read_spanning_several_statements_returns_all_entries(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_missing_slot_raises_corrupt(postgres_server: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(postgres_server.address, 1) as (stores,):
@@ -265,6 +276,7 @@ def test_missing_slot_raises_corrupt(postgres_server: databases.Server) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_append_past_end_of_journal_raises_corrupt(
     postgres_server: databases.Server,
 ) -> None:
@@ -278,6 +290,7 @@ def test_append_past_end_of_journal_raises_corrupt(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_append_referencing_missing_blob_is_rejected(postgres_server: databases.Server) -> None:
     """This happens after a failover to a replica that lacks the newest blob."""
 
@@ -299,6 +312,7 @@ def test_append_referencing_missing_blob_is_rejected(postgres_server: databases.
     run_real(main())
 
 
+@pytest.mark.extended
 def test_modified_blob_raises_corrupt(postgres_server: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(postgres_server.address, 1) as (stores,):
@@ -314,6 +328,7 @@ def test_modified_blob_raises_corrupt(postgres_server: databases.Server) -> None
     run_real(main())
 
 
+@pytest.mark.extended
 def test_follower_receives_the_latest_slot_and_new_ones(
     postgres_server: databases.Server,
 ) -> None:
@@ -333,6 +348,7 @@ def test_follower_receives_the_latest_slot_and_new_ones(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_follower_resumes_after_a_server_restart(
     restartable_server: databases.Server,
 ) -> None:
@@ -362,16 +378,19 @@ def pooler(postgres_server: databases.Server) -> Iterator[databases.Server]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in ORDER_CHECKS if name.endswith("linearizable")])
 def test_order_store_is_linearizable_through_pgbouncer(name: str, pooler: databases.Server) -> None:
     run_real(ORDER_CHECKS[name](postgres_order(pooler.address)))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in BLOB_CHECKS if name.endswith("linearizable")])
 def test_blob_store_is_linearizable_through_pgbouncer(name: str, pooler: databases.Server) -> None:
     run_real(BLOB_CHECKS[name](postgres_blobs(pooler.address)))
 
 
+@pytest.mark.extended
 def test_follow_returns_immediately_through_pgbouncer(pooler: databases.Server) -> None:
     async def main() -> None:
         async with postgres_stores(pooler.address, 1) as (stores,):
@@ -380,6 +399,7 @@ def test_follow_returns_immediately_through_pgbouncer(pooler: databases.Server) 
     run_real(main())
 
 
+@pytest.mark.extended
 def test_store_opens_through_pgbouncer_with_pool_size_1(
     postgres_server: databases.Server,
 ) -> None:
@@ -391,6 +411,7 @@ def test_store_opens_through_pgbouncer_with_pool_size_1(
         run_real(main(server.address))
 
 
+@pytest.mark.extended
 def test_prepared_statement_survives_pgbouncer_backend_switch(
     pooler: databases.Server,
 ) -> None:
@@ -440,6 +461,7 @@ async def configure(server: databases.Server, *settings: str) -> None:
         pass
 
 
+@pytest.mark.extended
 def test_concurrent_opens_create_the_tables_once(empty_server: databases.Server) -> None:
     async def main(address: str) -> None:
         url = databases.postgres_url(address)
@@ -455,6 +477,7 @@ def test_concurrent_opens_create_the_tables_once(empty_server: databases.Server)
     run_real(main(empty_server.address))
 
 
+@pytest.mark.extended
 def test_newer_schema_version_is_refused(empty_server: databases.Server) -> None:
     async def main(server: databases.Server) -> None:
         async with postgres_stores(server.address, 1):
@@ -468,6 +491,7 @@ def test_newer_schema_version_is_refused(empty_server: databases.Server) -> None
     run_real(main(empty_server))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "setting",
     [
@@ -489,6 +513,7 @@ def test_unsafe_server_settings_are_rejected(setting: str, empty_server: databas
     run_real(main(empty_server.address))
 
 
+@pytest.mark.extended
 def test_trust_storage_option_allows_fsync_off(empty_server: databases.Server) -> None:
     async def main(address: str) -> None:
         url = f"{databases.postgres_url(address)}&trust_storage=true"
@@ -500,6 +525,7 @@ def test_trust_storage_option_allows_fsync_off(empty_server: databases.Server) -
     run_real(main(empty_server.address))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("setting", ["synchronous_commit", "fsync"])
 def test_writes_are_refused_after_settings_become_unsafe(
     setting: str, empty_server: databases.Server
@@ -555,6 +581,7 @@ def test_invalid_postgres_url_is_refused(bad_url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_permission_error_suggests_working_grants(
     postgres_server: databases.Server,
 ) -> None:
@@ -598,6 +625,7 @@ async def fetch_column(server: databases.Server, query: str, *arguments: object)
         await connection.close()
 
 
+@pytest.mark.extended
 def test_append_reads_few_blocks_while_a_snapshot_is_held() -> None:
     appends = 2500
     statistics = """

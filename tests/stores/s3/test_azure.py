@@ -12,7 +12,7 @@ from tidings.errors import Unavailable
 from tidings.stores.s3 import open_s3
 from tidings.testing.contract import blob_store_checks
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 CHECKS = blob_store_checks()
 

@@ -37,6 +37,7 @@ def url() -> Iterator[str]:
         yield databases.s3_url(server.address)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", CHECKS)
 def test_blob_store_passes_contract_check(name: str, url: str) -> None:
     run_real(CHECKS[name](s3_blobs(url)))
@@ -52,6 +53,7 @@ def restartable_server() -> Iterator[databases.Server]:
         yield server
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in CHECKS if name.endswith("linearizable")])
 def test_blob_store_is_linearizable_under_kills_and_pauses(
     name: str, restartable_server: databases.Server
@@ -65,6 +67,7 @@ def test_blob_store_is_linearizable_under_kills_and_pauses(
     assert faults
 
 
+@pytest.mark.extended
 def test_store_is_unavailable_while_server_is_down_then_reconnects(
     restartable_server: databases.Server,
 ) -> None:
@@ -111,6 +114,7 @@ def url_of(server: SmallS3) -> str:
     return databases.s3_url(server.endpoint.removeprefix("http://"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", CHECKS)
 def test_blob_store_passes_contract_check_without_delete_objects(
     name: str, minimal_s3: SmallS3
@@ -158,6 +162,7 @@ def test_url_accepts_http_client_options(option: str, minimal_s3: SmallS3) -> No
 # Behavior specific to object stores ---------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_multipart_blob_supports_full_and_range_reads(url: str) -> None:
     async def main() -> None:
         data = bytes(range(256)) * (2 * PART_BYTES // 256) + b"end"
@@ -170,6 +175,7 @@ def test_multipart_blob_supports_full_and_range_reads(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 def test_modified_blob_raises_corrupt(url: str) -> None:
     async def main() -> None:
         async with open_s3(url, "changed") as store:
@@ -184,6 +190,7 @@ def test_modified_blob_raises_corrupt(url: str) -> None:
     run_real(main())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("replacement", "reason"),
     [
@@ -203,6 +210,7 @@ def test_wrong_bucket_or_credentials_fail_on_open(
     run_real(main())
 
 
+@pytest.mark.extended
 def test_s3_over_tls_requires_a_trusted_certificate(tmp_path: Path) -> None:
     with skip_if_missing():
         cert, key = databases.make_certificate(tmp_path)

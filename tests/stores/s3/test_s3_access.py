@@ -21,7 +21,7 @@ from tidings.ports import AccessDenied
 from tidings.stores.s3 import S3BlobStore, container_credentials, open_s3, profiles
 from tidings.system import extras
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 KEYS = "access_key_id=key&secret_access_key=secret"
 

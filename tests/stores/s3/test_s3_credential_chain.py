@@ -33,7 +33,7 @@ from tidings.stores import credential_files
 from tidings.stores.s3 import S3BlobStore, profiles
 from tidings.stores.s3.credential_chain import choose_source
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 EXPIRY = "2099-01-01T00:00:00Z"
 

@@ -154,6 +154,7 @@ async def check_recovered(order: SqliteOrderStore, acked: Acknowledged) -> None:
     acked.pending_cells.clear()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_acknowledged_writes_survive_any_crash(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch

@@ -565,6 +565,7 @@ FLIPS = 150
 HEAD_BYTES = 100
 
 
+@pytest.mark.extended
 @pytest.mark.usefixtures("no_read_retries")
 @pytest.mark.parametrize("damaged_suffix", ["", "-wal"])
 def test_bit_flip_is_reported_or_harmless(path: Path, damaged_suffix: str) -> None:

@@ -16,6 +16,8 @@ from typing import Any, Final
 
 import pytest
 
+from tests.support.servers.dependencies import require_extended_test
+
 EXECUTABLE_NAMES: Final = (
     "chromium-headless-shell",
     "chromium",
@@ -45,6 +47,7 @@ def find_browser() -> str:
 
     With CI=true, a missing browser fails the test instead.
     """
+    require_extended_test("a browser")
     executable = next((path for name in EXECUTABLE_NAMES if (path := shutil.which(name))), None)
     if executable is None:
         reason = "Chromium is not installed"

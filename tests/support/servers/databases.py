@@ -297,6 +297,7 @@ def postgres_url(address: str) -> str:
 
 
 def postgres_bin_folder() -> Path:
+    dependencies.require_extended_test("PostgreSQL")
     if chosen := os.environ.get("POSTGRES_BIN"):
         return Path(chosen)
     servers = sorted(

@@ -43,9 +43,17 @@ QUICK_JVM = (
 GO_FLAGS = "-gcflags=all=-dwarf=false" + (" -l" if "PYTEST_VERSION" in os.environ else "")
 """Debug information and inlining slow a build down. Benchmarks need inlining, and tests do not."""
 
+is_forbidden = False
+"""Whether a test of `make test` is running, which may need only Python."""
+
 
 class Missing(Exception):
     """A dependency is unavailable on this machine; the message says which one and why."""
+
+
+def require_extended_test(dependency: str) -> None:
+    """Fail a test of `make test` that asks for a server or a client."""
+    assert not is_forbidden, f"This test needs {dependency}. Add `pytest.mark.extended`."
 
 
 def cache_folder() -> Path:
@@ -59,6 +67,7 @@ def find_program(name: str) -> str:
     Raises:
         Missing: It is not installed.
     """
+    require_extended_test(name)
     path = shutil.which(name)
     if path is None:
         raise Missing(f"{name} is not installed")
@@ -508,6 +517,7 @@ def _npm_packages(name: str, source: Path, *overrides: str) -> Path:
 
 def cached_build(name: str, recipe: Sequence[Path | str], build: Callable[[Path], None]) -> Path:
     """Return the cache folder for these input files and strings, calling `build` on a miss."""
+    require_extended_test(name)
     inputs = (part.encode() if isinstance(part, str) else part.read_bytes() for part in recipe)
     digest = hashlib.sha256(b"".join(inputs)).hexdigest()[:12]
     folder = cache_folder() / f"{name}-{digest}"

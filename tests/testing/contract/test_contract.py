@@ -57,6 +57,7 @@ def test_sqlite_order_store_passes_contract_check(name: str) -> None:
     run_real(ORDER_CHECKS[name](sqlite_order))
 
 
+@pytest.mark.extended
 @each_blob_check
 @pytest.mark.parametrize("make", [file_blobs, packed_blobs])
 def test_file_blob_store_passes_contract_check(name: str, make: Make[BlobStore]) -> None:

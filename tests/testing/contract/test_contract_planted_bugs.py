@@ -63,6 +63,7 @@ def violations(check: Check[T], factory_for_seed: Callable[[int], Make[T]]) -> l
     return errors
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("check", "clients"), cases(planted_order_bugs.BUGS))
 def test_order_store_bug_is_caught(
     check: str, clients: Callable[[int, int], Sequence[OrderStore]]

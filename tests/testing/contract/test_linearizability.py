@@ -123,6 +123,7 @@ def histories(draw: st.DrawFn) -> list[RegisterCall]:
     return calls
 
 
+@pytest.mark.extended
 @given(histories())
 def test_search_agrees_with_brute_force(calls: list[RegisterCall]) -> None:
     assert is_linearizable(calls) == brute_force_linearizable(calls)

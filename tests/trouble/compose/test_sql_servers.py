@@ -10,6 +10,7 @@ from tidings.trouble.compose.databases import DatabaseServer
 from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("start", "protocol", "user", "initial"),

@@ -28,7 +28,11 @@ from tidings.trouble.compose.sandbox import Sandbox
 from tidings.trouble.supervision import phases
 from tidings.trouble.supervision.inputs import requests as request_input
 
-pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="mounts /usr")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.real,
+    pytest.mark.skipif(sys.platform != "linux", reason="mounts /usr"),
+]
 
 IMAGE = f"tidings-test-empty-{os.getpid()}"
 

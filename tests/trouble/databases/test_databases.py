@@ -110,6 +110,7 @@ def scratch_databases(shop: str) -> set[str]:
     return {name for (name,) in sql(shop, query) if name.startswith(engine.PREFIX)}
 
 
+@pytest.mark.extended
 @ENGINES
 def test_run_writes_its_copy_and_only_its_changes_are_outputs(shop: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
@@ -133,6 +134,7 @@ def test_run_writes_its_copy_and_only_its_changes_are_outputs(shop: str, tmp_pat
     assert sql(shop, "select * from accounts order by id") == [(1, 10), (2, 20)]
 
 
+@pytest.mark.extended
 @ENGINES
 def test_open_transaction_on_the_original_survives_and_is_not_copied(shop, tmp_path) -> None:
     with ExitStack() as stack:
@@ -146,6 +148,7 @@ def test_open_transaction_on_the_original_survives_and_is_not_copied(shop, tmp_p
     assert sql(shop, "select sum(balance) from accounts") == [(0,)]
 
 
+@pytest.mark.extended
 @ENGINES
 def test_use_of_the_original_is_noticed(shop: str, tmp_path: Path) -> None:
     with ExitStack() as stack:
@@ -160,6 +163,7 @@ def test_use_of_the_original_is_noticed(shop: str, tmp_path: Path) -> None:
         assert copy.has_original_changed(compares_rows=False) == ("://" in shop)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("shop", "script", "is_denied"),
     [
@@ -188,6 +192,7 @@ def test_command_reaches_only_the_copy_of_a_file(
     assert sql(shop, "select * from accounts order by id") == [(1, 10), (2, 20)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("shop", "sequence", "key", "unshiftable"),
     [
@@ -288,6 +293,7 @@ def test_ctrl_c_during_a_reading_raises_nothing_else(shop: str, tmp_path: Path, 
     assert not caplog.records
 
 
+@pytest.mark.extended
 @SERVERS
 def test_only_marked_copies_of_ended_searches_are_removed(shop: str, tmp_path: Path) -> None:
     ended, foreign = (f"{engine.PREFIX}{digit * 12}" for digit in "01")
@@ -308,6 +314,7 @@ def test_only_marked_copies_of_ended_searches_are_removed(shop: str, tmp_path: P
     sql(shop, f"drop database {foreign}")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shop", ["postgres"], indirect=True)
 def test_postgres_copy_has_the_schemas_and_settings_of_the_original(shop, tmp_path) -> None:
     name = shop.rpartition("/")[2]
@@ -320,6 +327,7 @@ def test_postgres_copy_has_the_schemas_and_settings_of_the_original(shop, tmp_pa
         assert copy.variables["PGDATABASE"].startswith(engine.PREFIX)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shop", ["mysql"], indirect=True)
 def test_mysql_copy_has_views_and_triggers_that_stay_within_it(shop: str, tmp_path: Path) -> None:
     name = shop.rpartition("/")[2]
@@ -404,6 +412,7 @@ def test_unusable_address_is_refused(address: str, message: str) -> None:
         Database("URL", address)
 
 
+@pytest.mark.extended
 @ENGINES
 @pytest.mark.parametrize("key", ["primary key", ""])
 def test_large_table_is_read_as_its_changes(shop: str, key: str, tmp_path, monkeypatch) -> None:
@@ -431,6 +440,7 @@ def test_large_table_is_read_as_its_changes(shop: str, key: str, tmp_path, monke
         assert len(changes(copy)["big"]) == row_count
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shop", ["postgres"], indirect=True)
 @pytest.mark.parametrize("version", [9, 99])
 def test_busy_database_is_copied_by_a_newer_client_only(shop, version, tmp_path, monkeypatch):
@@ -460,6 +470,7 @@ def test_postgres_needs_no_driver_for_mysql(monkeypatch) -> None:
         Database("URL", "mysql://db/shop")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shop", ["mysql"], indirect=True)
 def test_shift_of_ids_stays_out_of_the_binary_log(shop: str, tmp_path: Path) -> None:
     with ExitStack() as stack:

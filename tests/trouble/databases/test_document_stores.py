@@ -85,6 +85,7 @@ def search(url: str, script: str, folder: Path) -> str:
     return CliRunner().invoke(main, ["trouble", *options, *command]).output
 
 
+@pytest.mark.extended
 def test_lasting_keys_of_every_type_and_database_are_rows(redis_url, tmp_path) -> None:
     with ExitStack() as stack:
         copy = copy_of(redis_url, stack, tmp_path)
@@ -109,6 +110,7 @@ def test_lasting_keys_of_every_type_and_database_are_rows(redis_url, tmp_path) -
         }
 
 
+@pytest.mark.extended
 def test_tables_keep_their_names_beside_redis(redis_url, tmp_path) -> None:
     with ExitStack() as stack:
         stack.enter_context(closing(sqlite3.connect(tmp_path / "a.db"))).execute(
@@ -121,6 +123,7 @@ def test_tables_keep_their_names_beside_redis(redis_url, tmp_path) -> None:
         assert sorted(changes(*copies)) == ["R.stock", "R.total", "t"]
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a fence")
 def test_flushall_empties_only_the_private_server(redis_url, tmp_path) -> None:
     script = "import redis; redis.from_url({}).flushall()"
@@ -128,12 +131,14 @@ def test_flushall_empties_only_the_private_server(redis_url, tmp_path) -> None:
     assert "That was denied" in search(redis_url, script.format(repr(redis_url)), tmp_path)
 
 
+@pytest.mark.extended
 def test_redis_is_refused_without_a_program_for_the_copy(redis_url, monkeypatch) -> None:
     monkeypatch.setenv("PATH", "")
     with pytest.raises(InvalidRequest, match="private Redis"), Database("URL", redis_url).opened():
         pass
 
 
+@pytest.mark.extended
 def test_mongodb_copy_has_documents_indexes_and_views(mongodb_url, tmp_path) -> None:
     with ExitStack() as stack:
         copy = copy_of(mongodb_url, stack, tmp_path)
@@ -149,6 +154,7 @@ def test_mongodb_copy_has_documents_indexes_and_views(mongodb_url, tmp_path) -> 
         }
 
 
+@pytest.mark.extended
 def test_only_copies_of_ended_searches_are_removed(mongodb_server, mongodb_url, tmp_path) -> None:
     client, ended = mongodb_server[0], engine.new_search_name()
     client[ended][engine.MARK_TABLE].insert_one({"_id": engine.MARK})
@@ -158,6 +164,7 @@ def test_only_copies_of_ended_searches_are_removed(mongodb_server, mongodb_url, 
         assert changes(copies[0]) == {"orders": []}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("statement", "is_denied"),
     [
@@ -173,6 +180,7 @@ def test_service_reaches_only_its_copy_of_mongodb(mongodb_url, statement, is_den
     assert ("That was denied" if is_denied else "exit status 7") in output
 
 
+@pytest.mark.extended
 def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
     authority = CertificateAuthority(tmp_path, SystemClock())
     options = "--tlsMode=requireTLS", "--tlsAllowConnectionsWithoutCertificates"
@@ -189,6 +197,7 @@ def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
             assert "shop" not in client.list_database_names()
 
 
+@pytest.mark.extended
 def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PORT", port := str(free_port()))

@@ -22,7 +22,11 @@ from tidings.system import fence
 from tidings.trouble.databases.mysql import gate as mysql_gate
 from tidings.trouble.databases.mysql import server as mysql_server_module
 
-pytestmark = [pytest.mark.real, pytest.mark.skipif(sys.platform != "linux", reason="needs a fence")]
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.real,
+    pytest.mark.skipif(sys.platform != "linux", reason="needs a fence"),
+]
 
 BOTH = pytest.mark.parametrize("server", ["postgres", "mysql"], indirect=True)
 POSTGRES = pytest.mark.parametrize("server", ["postgres"], indirect=True)

@@ -202,6 +202,7 @@ def test_file_from_windows_uses_its_local_environment(encoding: str) -> None:
     assert (request.url, request.body) == ("http://127.0.0.1:81/a", '"4"')
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("design", "moment", "position", "status"),
@@ -227,6 +228,7 @@ def test_killed_request_needs_all_of_its_results_or_none(design, moment, positio
     assert design == "outbox" or "orders.http, line 10 got no response" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_request_may_name_an_id_that_the_database_generates() -> None:
     port = str(free_port())
@@ -242,6 +244,7 @@ def test_request_may_name_an_id_that_the_database_generates() -> None:
     assert "line 13 was not sent: it may need an id" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypatch) -> None:
     monkeypatch.setenv("PORT", port := str(free_port()))

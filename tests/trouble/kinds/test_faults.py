@@ -182,6 +182,7 @@ def test_new_faults_need_an_option_except_in_the_short_form(options, excluded, t
     assert task.scope.excluded_kinds == excluded
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("kind", "errors", "failure"),
     [
@@ -201,6 +202,7 @@ def test_service_must_get_past_bad_records(kind, errors, failure, tmp_path, monk
     assert [entry.get("message") for entry in case] == [failure] * bool(failure), result.output
 
 
+@pytest.mark.extended
 def test_unshrunk_failure_names_its_step_and_shows_the_log_around_it(tmp_path, monkeypatch) -> None:
     shorten_runs(monkeypatch, tmp_path)
     step = "print('order', order.offset(), flush=True); insert(order); commit(order)"
@@ -214,6 +216,7 @@ def test_unshrunk_failure_names_its_step_and_shows_the_log_around_it(tmp_path, m
     assert "order 0" in Path("runs/report.html").read_text()
 
 
+@pytest.mark.extended
 def test_documented_search_loses_an_invoice_after_a_kill(tmp_path, monkeypatch) -> None:
     page = (ROOT / "docs" / "reference" / "trouble-kinds.md").read_text().replace("\\\n", "")
     (line,) = re.findall(r"^tidings trouble (.*)", page, re.MULTILINE)
@@ -225,6 +228,7 @@ def test_documented_search_loses_an_invoice_after_a_kill(tmp_path, monkeypatch) 
     assert "lost: order_id 1 (orders/0 offset 0)" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("status", "end_offset"), [(1, 3), (0, 4)])
 def test_late_input_stays_late_after_a_crash(status, end_offset, monkeypatch, tmp_path) -> None:
     shorten_runs(monkeypatch, tmp_path)

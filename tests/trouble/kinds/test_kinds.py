@@ -87,6 +87,7 @@ def create_consumer(kafka: RunningBroker, **settings: object) -> Consumer:
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", [name for name in KIND_NAMES if name not in TESTED_SEPARATELY])
 def test_correct_application_survives_each_kind(kafka: RunningBroker, name: str) -> None:
     producer = {"transactional_id": "billing"} if "transaction" in name else {"acks": "all"}

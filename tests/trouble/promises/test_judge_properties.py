@@ -77,6 +77,7 @@ def renamed(text: str, output_name: str, column_name: str) -> str:
     return re.sub(rf"\b({columns})\b", lambda match: column_name.format(match[1]), text)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "names", [("{}", "{}"), ("{}_failed", "{}_attempts"), ("_{}-retry-changelog", "{}_offset")]
 )

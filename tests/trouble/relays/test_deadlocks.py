@@ -49,6 +49,7 @@ async def relayed(url: str, *, victim: int, has_gate: bool = False) -> AsyncIter
         yield dependency.value(await relay.listen(0), {})
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_prepared", [False, True], ids=["simple", "extended"])
 @pytest.mark.parametrize(
     ("begin", "error", "stored"),
@@ -121,6 +122,7 @@ def test_mysql_executes_a_prepared_write_inside_a_transaction_that_is_rolled_bac
     assert (accepted, response[3:13]) == (commands, b"\1\xff\xbd\x04#40001")
 
 
+@pytest.mark.extended
 def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
     pymysql = pytest.importorskip("pymysql")
 
@@ -147,6 +149,7 @@ def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
         assert asyncio.run(main(server.address.rpartition(":")[2])) == [3]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("engine", ["postgres", "mysql"])
 def test_client_with_tls_gets_a_deadlock_behind_a_gate(engine: str) -> None:
     async def delete() -> str:

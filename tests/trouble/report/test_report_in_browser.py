@@ -25,6 +25,7 @@ def browser(tmp_path):
         yield instance
 
 
+@pytest.mark.extended
 def test_timeline_highlights_lost_record(browser, tmp_path):
     history = History().write_input(*range(200), key=EVIL)
     history.add(What.TROUBLE, kind="rebalance", words=EVIL)

@@ -9,6 +9,8 @@ from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.runs import idle_detection
 
+pytestmark = pytest.mark.extended
+
 NEED_TROUBLE = {
     "asks_for_no_acknowledgements",
     "ignores_failed_deliveries",

@@ -121,6 +121,7 @@ def run_pytest(folder: Path, *options: str, tests: str = TESTS, name: str = "tes
     return result.stdout + result.stderr
 
 
+@pytest.mark.extended
 def test_report_shows_minimal_trouble_and_replay_command(tmp_path: Path) -> None:
     report = run_pytest(tmp_path, "test_it.py")
     assert "7 failed, 4 passed, 1 skipped" in report
@@ -143,6 +144,7 @@ def test_report_shows_minimal_trouble_and_replay_command(tmp_path: Path) -> None
     assert "1 failed" in replay_report
 
 
+@pytest.mark.extended
 def test_trouble_option_applies_to_unmarked_tests_and_splits_under_xdist(tmp_path: Path) -> None:
     report = run_pytest(tmp_path, "-v", "-n", "2", "--kafka-trouble=3", "-k", "unmarked")
     assert "PASSED test_it.py::test_unmarked[trouble 1 of 2]" in report
@@ -171,6 +173,7 @@ def test_no_client(fresh_kafka):
 )
 
 
+@pytest.mark.extended
 def test_trouble_option_finds_brokers_of_other_fixtures_and_runs_other_tests_once(tmp_path):
     options = ("--kafka-trouble=3", "--kafka-trouble-only=lost-acknowledgement")
     report = run_pytest(tmp_path, *options, tests=UNMARKED_TESTS)
@@ -179,6 +182,7 @@ def test_trouble_option_finds_brokers_of_other_fixtures_and_runs_other_tests_onc
     assert "1 of 2 tests met no trouble." in report
 
 
+@pytest.mark.extended
 def test_session_that_meets_no_trouble_fails(tmp_path):
     (tmp_path / "test_it.py").write_text(UNMARKED_TESTS)
     command = [sys.executable, "-m", "pytest", "--assert=plain", "--kafka-trouble=3", "-knot own"]
@@ -203,6 +207,7 @@ def test_known_bugs_are_opt_in(mark, options, is_triggered) -> None:
     assert pytest_plugin._limit_options(config) == options
 
 
+@pytest.mark.extended
 def test_invalid_seed_or_marker_argument_is_rejected(tmp_path: Path) -> None:
     assert "--kafka-trouble-seed: 'x' is not a valid seed" in run_pytest(
         tmp_path, "--kafka-trouble-seed=x"

@@ -64,6 +64,7 @@ def trouble(*options: str, step: str = CORRECT_STEP, reset: str = "earliest") ->
     return CliRunner().invoke(main, ["trouble", *arguments, "--", *service(step, reset)])
 
 
+@pytest.mark.extended
 def test_input_command_is_spared_and_service_is_killed(monkeypatch) -> None:
     monkeypatch.setattr(input_command, "RETRY_INTERVAL_S", 0)
     # The first attempt fails, as curl does while the service has yet to open its port.
@@ -81,6 +82,7 @@ def test_input_command_that_cannot_run_is_an_error() -> None:
     assert "--input-command exited with status 127" in result.output
 
 
+@pytest.mark.extended
 def test_service_whose_setup_writes_the_input_is_killed() -> None:
     setup = f"touch $TROUBLE_FOLDER/invoices; {FEED}"
     with forced(KILL_BEFORE_COMMIT):
@@ -140,6 +142,7 @@ def test_shell_commands_reach_the_relayed_server_directly(monkeypatch) -> None:
     assert Path("seen").read_text() == "db://ada@localhost:2/run1 mock://own\n"
 
 
+@pytest.mark.extended
 def test_row_does_not_hide_the_loss_of_its_event(monkeypatch) -> None:
     expect_no_delayed_outputs(monkeypatch)
     monkeypatch.setattr(phases, "SETTLE_S", 60)
@@ -164,6 +167,7 @@ def test_failing_baseline_shows_the_topology_and_names_the_option(monkeypatch) -
     assert "add --sink invoices." in result.output
 
 
+@pytest.mark.extended
 def test_service_that_announces_a_fatal_error_is_restarted() -> None:
     step = (
         "insert(order)\n"
@@ -182,6 +186,7 @@ def test_lines_of_a_listing_are_stripped() -> None:
     assert Shell().run(r"printf ' 1 \n\n  \n2\r\n'", {}) == ["1", "2"]
 
 
+@pytest.mark.extended
 def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:
     monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", 60)
     monkeypatch.setattr(phases, "COMMIT_TIMEOUT_S", 60)
@@ -207,6 +212,7 @@ def test_idle_restart_reveals_state_that_is_kept_in_memory(monkeypatch) -> None:
     assert "idle restart" in excluded_kinds(["killed-application"])
 
 
+@pytest.mark.extended
 def test_input_is_sent_twice_only_if_duplicates_are_possible() -> None:
     with forced(kind_named("duplicate input")):
         plain = run_trouble(*TABLE_OPTIONS, "--once", "--runs=2")
@@ -215,6 +221,7 @@ def test_input_is_sent_twice_only_if_duplicates_are_possible() -> None:
     assert "repeated: id 0 (orders/0 offset 0) has " in result.output
 
 
+@pytest.mark.extended
 def test_pass_says_what_was_not_tried() -> None:
     options = "--runs=1", "--no-restart", "--only=small-batches", "--only=aborted-input"
     result = run_trouble(*TABLE_OPTIONS, *options, "--only=killed-application")
@@ -227,6 +234,7 @@ def test_pass_says_what_was_not_tried() -> None:
     assert "Never killed, because it is not restarted" in Path("runs/search.log").read_text()
 
 
+@pytest.mark.extended
 def test_failure_is_saved_before_it_is_shrunk(monkeypatch) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt

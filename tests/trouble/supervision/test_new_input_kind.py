@@ -84,6 +84,7 @@ def read(paths, _say):
     return MailInput(lines=[line for path in paths for line in path.read_bytes().splitlines()])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("design", "status"), [("deletes last", 0), ("deletes first", 1)])
 def test_search_judges_a_fourth_kind_of_input(monkeypatch, tmp_path, design, status) -> None:
     shorten_runs(monkeypatch, tmp_path)

@@ -39,6 +39,7 @@ def kafka():
         yield running
 
 
+@pytest.mark.extended
 def test_commit_before_the_insert_fails_without_trouble() -> None:
     result = run_trouble(*TABLE_OPTIONS, step="commit(order); insert(order)")
     assert "committed offset 1 before id 0 (orders/0 offset 0) had its output" in result.output
@@ -53,6 +54,7 @@ def test_outputs_written_only_at_sigterm_count_as_hang() -> None:
     assert next(Path("runs").glob("run-1-*/invoices")).read_text() == "0\n1\n2\n3\n"
 
 
+@pytest.mark.extended
 def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
     with forced(kind_named("killed application", "before", At.COMMIT)):
         result = run_trouble(*TABLE_OPTIONS, "--seed=1", reset="latest")
@@ -61,6 +63,7 @@ def test_consumer_with_reset_latest_gets_input_after_kill() -> None:
     assert "occurred: killed application (1)" in Path("runs/search.log").read_text()
 
 
+@pytest.mark.extended
 def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_kill() -> None:
     options = "--sink=invoices", "--runs=2", "--no-shrink", "--idle-timeout=2"
     with forced(kind_named("killed application", "before", At.PRODUCE)):
@@ -72,6 +75,7 @@ def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_k
     assert "add --no-restart" in result.output
 
 
+@pytest.mark.extended
 def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
     check = 'test "$(wc -l < $TROUBLE_FOLDER/invoices)" -eq 4 || { echo too many; false; }'
     with forced(kind_named("killed application", "before", At.COMMIT)):
@@ -86,6 +90,7 @@ def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
     assert messages == ["failed its check after killed application"] * 2
 
 
+@pytest.mark.extended
 def test_kill_after_delivery_lands_between_two_side_effects() -> None:
     step = (
         "is_new = not os.path.exists(f'{folder}/{order.offset()}'); insert(order, order.offset()); "
@@ -112,6 +117,7 @@ def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
     assert "retries" not in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("options", "status", "message"),
     [

@@ -71,6 +71,7 @@ def balance() -> int:
         return shop.execute("select balance from wallet").fetchone()[0]
 
 
+@pytest.mark.extended
 def test_replay_learns_again_and_shows_a_different_balance() -> None:
     with forced(KILL_BEFORE_COMMIT):
         step = updating("balance + :id") + "commit(order)"
@@ -80,6 +81,7 @@ def test_replay_learns_again_and_shows_a_different_balance() -> None:
     assert (result.exit_code, balance()) == (1, 0)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
     with closing(sqlite3.connect("shop.db")) as shop:
@@ -97,6 +99,7 @@ def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
     assert (first, "killed before" in kill, "restarting it" in restart) == ("first", True, True)
 
 
+@pytest.mark.extended
 def test_kill_before_a_write_waits_for_a_timer_if_baselines_commit_early() -> None:
     step = (
         "from threading import Timer; is_last = order.offset() == 3; "
@@ -133,6 +136,7 @@ def test_order_that_the_baselines_break_is_inconclusive() -> None:
     assert (result.exit_code, "passed" in result.output) == (0, False)
 
 
+@pytest.mark.extended
 def test_inconclusive_search_is_skipped_in_junit_and_settled_by_its_option() -> None:
     step = updating("70") + "shop.execute('create table if not exists notes (note)'); "
     step += "os.environ['TROUBLE_RUN'] == '1' and shop.execute('insert into notes values (0)'); "
@@ -146,6 +150,7 @@ def test_inconclusive_search_is_skipped_in_junit_and_settled_by_its_option() -> 
     assert (result.exit_code, "1 run passed" in result.output) == (0, True)
 
 
+@pytest.mark.extended
 def test_baselines_skip_generated_ids() -> None:
     with closing(sqlite3.connect("shop.db")) as shop:
         shop.execute("create table notes (number integer primary key autoincrement, id)")
@@ -170,6 +175,7 @@ def test_only_a_json_document_is_sent_by_items_instead_of_lines(name, text, valu
     assert [b"".join(record.value.split()) for record in source.records] == values
 
 
+@pytest.mark.extended
 def test_run_with_other_input_and_other_totals_is_inconclusive() -> None:
     # The baselines are the runs 2 and 3.
     record = '{\\"id\\": $((TROUBLE_RUN > 1))}'
@@ -180,6 +186,7 @@ def test_run_with_other_input_and_other_totals_is_inconclusive() -> None:
     assert "that run had other input than any baseline" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_explained", [True, False])
 def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bool) -> None:
     # Each digit of the balance is a record. No order explains the further zeros in run 1.
@@ -223,6 +230,7 @@ def test_service_without_a_stable_output_fails() -> None:
     assert result.exit_code == 1
 
 
+@pytest.mark.extended
 def test_rows_that_are_lost_only_with_several_partitions_are_not_learned() -> None:
     step = (
         "mark = f'{folder}/{order.offset()}'; os.path.exists(mark) or send(order); "
@@ -234,6 +242,7 @@ def test_rows_that_are_lost_only_with_several_partitions_are_not_learned() -> No
     assert result.exit_code == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("does_baseline_fail", [False, True])
 def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool) -> None:
     step = (
@@ -255,6 +264,7 @@ def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool
     assert finding in result.output
 
 
+@pytest.mark.extended
 def test_stated_promise_fails_when_a_record_has_fewer_outputs_than_in_the_baseline() -> None:
     step = (
         "mark = f'{folder}/{order.offset()}'; producer = Producer(common)\n"

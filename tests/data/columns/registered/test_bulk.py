@@ -21,7 +21,10 @@ from tidings.data.columns.types import hints_for
 from tidings.data.schemas.decoding import Decoder
 from tidings.data.schemas.lookup import Origin
 
-pytestmark = pytest.mark.skipif(not wire.is_available(), reason="the C extension is not built")
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(not wire.is_available(), reason="the C extension is not built"),
+]
 
 SCHEMAS = int(os.environ.get("TIDINGS_SCHEMAS", sample("8", sweep="20")))
 

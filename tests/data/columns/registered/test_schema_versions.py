@@ -178,6 +178,7 @@ def connect_record(converter: str) -> tuple[str, list, bytes]:
     return "AVRO", [], json.dumps({"schema": schema, "payload": WIRE_VALUES}).encode()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("converter", ["AVRO", "JSON", "embedded"])
 def test_connect_logical_types_apply_only_with_type_hint(converter: str) -> None:
     kind, schemas, value = connect_record(converter)
