@@ -15,19 +15,17 @@ SIM_CLUSTER_SEEDS := 500
 # Each run tries fresh seeds. To repeat one, set the first seed that it printed.
 SIM_FROM := $(shell date +%s)0000
 
-sim: setup  ## Simulate every correct design and clusters, with thousands of fresh seeds.
+sim: setup  ## Simulate the designs and clusters with thousands of fresh seeds, and model-check producer ordering.
 	for design in $(SIM_DESIGNS); do \
 	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
 	for kind in cluster delivery zones liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
 	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
+	$(BIN)/python -m tests.programs.batch_orders
 
 sim-mutants: setup  ## Check that every planted bug is caught.
 	$(BIN)/python benchmarks/planted_bugs.py $(OPTIONS)
-
-batch-orders: setup  ## Model-check producer ordering after rejected batches (a few minutes).
-	$(BIN)/python -m tests.programs.batch_orders $(OPTIONS)
 
 matrix: setup  ## Run every correct Maelstrom design under every latency and fault (half an hour).
 	$(BIN)/python benchmarks/matrix.py $(OPTIONS)
@@ -54,20 +52,17 @@ chaos-cluster: setup  ## Inject faults into three brokers and their stores under
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.chaos.cluster_run --minutes $(MINUTES) $(OPTIONS)
 
-starts: setup  ## Start brokers on real stores, and cut the connection at each request in turn.
-	tests/support/servers/install_from_debian
-	$(BIN)/python -m tests.programs.starts
-
-restores: setup  ## Test the documented backups, restores, failover and upgrades on real stores.
+restores: setup  ## Test the documented backups, restores, failover and upgrades on real stores, and starts that are cut off.
 	tests/support/servers/install_from_debian etcdctl:etcd-client
 	$(BIN)/python -m tests.programs.restores $(OPTIONS)
+	$(BIN)/python -m tests.programs.starts
 
 lakehouse: setup  ## Read a table with Spark and Trino after broker kills; OPTIONS="--records 200000 --kills 8" takes minutes.
 	$(BIN)/python -m tests.programs.lakehouse.run $(OPTIONS)
 
 ## Compatibility
 
-clients: setup  ## Test all client releases, compare with Apache Kafka, and update docs/reference/clients.md.
+clients: setup  ## Test all client releases and frameworks, compare with Apache Kafka, and update docs/reference/clients.md.
 	$(BIN)/python -m tests.programs.comparisons.rights
 	$(BIN)/python -m tests.programs.comparisons.groups
 	$(BIN)/python -m tests.programs.comparisons.configs
@@ -77,20 +72,14 @@ clients: setup  ## Test all client releases, compare with Apache Kafka, and upda
 	$(BIN)/python -m tests.programs.comparisons.timing
 	$(BIN)/python -m tests.programs.comparisons.tools
 	$(BIN)/python -m tests.programs.clients.run_matrix $(OPTIONS)
+	$(BIN)/python -m tests.programs.clients.run_software
 
 kafka-tests: setup  ## Run Apache Kafka's integration tests against Tidings; OPTIONS=--resume continues a run.
 	tests/support/servers/install_from_debian
 	$(BIN)/python -m tests.programs.kafka_suite.run $(OPTIONS)
 
-software: setup  ## Test Kafka frameworks against Tidings, and update docs/reference/clients.md.
-	$(BIN)/python -m tests.programs.clients.run_software
-
 recipes: setup  ## Run the recipes for Spring, Go, Node.js and CI; OPTIONS=node selects one.
 	$(BIN)/python -m tests.programs.recipes $(OPTIONS)
-
-scans: setup  ## Compare sql, export and consume with kafka-console-consumer on three Kafka brokers under faults.
-	tests/support/servers/install_from_debian
-	$(BIN)/python -m tests.programs.comparisons.scans $(OPTIONS)
 
 migration: setup  ## Copy from Apache Kafka under load and faults, and go back with MirrorMaker.
 	tests/support/servers/install_from_debian
@@ -100,8 +89,9 @@ migration: setup  ## Copy from Apache Kafka under load and faults, and go back w
 	$(BIN)/python -m tests.programs.kafka_copy.gaps
 	$(BIN)/python -m tests.programs.comparisons.migration
 
-cdc: setup  ## Compare what Debezium captures with its PostgreSQL tables, in queries and Iceberg tables.
+queries: setup  ## Compare queries and exports with Kafka's consumer under faults, and with the tables that Debezium captures.
 	tests/support/servers/install_from_debian
+	$(BIN)/python -m tests.programs.comparisons.scans
 	$(BIN)/python -m tests.programs.cdc.run $(OPTIONS)
 
 ## Trouble
@@ -126,15 +116,12 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 
 ## Benchmarks
 
-bench: setup  ## Benchmark the engine, checker, workbench, designs, simulator and broker.
+bench: setup  ## Benchmark the engine, checker, workbench, designs and simulator, and the broker beside its peers.
 	$(BIN)/python benchmarks/engine.py
 	$(BIN)/python benchmarks/checker.py
 	$(BIN)/python benchmarks/workbench.py
 	$(BIN)/python benchmarks/designs.py
 	$(BIN)/python benchmarks/simulator.py
-	$(BIN)/python benchmarks/broker $(OPTIONS)
-
-bench-broker: setup  ## Compare the broker with Apache Kafka, kfake and Tansu; OPTIONS=--quick takes minutes.
 	$(BIN)/python benchmarks/broker $(OPTIONS)
 
 bench-cluster: setup  ## Benchmark clusters on etcd and S3, and on PostgreSQL; OPTIONS=--quick takes minutes.
@@ -148,8 +135,6 @@ regressions: setup  ## Fail if a request takes 3 % more instructions than in REL
 	$(BIN)/python benchmarks/broker --peers Tidings --commits $(RELEASED) --scenarios instructions \
 	  --growth-max 3 $(if $(wildcard /dev/shm),--folder /dev/shm) $(OPTIONS)
 
-growth: setup  ## Measure growth over a million batches; OPTIONS="--batches 10000000" models months of use.
-	$(BIN)/python benchmarks/growth.py --batches 1000000 $(OPTIONS)
-
-scale: setup  ## Compare with Apache Kafka at ten times the usual size; OPTIONS=--quick is shorter.
+scale: setup  ## Compare with Apache Kafka at ten times the usual size, and measure growth; OPTIONS=--quick is shorter.
 	$(BIN)/python benchmarks/scale $(OPTIONS)
+	$(BIN)/python benchmarks/growth.py --batches 1000000

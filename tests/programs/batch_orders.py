@@ -1,4 +1,4 @@
-"""Model-checks producer ordering (guarantee 13) for up to five batches: `make batch-orders`."""
+"""Model-checks producer ordering (guarantee 13) for up to five batches: `make sim`."""
 
 import argparse
 from itertools import product

@@ -1,4 +1,4 @@
-"""Kafka Connect's decimals and embedded schemas. `make cdc` tests them with the real connector."""
+"""Kafka Connect's decimals and embedded schemas. `make queries` uses the real connector."""
 
 import json
 from base64 import b64encode

@@ -1,4 +1,4 @@
-"""`latest` on Debezium's change events. `make cdc` compares it with the real connector."""
+"""`latest` on Debezium's change events. `make queries` compares it with the real connector."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Model-checks R5 and R6 over all event orders. `make batch-orders` explores more faults."""
+"""Model-checks R5 and R6 over all event orders. `make sim` explores more faults."""
 
 import pytest
 

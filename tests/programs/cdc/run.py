@@ -1,6 +1,6 @@
 """Checks change data capture against PostgreSQL, with the real Debezium.
 
-    make cdc OPTIONS="--seed 1 --changes 1000"
+    make queries OPTIONS="--seed 1 --changes 1000"
 
 Debezium captures random inserts, updates, deletes, truncates and alterations in each format. The
 query of docs/guides/sql.md and the view of docs/guides/tables.md must then equal the source table,

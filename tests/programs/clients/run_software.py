@@ -33,7 +33,7 @@ TRANSACTION_TIMEOUT_MS = 30_000
 SECTION = """\
 ## Frameworks and tools
 
-`make software` runs each of these on one task. `make test-all` also kills Kafka Connect and Kafka
+`make clients` runs each of these on one task. `make test-all` also kills Kafka Connect and Kafka
 Streams during exactly-once processing. The [schema registry](schema-registry.md#clients) lists
 its own clients.
 

@@ -52,5 +52,5 @@ def test_page_lists_every_client_release() -> None:
 
 
 def test_page_lists_every_framework():
-    """To update the page, run: make software."""
+    """To update the page, run: make clients."""
     assert section() in (ROOT / "docs" / "reference" / "clients.md").read_text()
