@@ -27,7 +27,7 @@ from tests.support.stores.remote_stores import (
 from tests.support.sweeps import IS_SWEEPING
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Appended, Occupied, Unsettled
-from tidings.stores.etcd import EtcdAddress, EtcdOrderStore
+from tidings.stores.etcd import EtcdAddress, EtcdOrderStore, open_etcd
 from tidings.stores.etcd.channels import CHANNEL_OPTIONS
 from tidings.stores.etcd.client import ROUNDS, EtcdClient
 from tidings.types import Slot
@@ -230,3 +230,14 @@ def test_silently_lost_connection_to_the_only_address_is_replaced(
             assert await append_with_retries(store, 1) in (Appended(), Occupied(b"1"))
 
     run_real(main())
+
+
+def test_store_opens_although_a_round_trip_outlasts_the_first_timeouts() -> None:
+    async def main() -> None:
+        async with Relay(server.address, round_trip_s=1.5).listening() as network:
+            url = f"etcd://{network.address},{network.address},{network.address}"
+            async with open_etcd(url, new_journal()) as store:
+                assert await with_retries(lambda: store.read_cell("cell")) is None
+
+    with start_or_skip(lambda: databases.etcd_cluster(1)) as (server,):
+        run_real(main())

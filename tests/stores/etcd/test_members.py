@@ -90,12 +90,18 @@ def test_timeout_grows_up_to_the_deadline(members: EtcdMembers, clock: ManualClo
     assert timeouts[-1] == TIMEOUT_S
 
 
-def test_timeout_resets_only_after_fast_response(members: EtcdMembers, clock: ManualClock) -> None:
+def test_timeout_resets_only_after_a_period_of_fast_responses(
+    members: EtcdMembers, clock: ManualClock
+) -> None:
     time_out(members, clock, 0)
     sent_at = clock()
     clock.now_s += 1.5 * INITIAL_TIMEOUT_S
     members.note_response(0, sent_at)
     assert members.timeout_s(0) == 2 * INITIAL_TIMEOUT_S
+    clock.now_s += AVOID_S - 0.1
+    members.note_response(0, clock())
+    assert members.timeout_s(0) == 2 * INITIAL_TIMEOUT_S
+    clock.now_s += 0.2
     members.note_response(0, clock())
     assert members.timeout_s(0) == INITIAL_TIMEOUT_S
 

@@ -224,8 +224,13 @@ def _relay_process(module: str, target: Server, argument: str) -> Iterator[Serve
             yield server
 
 
-def delayed(target: Server, round_trip_s: float) -> contextlib.AbstractContextManager[Server]:
-    """Run a relay that delays the responses of a server, as a network does."""
+def delayed(
+    target: Server, round_trip_s: float | Path
+) -> contextlib.AbstractContextManager[Server]:
+    """Run a relay that delays the responses of a server, as a network does.
+
+    With a path, `relay.set_round_trip` sets the delay.
+    """
     return _relay_process(relay.__name__, target, str(round_trip_s))
 
 

@@ -2,6 +2,7 @@
 
     python -m tests.support.servers.relay HOST:PORT TARGET_HOST:TARGET_PORT ROUND_TRIP_SECONDS
 
+In place of the seconds, it also takes the absolute path of a file for `set_round_trip`.
 It needs only the standard library, so that it starts quickly.
 """
 
@@ -10,10 +11,22 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Self
 
 READY = "relaying"
 CHUNK_BYTES = 1024 * 1024
+
+FILE_POLL_S = 0.1
+ORDER_GAP_S = 1e-6
+"""Timers that are due at the same time run in any order."""
+
+
+def set_round_trip(path: Path, round_trip_s: float) -> None:
+    """Change the delay of the relay processes that were started with this file."""
+    draft = path.with_suffix(".new")
+    draft.write_text(str(round_trip_s))
+    draft.replace(path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +51,7 @@ class Relay:
         self.address = ""
         self.connection_count = 0
         self._alter = alter
-        self._round_trip_s = round_trip_s
+        self.round_trip_s = round_trip_s
         self._lost_count = 0
         self._last_bytes = b""
         self._writers: list[asyncio.StreamWriter] = []
@@ -98,14 +111,16 @@ class Relay:
         raise EOFError
 
     async def _carry_responses(self, connection: Connection) -> None:
-        loop = asyncio.get_running_loop()
+        loop, due_s = asyncio.get_running_loop(), 0.0
         while (data := await connection.responses.read(CHUNK_BYTES)) and self._is_live(connection):
-            if self._round_trip_s:
-                loop.call_later(self._round_trip_s, connection.client.write, data)
+            if self.round_trip_s or due_s:
+                # Responses stay in order when the delay shrinks.
+                due_s = max(loop.time() + self.round_trip_s, due_s + ORDER_GAP_S)
+                loop.call_at(due_s, _write_if_open, connection.client, data)
             else:
                 connection.client.write(data)
             await connection.client.drain()
-        await asyncio.sleep(self._round_trip_s)
+        await asyncio.sleep(max(self.round_trip_s, due_s + ORDER_GAP_S - loop.time()))
         raise EOFError
 
     def _is_live(self, connection: Connection) -> bool:
@@ -141,5 +156,21 @@ class Relay:
                     writer.close()
 
 
+def _write_if_open(writer: asyncio.StreamWriter, data: bytes) -> None:
+    if not writer.is_closing():
+        writer.write(data)
+
+
+async def _main(address: str, target: str, delay: str) -> None:
+    relay, path = Relay(target), Path(delay)
+    async with relay.listening(address):
+        print(READY, flush=True)  # noqa: T201
+        while path.is_absolute():
+            relay.round_trip_s = float(path.read_text())
+            await asyncio.sleep(FILE_POLL_S)
+        relay.round_trip_s = float(delay)
+        await asyncio.Event().wait()
+
+
 if __name__ == "__main__":
-    asyncio.run(Relay(sys.argv[2], round_trip_s=float(sys.argv[3])).serve_forever(sys.argv[1]))
+    asyncio.run(_main(*sys.argv[1:]))

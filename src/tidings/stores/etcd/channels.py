@@ -23,7 +23,9 @@ CHANNEL_OPTIONS: Mapping[str, int] = {
     # A response may contain many entries.
     "grpc.max_receive_message_length": -1,
     "grpc.initial_reconnect_backoff_ms": 100,
-    "grpc.min_reconnect_backoff_ms": 1000,
+    # Despite its name, this is the timeout of a connection attempt. That takes up to four round
+    # trips, and continues while calls fail over to other members.
+    "grpc.min_reconnect_backoff_ms": 10_000,
     "grpc.max_reconnect_backoff_ms": 1000,
     # A connection that was silently lost fails within 11 s. etcd allows one ping in 5 s, and only
     # during a call or a watch.

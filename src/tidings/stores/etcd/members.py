@@ -3,7 +3,8 @@
 Calls go to the *current* member as long as it responds. A member that times out is avoided for
 `AVOID_S`, unless all members are avoided. Each time a member times out, its timeout doubles, so
 that a slow or briefly leaderless cluster is not flooded with retries. A response within the initial
-timeout resets the backoff.
+timeout resets the backoff, unless the member was slow within the last `AVOID_S`: its latency may
+vary, and each slow call would be abandoned.
 """
 
 import asyncio
@@ -30,6 +31,8 @@ class _Member:
     # In loop time: when the avoidance ends, and when the last timeout was recorded.
     avoided_until: float = 0.0
     noted_at: float = 0.0
+    # The loop time until which the member counts as slow.
+    slow_until: float = 0.0
 
 
 class EtcdMembers:
@@ -64,7 +67,9 @@ class EtcdMembers:
         """Record a response, or a rejection, for a call that was sent at the given loop time."""
         member = self._members[index]
         member.avoided_until = 0.0
-        if self._now() - sent_at <= self._initial_timeout_s:
+        if self._now() - sent_at > self._initial_timeout_s:
+            member.slow_until = self._now() + AVOID_S
+        elif self._now() >= member.slow_until:
             member.timeouts = 0
 
     def note_timeout(self, index: int, sent_at: float) -> None:
@@ -74,7 +79,7 @@ class EtcdMembers:
             return
         member.timeouts += 1
         member.noted_at = self._now()
-        member.avoided_until = member.noted_at + AVOID_S
+        member.avoided_until = member.slow_until = member.noted_at + AVOID_S
 
     def avoid(self, index: int) -> None:
         """Temporarily avoid a member that responds but cannot serve requests."""

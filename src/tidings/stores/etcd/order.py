@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 
 from tidings.errors import Corrupt, Indeterminate, InvalidRequest, Unavailable
 from tidings.ports import (
+    AccessDenied,
     Anchor,
     AnchoredOrderStore,
     Appended,
@@ -74,6 +75,11 @@ TIMEOUT_S = 5.0
 Each member initially gets the fraction `members.TIMEOUT_SHARE` of this timeout.
 """
 
+OPENING_ATTEMPTS = 4
+"""The first call is repeated on the same client, which keeps its half-open connections and the
+members' longer timeouts. A new client would never get through to a slow cluster.
+"""
+
 
 @asynccontextmanager
 async def open_etcd(
@@ -89,7 +95,13 @@ async def open_etcd(
     client = EtcdClient(address, timeout_s=timeout_s)
     try:
         store = EtcdOrderStore(client, f"{address.prefix}/{journal}", Quota(client, address))
-        await store.prepare()
+        for attempts_left in reversed(range(OPENING_ATTEMPTS)):
+            try:
+                await store.prepare()
+                break
+            except Unavailable as error:
+                if not attempts_left or isinstance(error, AccessDenied):
+                    raise
         yield store
     finally:
         await client.close()

@@ -6,6 +6,7 @@ SQL statement each; `connections` runs statements with deadlines and translates 
 - `servers` finds the primary among the servers that a URL names;
   `address` parses the URL, and `options` its query string.
 - `session` is one connection, and `limits` has the settings that bound its server process.
+- `progress` gives each round trip its own deadline.
 - `schema` defines the tables, their migrations, and the required server settings.
 """
 

@@ -23,15 +23,19 @@ from tidings.stores.postgres.servers import (
 )
 
 ORDER_CONNECTIONS_MAX = 4
-"""The publisher, the follower and maintenance each need one connection."""
+"""The publisher, the follower and maintenance each need one connection.
+
+This many stay open. A broker needs them all as soon as the server slows down, and opening one would
+then take seven round trips.
+"""
 
 BLOB_CONNECTIONS_MAX = 6
 
 ORDER_TIMEOUT_S = 5.0
-"""The timeout of order store calls; a busy server takes half a second."""
+"""The timeout of a round trip to the order store; a busy server takes half a second."""
 
 BLOB_TIMEOUT_S = 15.0
-"""The timeout of blob store calls; blobs can exceed 16 MiB."""
+"""The timeout of a round trip to the blob store; blobs can exceed 16 MiB."""
 
 OPENING_TIMEOUT_S = 60.0
 """The timeout for migrations, including those of another starting broker."""
@@ -57,13 +61,15 @@ async def open_postgres(
     journal: str = "journal",
     *,
     has_blobs: bool = False,
+    is_order_only: bool = False,
     order_timeout_s: float = ORDER_TIMEOUT_S,
     blob_timeout_s: float = BLOB_TIMEOUT_S,
 ) -> AsyncIterator[PostgresStores]:
     """Open both stores of a journal, and create them if needed.
 
     Set `has_blobs` if both stores are used together; an entry whose blobs are lost is then
-    rejected.
+    rejected. Set `is_order_only` if the blob store will not be used. The order store then gets its
+    connections too, so that on a slow server the calls that renew the lease on blobs do not queue.
 
     `url` is a libpq URL with additional options; see `tidings.stores.postgres.address`.
 
@@ -76,8 +82,14 @@ async def open_postgres(
     is_pooled = await _prepare(servers, journal)
     error: BaseException | None = None
     async with asyncio.TaskGroup() as tasks:
+        count_max = ORDER_CONNECTIONS_MAX + (BLOB_CONNECTIONS_MAX if is_order_only else 0)
         order = Connections(
-            servers, rng, tasks, count_max=ORDER_CONNECTIONS_MAX, timeout_s=order_timeout_s
+            servers,
+            rng,
+            tasks,
+            count_max=count_max,
+            timeout_s=order_timeout_s,
+            warm_count=ORDER_CONNECTIONS_MAX,
         )
         blobs = Connections(
             servers, rng, tasks, count_max=BLOB_CONNECTIONS_MAX, timeout_s=blob_timeout_s
@@ -113,15 +125,15 @@ async def _prepare(servers: Servers, journal: str) -> bool:
             await connection.execute(f"BEGIN; {opened.limits} {_OPENING_LOCK_TIMEOUT}")
             await migrate(connection, journal)
             await connection.execute("COMMIT")
-            is_pooled = opened.is_proxied and await _is_pooled(connection, servers)
-            servers.keeps_sessions = opened.is_proxied and not is_pooled
-            return is_pooled
+        is_pooled = opened.is_proxied and await _is_pooled(connection, servers)
     except TimeoutError as error:
         raise Unavailable("PostgreSQL did not respond in time") from error
     except FAILURES as error:
         raise Unavailable(f"PostgreSQL cannot be opened: {error_text(error)}") from error
     finally:
         connection.terminate()
+    servers.keeps_sessions = opened.is_proxied and not is_pooled
+    return is_pooled
 
 
 async def _is_pooled(first: DriverConnection, servers: Servers) -> bool:
@@ -132,14 +144,16 @@ async def _is_pooled(first: DriverConnection, servers: Servers) -> bool:
     """
     second = (await servers.connect(OPENING_TIMEOUT_S)).connection
     try:
-        process = await _process_of(first)
-        for _ in range(POOLER_PROBES):
-            await second.execute("BEGIN")
-            second_process = await second.fetchval(_PROCESS)
-            # Commit before querying on `first`, because the pool may have no other process.
-            await second.execute("COMMIT")
-            if second_process == process or await _process_of(first) != process:
-                return True
+        async with asyncio.timeout(OPENING_TIMEOUT_S) as deadline:
+            process = await _process_of(first)
+            for _ in range(POOLER_PROBES):
+                deadline.reschedule(asyncio.get_running_loop().time() + OPENING_TIMEOUT_S)
+                await second.execute("BEGIN")
+                second_process = await second.fetchval(_PROCESS)
+                # Commit before querying on `first`, because the pool may have no other process.
+                await second.execute("COMMIT")
+                if second_process == process or await _process_of(first) != process:
+                    return True
         return False
     finally:
         second.terminate()

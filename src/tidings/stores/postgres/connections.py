@@ -1,7 +1,11 @@
 """A connection pool for the primary, and the classification of its errors.
 
-A call is sent once. If it times out, or the connection ends first, its outcome is unknown. Idle
-connections are then closed, because another server may have become the primary.
+A call is sent once. If one of its round trips times out, or the connection ends first, its outcome
+is unknown. Idle connections are then closed, because another server may have become the primary.
+
+Connections are opened in the background. A caller takes the first connection that becomes free, and
+one that is opened too late for its caller serves the next. One overdue opening is not counted
+against `count_max`: its server may be dead, and the pool must still be able to find another.
 
 Closing a connection does not end a server process that is waiting. So a call keeps its connection,
 and counts against `count_max`, even after its caller has left. `limits` makes the server respond in
@@ -25,6 +29,7 @@ import asyncpg
 
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.stores.postgres.limits import IDLE_S, OVERDUE_S
+from tidings.stores.postgres.progress import Watchdog
 from tidings.stores.postgres.servers import FAILURES, Servers, error_text
 from tidings.stores.postgres.session import Session
 
@@ -53,6 +58,9 @@ CHECK_INTERVAL_S = 2.0
 CHECK_RETRY_S = 0.25
 """The pause after that question has failed. Writes may be waiting for it after a failover."""
 
+_NO_RESPONSE = "PostgreSQL did not respond in time"
+_NO_CONNECTION = f"{_NO_RESPONSE}: no connection is ready"
+
 SessionCall: TypeAlias = Callable[[Session], Awaitable[T]]
 
 
@@ -67,6 +75,7 @@ class Connections:
         *,
         count_max: int,
         timeout_s: float,
+        warm_count: int = 1,
     ) -> None:
         """Nothing is opened yet.
 
@@ -75,7 +84,8 @@ class Connections:
             rng: Generates the keys of sessions.
             tasks: Runs calls, even after their caller is cancelled; `close` ends them.
             count_max: The maximum number of connections; further calls wait for one.
-            timeout_s: How long a call may take, including the time to get a connection.
+            timeout_s: How long a call waits for a connection, and then for each response.
+            warm_count: How many of the open connections take calls in turn, and so stay open.
         """
         self._servers = servers
         self._rng = rng
@@ -83,13 +93,19 @@ class Connections:
         self._timeout_s = timeout_s
         # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
+        self._count_max = count_max
+        self._warm_count = warm_count
         self._permits = asyncio.Semaphore(count_max)
         # One connection is reserved for reads, which also notice a new primary.
         assert count_max > 1, "an interrupted write keeps its permit until a read has checked it"
         self._write_permits = asyncio.Semaphore(count_max - 1)
-        # The most recently used connection is last, and is taken first, so that spare ones expire.
+        # The most recently used connection is last. Calls take the last few, so the rest expire.
         self._idle: list[Session] = []
         self._expiry: asyncio.TimerHandle | None = None
+        # The tasks that open connections, each with the loop time at which it becomes overdue.
+        self._openings: dict[asyncio.Task[Exception | None], float] = {}
+        # Set, and replaced, when a connection or the room for one may have become available.
+        self._changed = asyncio.Event()
         self._reading: list[Session] = []
         self._writing: list[Session] = []
         # Whether a commit seemed to wait for a replica at the last check of an overdue write.
@@ -124,10 +140,13 @@ class Connections:
         """
         try:
             async with asyncio.timeout(self._timeout_s):
-                return await self._start(await self._acquire(), call, self._reading, 0)
+                outcome = self._start(await self._acquire(), call, self._reading, 0)
         except TimeoutError as error:
-            self._close_idle()
-            raise Unavailable("PostgreSQL did not respond in time") from error
+            raise Unavailable(_NO_CONNECTION) from error
+        try:
+            return await outcome
+        except TimeoutError as error:
+            raise Unavailable(_NO_RESPONSE) from error
         except FAILURES as error:
             raise _failure(error, Unavailable) from error
 
@@ -140,22 +159,22 @@ class Connections:
             Unavailable: The server refused it, or it was never sent.
             Indeterminate: Its outcome is unknown.
         """
-        is_sent = False
         try:
             async with asyncio.timeout(self._timeout_s):
-                session = await self._acquire_for_write()
-                is_sent = True
-                return await self._start(session, call, self._writing, size_bytes)
+                outcome = self._start(
+                    await self._acquire_for_write(), call, self._writing, size_bytes
+                )
         except TimeoutError as error:
-            self._close_idle()
-            if is_sent:
-                raise Indeterminate("PostgreSQL did not respond in time") from error
             if not self._writing:
-                raise Unavailable("connecting to PostgreSQL timed out") from error
+                raise Unavailable(_NO_CONNECTION) from error
             cause = ": is a synchronous replica down?" if self._waits_for_replica else ""
             raise Unavailable(
                 f"PostgreSQL has not acknowledged {len(self._writing)} earlier writes{cause}"
             ) from error
+        try:
+            return await outcome
+        except TimeoutError as error:
+            raise Indeterminate(_NO_RESPONSE) from error
         except FAILURES as error:
             raise _failure(error, Indeterminate) from error
 
@@ -174,15 +193,55 @@ class Connections:
         """Return a connection, with the permit that `_carry_out` releases."""
         await self._permits.acquire()
         try:
-            session = self._take() or await self.connect()
+            return self._take() or await self._wait_for_connection()
         except BaseException:
             self._permits.release()
             raise
-        if self._is_closed:
+
+    async def _wait_for_connection(self) -> Session:
+        """Open a connection if there is room, and return the first one that becomes idle."""
+        opening: asyncio.Task[Exception | None] | None = None
+        while not self._is_closed:
+            if opening is not None and opening.done() and (error := opening.result()):
+                raise error
+            if (opening is None or opening.done()) and self._has_room():
+                opening = self._tasks.create_task(self._open())
+                self._openings[opening] = self._loop.time() + self._timeout_s
+                opening.add_done_callback(self._end_opening)
+            await self._changed.wait()
+            if session := self._take():
+                return session
+        raise Unavailable("the connections to PostgreSQL are closed")
+
+    @property
+    def _open_count(self) -> int:
+        return len(self._idle) + len(self._reading) + len(self._writing)
+
+    def _has_room(self) -> bool:
+        count = self._open_count + len(self._openings)
+        if any(overdue_at <= self._loop.time() for overdue_at in self._openings.values()):
+            count -= 1
+        return count < self._count_max
+
+    async def _open(self) -> Exception | None:
+        """Add a connection to the idle ones, or return the reason why none could be opened."""
+        try:
+            session = await self.connect()
+        except (Unavailable, InvalidRequest) as error:
+            return error
+        if self._open_count < self._count_max:
+            self._keep(session)
+        else:
             session.close()
-            self._permits.release()
-            raise Unavailable("the connections to PostgreSQL are closed")
-        return session
+        return None
+
+    def _end_opening(self, opening: asyncio.Task[Exception | None]) -> None:
+        del self._openings[opening]
+        self._wake_waiters()
+
+    def _wake_waiters(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
 
     async def _acquire_for_write(self) -> Session:
         await self._write_permits.acquire()
@@ -210,15 +269,20 @@ class Connections:
         size_bytes: int,
     ) -> None:
         """Run a call to completion, even if its caller was cancelled."""
+
+        def time_out() -> None:
+            self._close_idle()
+            if not outcome.done():
+                outcome.set_exception(TimeoutError())
+            if busy is self._reading:
+                session.close()
+
         may_be_open = False
-        if busy is self._reading:
-            overdue = self._loop.call_later(self._timeout_s, session.close)
-        else:
-            overdue = self._loop.call_later(
-                min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s),
-                self._watch,
-                session,
-            )
+        session.progress.note()
+        watchdogs = [Watchdog(session.progress, self._timeout_s, time_out)]
+        if busy is self._writing:
+            overdue_s = min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s)
+            watchdogs.append(Watchdog(session.progress, overdue_s, lambda: self._watch(session)))
         try:
             result = await _run(call, session)
         except FAILURES as error:
@@ -236,7 +300,8 @@ class Connections:
             if not outcome.done():
                 outcome.set_result(result)
         finally:
-            overdue.cancel()
+            for watchdog in watchdogs:
+                watchdog.cancel()
             if watch := self._watches.pop(session, None):
                 may_be_open &= not watch.done()
                 watch.cancel()
@@ -251,6 +316,7 @@ class Connections:
         self._permits.release()
         if busy is self._writing:
             self._write_permits.release()
+        self._wake_waiters()
 
     def _watch(self, session: Session) -> asyncio.Task[None]:
         watch = self._watches[session] = self._tasks.create_task(self._wait_for_end(session))
@@ -282,7 +348,7 @@ class Connections:
     def _take(self) -> Session | None:
         """Return an idle connection that is probably alive, or None."""
         while self._idle:
-            session = self._idle.pop()
+            session = self._idle.pop(-min(self._warm_count, len(self._idle)))
             # The expiry timer is late if this process was paused.
             is_recent = self._loop.time() - session.used_at < IDLE_S
             is_trusted = session.doubt_count == self._servers.doubt_count
@@ -330,8 +396,9 @@ class Connections:
         self._close_idle()
         if self._expiry is not None:
             self._expiry.cancel()
-        for watch in self._watches.values():
-            watch.cancel()
+        for task in (*self._watches.values(), *self._openings):
+            task.cancel()
+        self._wake_waiters()
         for session in (*self._reading, *self._writing):
             session.close()
 

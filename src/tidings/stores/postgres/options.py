@@ -20,7 +20,7 @@ TRUST_STORAGE = "trust_storage"
 APPLICATION_NAME = "tidings"
 
 CONNECT_TIMEOUT_S = 60
-"""The timeout for connecting to one server, unless the URL sets one or the call has less time."""
+"""The longest time for the handshake with one server, unless the URL sets another."""
 
 _HARMLESS: Mapping[str, tuple[str, ...]] = {
     "channel_binding": ("disable", "prefer"),

@@ -5,12 +5,17 @@ servers are tried concurrently, so that a hung server causes no delay. Among the
 the one with the newest timeline is chosen, because PostgreSQL begins a new timeline whenever a
 replica is promoted. A server whose timeline is older than one already seen is a replaced primary
 that came back, and writes to it would be lost.
+
+The driver reports no progress during its handshake, which takes up to seven round trips. So a
+handshake that outlasts the timeout continues if the server responds on other connections. The
+oldest handshake with each server always continues, because there may be no other connection.
 """
 
 import asyncio
+import math
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -21,9 +26,13 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import AccessDenied
 from tidings.stores.postgres.address import PostgresAddress
 from tidings.stores.postgres.limits import CURRENT_LIMITS, session_limits, transaction_limits
+from tidings.stores.postgres.progress import Progress, Watchdog
 from tidings.stores.postgres.schema import find_danger
 
 DriverConnection: TypeAlias = "asyncpg.Connection[Any]"
+
+OnResponse: TypeAlias = Callable[[], None]
+"""Called after each round trip."""
 
 FAILURES = (OSError, asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError)
 """The exceptions that asyncpg raises for failed calls.
@@ -51,9 +60,9 @@ SELECT
   {CURRENT_LIMITS}
 """
 
-_HISTORY = """
-SELECT system_identifier, CASE WHEN pg_is_in_recovery() THEN NULL
-  ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END AS timeline
+_ABOUT_WITH_HISTORY = f"""{_ABOUT},
+  system_identifier, CASE WHEN pg_is_in_recovery() THEN NULL
+    ELSE substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) END AS timeline
 FROM pg_control_system()
 """
 """WAL file names begin with the timeline. Some managed services do not allow this query."""
@@ -121,6 +130,10 @@ class Servers:
         self._seen = (0, 0)
         self.doubt_count = 0
         """How often `doubt` was called. Connections that are older may be lost."""
+        self.responded_at = [-math.inf] * len(address.urls)
+        """The loop time of each server's latest response."""
+        # The handshakes that are in progress with each server, the oldest first.
+        self._handshakes: list[list[Progress]] = [[] for _ in address.urls]
 
     def doubt(self) -> None:
         """After an error, make the next connection try all servers."""
@@ -130,18 +143,14 @@ class Servers:
     async def connect(self, timeout_s: float) -> Opened:
         """Connect to the primary. The caller must close the connection.
 
-        `timeout_s` applies to connecting, and also determines the connection's `limits`.
+        `timeout_s` applies to each round trip, and also determines the connection's `limits`.
 
         Raises:
             InvalidRequest: The URL is invalid.
             Misconfigured: The server's settings are unsafe, or do not match the URL.
             Unavailable: No primary can be reached, or it refuses the credentials.
         """
-        try:
-            async with asyncio.timeout(timeout_s):
-                opened = await self._connect(timeout_s)
-        except TimeoutError as error:
-            raise Unavailable("PostgreSQL did not respond in time") from error
+        opened = await self._connect(timeout_s)
         self._current = opened.place
         if opened.timeline:
             self._seen = (opened.system, opened.timeline)
@@ -208,15 +217,49 @@ class Servers:
         """Return the sort key of a server: the known system first, then the newest timeline."""
         return opened.system == self._seen[0], opened.timeline, -opened.place
 
-    async def _open(self, index: int, call_timeout_s: float) -> Opened:
+    async def _open(self, index: int, timeout_s: float) -> Opened:
         """Open a connection to one server, if it accepts writes and its settings are safe.
 
         Raises:
             InvalidRequest, Misconfigured, Unavailable: See `connect`.
         """
+        loop, handshakes = asyncio.get_running_loop(), self._handshakes[index]
+        progress, deadline = Progress(loop), asyncio.timeout(None)
+        watchdog: Watchdog
+
+        def note_response() -> None:
+            progress.note()
+            self.responded_at[index] = progress.noted_at
+
+        def on_stall() -> None:
+            nonlocal watchdog
+            is_responsive = loop.time() - self.responded_at[index] < timeout_s
+            is_worth_waiting = progress in (handshakes if is_responsive else handshakes[:1])
+            if is_worth_waiting and self._current in (None, index):
+                progress.note()
+                watchdog = Watchdog(progress, timeout_s, on_stall)
+            else:
+                deadline.reschedule(loop.time())
+
+        watchdog = Watchdog(progress, timeout_s, on_stall)
+        try:
+            async with deadline:
+                handshakes.append(progress)
+                try:
+                    connection = await self._shake_hands(index)
+                finally:
+                    handshakes.remove(progress)
+                note_response()
+                return await self._adopt(connection, index, timeout_s, note_response)
+        except TimeoutError as error:
+            raise Unavailable("PostgreSQL did not respond in time") from error
+        finally:
+            watchdog.cancel()
+
+    async def _shake_hands(self, index: int) -> DriverConnection:
         host, timeout_s = self.address.hosts[index], self.address.options.connect_timeout_s
         try:
-            connection: DriverConnection = await asyncpg.connect(
+            return await asyncpg.connect(
                 self.address.urls[index],
                 statement_cache_size=0,
                 timeout=timeout_s,
@@ -229,13 +272,18 @@ class Servers:
             ) from error
         except (ValueError, *FAILURES) as error:
             raise _connection_failure(host, error) from error
+
+    async def _adopt(
+        self, connection: DriverConnection, index: int, timeout_s: float, on_response: OnResponse
+    ) -> Opened:
+        """Check and configure a new connection. It is closed if that fails."""
         try:
             self._set_socket_options(connection)
-            return await self._look_at(connection, index, call_timeout_s)
+            return await self._look_at(connection, index, timeout_s, on_response)
         except FAILURES as error:
             connection.terminate()
             raise Unavailable(
-                f"PostgreSQL at {host} does not respond: {error_text(error)}"
+                f"PostgreSQL at {self.address.hosts[index]} does not respond: {error_text(error)}"
             ) from error
         except BaseException:
             connection.terminate()
@@ -248,40 +296,47 @@ class Servers:
             for arguments in self.address.options.socket_options:
                 handle.setsockopt(*arguments)
 
-    async def _look_at(self, connection: DriverConnection, index: int, timeout_s: float) -> Opened:
+    async def _look_at(
+        self, connection: DriverConnection, index: int, timeout_s: float, on_response: OnResponse
+    ) -> Opened:
         host = self.address.hosts[index]
-        (status,) = await in_transaction(connection, _ABOUT)
+        status = await _read_status(connection, on_response)
         if status["is_read_only"]:
             raise Unavailable(
                 f"PostgreSQL at {host} does not accept writes: it is a replica, or read-only"
             )
         if danger := find_danger(status, trusts_storage=self.address.options.trusts_storage):
             raise Misconfigured(danger)
-        system, timeline = await self._history(connection)
+        is_proxied = status["process"] != connection.get_server_pid()
+        limits = settings = ""
+        if is_proxied and not self.keeps_sessions:
+            # A setting for the session would reach the pooler's other clients, and miss this one.
+            limits = transaction_limits(status, timeout_s)
+        else:
+            settings = session_limits(status, timeout_s, self.address.options)
+        await connection.execute(f"COMMIT; {settings}")
+        on_response()
+        system = status.get("system_identifier", 0)
+        timeline = int(status.get("timeline") or "0", 16)
         if system == self._seen[0] and timeline < self._seen[1]:
             raise Unavailable(
                 f"PostgreSQL at {host} was replaced: it is on timeline {timeline}, and a replica"
                 f" that was promoted is on {self._seen[1]}. Stop it, or make it a replica of"
                 " that server"
             )
-        is_proxied = status["process"] != connection.get_server_pid()
-        limits = ""
-        if is_proxied and not self.keeps_sessions:
-            # A setting for the session would reach the pooler's other clients, and miss this one.
-            limits = transaction_limits(status, timeout_s)
-        elif settings := session_limits(status, timeout_s, self.address.options):
-            await connection.execute(settings)
         return Opened(connection, index, is_proxied, limits, system, timeline)
 
-    async def _history(self, connection: DriverConnection) -> tuple[int, int]:
-        """Return the system identifier and the timeline; zeros if the server hides them."""
-        try:
-            (row,) = await in_transaction(connection, _HISTORY)
-        except asyncpg.PostgresError as error:
-            if isinstance(error, asyncpg.PostgresConnectionError):
-                raise
-            return 0, 0
-        return row["system_identifier"], int(row["timeline"] or "0", 16)
+
+async def _read_status(connection: DriverConnection, on_response: OnResponse) -> Mapping[str, Any]:
+    """Return a server's settings, and its history unless it hides that. The caller must commit."""
+    status: Mapping[str, Any]
+    try:
+        (status,) = await _begin_with(connection, _ABOUT_WITH_HISTORY, (), "", on_response)
+    except asyncpg.PostgresError as error:
+        if isinstance(error, asyncpg.PostgresConnectionError):
+            raise
+        (status,) = await _begin_with(connection, _ABOUT, (), "", on_response)
+    return status
 
 
 def _connection_failure(host: str, error: Exception) -> Unavailable | InvalidRequest:
@@ -321,20 +376,43 @@ def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | Inva
 
 
 async def in_transaction(
-    connection: DriverConnection, query: str, *arguments: object, settings: str = ""
+    connection: DriverConnection,
+    query: str,
+    *arguments: object,
+    settings: str = "",
+    on_response: OnResponse = lambda: None,
 ) -> list[Any]:
     """Execute one statement and return its rows. Cancellation closes the connection.
 
     Preparing and executing a statement are two requests. Outside a transaction, a pooler may send
     them to different server processes. `settings` are `SET LOCAL` statements.
     """
-    await connection.execute(f"{_BEGIN}; {settings}")
-    try:
-        rows: list[Any] = await connection.fetch(query, *arguments)
-    except asyncpg.PostgresError:
-        await connection.execute("ROLLBACK")
-        raise
+    rows = await _begin_with(connection, query, arguments, settings, on_response)
     await connection.execute("COMMIT")
+    on_response()
+    return rows
+
+
+async def _begin_with(
+    connection: DriverConnection,
+    query: str,
+    arguments: Sequence[object],
+    settings: str,
+    on_response: OnResponse,
+) -> list[Any]:
+    """Begin a transaction with one statement. Roll it back if the server refuses the statement."""
+    await connection.execute(f"{_BEGIN}; {settings}")
+    on_response()
+    try:
+        statement = await connection.prepare(query, name="")
+        on_response()
+        rows: list[Any] = await statement.fetch(*arguments)
+    except asyncpg.PostgresError:
+        on_response()
+        await connection.execute("ROLLBACK")
+        on_response()
+        raise
+    on_response()
     return rows
 
 

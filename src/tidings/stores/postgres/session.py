@@ -5,11 +5,13 @@ transaction has ended, which is after any wait for a synchronous replica. Every 
 lock, and a pooler does not hide it.
 """
 
+import asyncio
 from contextlib import suppress
 from typing import Any
 
 import asyncpg
 
+from tidings.stores.postgres.progress import Progress
 from tidings.stores.postgres.servers import Opened, Servers, in_transaction
 
 _KEY = "$key"
@@ -54,6 +56,8 @@ class Session:
         """Loop time at which the last call ended."""
         self.doubt_count = servers.doubt_count
         """The value of `Servers.doubt_count` when the last call ended."""
+        self.progress = Progress(asyncio.get_running_loop())
+        """The progress of the current call."""
         self._limits = opened.limits
         self._servers = servers
         self._statements: dict[str, asyncpg.prepared_stmt.PreparedStatement[Any]] = {}
@@ -74,15 +78,28 @@ class Session:
                     name = f"tidings_{self.key:016x}_{len(self._statements)}"
                     statement = await self.connection.prepare(_text(query, arguments), name=name)
                     self._statements[query] = statement
+                    self._note_response()
                 rows = await statement.fetch(*arguments)
             except asyncpg.InvalidSQLStatementNameError:
                 # A pooler sent this call to another server process, which does not know the
                 # statement and did nothing. This will keep happening.
                 self._servers.keeps_statements = False
+                self._note_response()
             else:
+                self._note_response()
                 return rows
-        text = _text(query, arguments)
-        return await in_transaction(self.connection, text, *arguments, settings=self._limits)
+        return await self._in_transaction(_text(query, arguments), arguments, self._limits)
+
+    async def _in_transaction(
+        self, query: str, arguments: tuple[object, ...], settings: str
+    ) -> list[Any]:
+        return await in_transaction(
+            self.connection, query, *arguments, settings=settings, on_response=self._note_response
+        )
+
+    def _note_response(self) -> None:
+        self.progress.note()
+        self._servers.responded_at[self.place] = self.progress.noted_at
 
     async def progress_of(self, key: int) -> tuple[bool, bool]:
         """Return whether another session's write is open, and whether commits need a replica."""
@@ -100,7 +117,7 @@ class Session:
         for query in _ENDINGS:
             if query not in self._servers.denied_queries:
                 with suppress(asyncpg.InsufficientPrivilegeError):
-                    await in_transaction(self.connection, query, key, settings=settings)
+                    await self._in_transaction(query, (key,), settings)
                     return
                 self._servers.denied_queries.add(query)
 
