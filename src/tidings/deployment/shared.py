@@ -34,6 +34,7 @@ ENGINE = Settings(
     gossip_interval_s=0.02,
     gossip_waiting_s=1.0,
     gossip_blob_bytes_max=1024 * KIB,
+    spreads_submissions=True,
     index_entries_max=50_000,
     submission_bytes_max=128 * KIB,
     submission_blob_bytes_max=8 * MIB,
@@ -112,19 +113,21 @@ async def open_shared(
     check_urls(order_url, blobs_url)
     location = ClusterLocation(order=order_url, blobs=blobs_url)
 
-    async def attempt() -> tuple[SharedStorage, AsyncExitStack]:
+    async def open_both() -> tuple[FollowedOrderStore, BlobStore, AsyncExitStack]:
         async with AsyncExitStack() as stack:
-            order, blobs = await open_stores(stack, order_url, blobs_url)
-            if await order.read_cell(CLAIM_CELL) is None and not decode_cell(
-                await order.read_cell(CELL)
-            ):
-                before_creation()
-            storage = await admit(order, blobs, location, SystemRandom(), advertised=advertised)
-            return storage, stack.pop_all()
+            return *await open_stores(stack, order_url, blobs_url), stack.pop_all()
 
-    storage, open_stack = await wait_for_stores(attempt, on_wait)
+    async def attempt() -> SharedStorage:
+        if await order.read_cell(CLAIM_CELL) is None and not decode_cell(
+            await order.read_cell(CELL)
+        ):
+            before_creation()
+        return await admit(order, blobs, location, SystemRandom(), advertised=advertised)
+
+    # The stores stay open between attempts, because a slow connection outlasts its first call.
+    order, blobs, open_stack = await wait_for_stores(open_both, on_wait)
     async with open_stack:
-        yield storage
+        yield await wait_for_stores(attempt, on_wait)
 
 
 async def admit(
@@ -213,7 +216,9 @@ async def open_stores(
         order = await _open_etcd(stack, order_url)
         return order, await _open_blobs(stack, blobs_url)
     is_joint = blobs_url == order_url
-    order, blobs = await _open_postgres(stack, order_url, has_blobs=is_joint)
+    order, blobs = await _open_postgres(
+        stack, order_url, has_blobs=is_joint, is_order_only=_scheme(blobs_url) not in POSTGRES
+    )
     return order, blobs if is_joint else await _open_blobs(stack, blobs_url)
 
 
@@ -236,10 +241,12 @@ async def _open_etcd(stack: AsyncExitStack, url: str) -> FollowedOrderStore:
 
 
 async def _open_postgres(
-    stack: AsyncExitStack, url: str, *, has_blobs: bool = False
+    stack: AsyncExitStack, url: str, *, has_blobs: bool = False, is_order_only: bool = False
 ) -> tuple[FollowedOrderStore, BlobStore]:
     extras.POSTGRES.require("PostgreSQL")
     from tidings.stores.postgres import open_postgres  # noqa: PLC0415 -- an extra
 
-    stores = await stack.enter_async_context(open_postgres(url, Random(), has_blobs=has_blobs))
+    stores = await stack.enter_async_context(
+        open_postgres(url, Random(), has_blobs=has_blobs, is_order_only=is_order_only)
+    )
     return stores.order, stores.blobs

@@ -92,6 +92,10 @@ class Settings:
     """The minimum and maximum time that a node waits for the preferred publisher before publishing
     a submission itself.
     """
+    spreads_submissions: bool = False
+    """Whether a submission that is slow to win a slot is forwarded to all nodes. That costs
+    messages, and keeps a node from starving on a slow order store.
+    """
     ping_interval_s: float = 0.5
     """The interval between pings to a node that failed to publish in time."""
 

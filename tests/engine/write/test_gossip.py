@@ -19,7 +19,7 @@ from tests.support.engine.single_node import (
     running,
 )
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.entry import InBlob, RewritePage, encode_entry
+from tidings.core.entry import InBlob, RewritePage, decode_submission, encode_entry
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.write.gossip import Entries, Forward, Ping, Pong
@@ -400,3 +400,25 @@ async def test_page_rewrite_is_never_forwarded() -> None:
         assert nodes.forwards() == []
         await nodes.forwarder.create_topic("a")
         assert len(nodes.forwards()) == 1
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
+@on_virtual_time
+async def test_submission_that_misses_a_slot_is_spread_or_emptied(is_awaited) -> None:
+    nodes = TwoNodes(Settings(spreads_submissions=True))
+    order, mail = nodes.orders[PUBLISHER], nodes.mail[PUBLISHER]
+    async with running(nodes.publisher), asyncio.TaskGroup() as tasks:
+        order.is_open.clear()
+        creation = tasks.create_task(nodes.publisher.create_topic("b"))
+        await asyncio.sleep(0.1)
+        order.fill(rival := entry_of(CREATE_A))
+        nodes.publisher.journal.learn(Slot(0), [encode_entry(rival)], is_stored=True)
+        if not is_awaited:
+            creation.cancel()
+        await asyncio.sleep(1)
+        forwards = [msgspec.msgpack.decode(data, type=Forward) for _, data in mail.sent]
+        copies = [decode_submission(forward.submission) for forward in forwards]
+        assert [bool(copy.operations) for copy in copies] == [is_awaited] * 2
+        # U4: a peer may publish its copy, so a refusal by the store must not fail the call.
+        order.script = ["refused"]
+        order.is_open.set()

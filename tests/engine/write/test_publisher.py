@@ -1,6 +1,7 @@
 """An acknowledged append is stored exactly once, whatever the store responds."""
 
 import asyncio
+from functools import partial
 from random import Random
 
 import pytest
@@ -23,7 +24,7 @@ from tidings.core.levels import FIRST_LEVEL
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
-from tidings.engine.write.publisher import Publisher
+from tidings.engine.write.publisher import Publisher, emptied
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Trimmed
 from tidings.stores.memory import MemoryOrderStore
@@ -288,6 +289,48 @@ async def test_u5_forwarded_submission_is_dropped_after_a_slow_append() -> None:
         await publish(log, Submission("n1", 1, Slot(9), [append_of(b"x")]))
     assert "append 0" in order.calls
     assert order.entries() == [rival]
+
+
+@pytest.mark.parametrize(
+    ("offered_at_s", "is_spread", "missed_slots", "is_published"),
+    [
+        (29.5, True, 1, True),
+        (28.5, True, 1, False),
+        (29.5, False, 1, False),
+        (29.5, True, 2, False),
+    ],
+    ids=["fresh", "too old", "sent only once", "sent before a pause"],
+)
+@on_virtual_time
+async def test_u5_only_a_fresh_copy_of_a_spread_submission_survives_a_slow_append(
+    offered_at_s: float, is_spread: bool, missed_slots: int, is_published: bool
+) -> None:
+    order, loop = WatchedOrder(), asyncio.get_running_loop()
+    forwarded = Submission("n1", 1, Slot(9), [append_of(b"x")])
+    log = make_log(order, WatchedBlobs(order), settings=Settings(courtesy=0))
+    async with running(log):
+        await log.create_topic("a")
+        anchor = log.journal.anchor
+        if missed_slots == 2:
+            await log.create_topic("b")
+        order.is_open.clear()
+        loop.call_later(30, order.is_open.set)
+        offer = partial(log._parts.publisher.offer, anchor=anchor, is_spread=is_spread)
+        loop.call_later(offered_at_s, offer, forwarded)
+        await log.create_topic("c")
+        await asyncio.sleep(10)
+    assert any(forwarded in entry.submissions for entry in order.entries()) == is_published
+
+
+@on_virtual_time
+async def test_u5_emptied_copy_replaces_a_spread_submission() -> None:
+    order = WatchedOrder()
+    forwarded = Submission("n1", 1, Slot(9), [append_of(b"x")])
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        for copy in (forwarded, emptied(forwarded), forwarded):
+            log._parts.publisher.offer(copy, is_spread=True)
+        await asyncio.sleep(1)
+    assert [entry.submissions for entry in order.entries()] == [[emptied(forwarded)]]
 
 
 @pytest.mark.parametrize(

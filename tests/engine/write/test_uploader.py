@@ -377,3 +377,21 @@ async def test_pending_uploads_are_limited_and_expired_requests_are_not_uploaded
         with pytest.raises(Unavailable, match="too slow"):
             await expiring
         assert len(node.blobs.names()) == 1
+
+
+@on_virtual_time
+async def test_requests_share_uploads_while_the_order_store_is_slow() -> None:
+    append_s = 1.5
+    async with cluster_node() as node, asyncio.TaskGroup() as tasks:
+        append = node.order.inner.append
+
+        async def append_slowly(slot, entry):
+            await asyncio.sleep(append_s)
+            return await append(slot, entry)
+
+        node.order.inner.append = append_slowly
+        latencies = []
+        for _ in range(200):
+            latencies.append(tasks.create_task(node.latency_s(LARGE)))
+            await asyncio.sleep(0.1)
+    assert max(task.result() for task in latencies) < 10 * append_s

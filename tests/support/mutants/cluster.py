@@ -57,10 +57,10 @@ CLUSTER_MUTANTS = [
     Mutant(
         "a forwarded submission is published as the receiver's own",
         GOSSIP,
-        "                    publisher.offer(submission, encoded=encoded, anchor=anchor)\n",
+        "                    publisher.offer(submission, encoded=encoded, anchor=anchor,",
         '                    origin = submission.origin + "+"\n'
-        "                    publisher.offer(submission, encoded=encoded, anchor=anchor)\n"
-        "                    publisher.offer(msgspec.structs.replace(submission, origin=origin))\n",
+        "                    publisher.offer(msgspec.structs.replace(submission, origin=origin))\n"
+        "                    publisher.offer(submission, encoded=encoded, anchor=anchor,",
         CLUSTER,
     ),
     Mutant(

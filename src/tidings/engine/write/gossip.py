@@ -49,6 +49,8 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=0):
     """The submission, encoded as in an entry so that the receiver need not re-encode it."""
     mark: bytes = b""
     """The mark of the sender's anchor, which is in the slot before `next_slot`, if it has one."""
+    is_spread: bool = False
+    """Whether the sender keeps sending the submission to all nodes while it is wanted."""
 
 
 class Entries(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -142,11 +144,17 @@ class Gossip:
     def _is_peer(self, name: str) -> bool:
         return name != self._peers.node_id and name in self._peers.node_ids
 
-    def forward(self, name: str, submission: Submission) -> None:
+    def forward(self, name: str, submission: Submission, *, is_spread: bool = False) -> None:
         """Ask a node to publish a submission."""
         anchor, encoded = self._journal.anchor, msgspec.Raw(_encoder.encode(submission))
-        message = Forward(self._journal.state.next_slot, encoded, anchor.mark if anchor else b"")
+        mark = anchor.mark if anchor else b""
+        message = Forward(self._journal.state.next_slot, encoded, mark, is_spread)
         self._peers.send(name, _encoder.encode(message))
+
+    def spread(self, submission: Submission) -> None:
+        """Ask every other node to publish a submission. The caller must keep repeating this."""
+        for name in filter(self._is_peer, self._peers.node_ids):
+            self.forward(name, submission, is_spread=True)
 
     def ping(self, name: str) -> None:
         """Send a `Ping` to a node."""
@@ -181,11 +189,11 @@ class Gossip:
         try:
             message = _decoder.decode(data)
             match message:
-                case Forward(next_slot, encoded, mark):
+                case Forward(next_slot, encoded, mark, is_spread):
                     submission = decode_submission(encoded)
                     self._note_known(source, next_slot)
                     anchor = Anchor(Slot(next_slot - 1), mark) if mark else None
-                    publisher.offer(submission, encoded=encoded, anchor=anchor)
+                    publisher.offer(submission, encoded=encoded, anchor=anchor, is_spread=is_spread)
                 case Entries(start, has_waiting_readers=True):
                     self._note_known(source, start)
                     self._note_waiting(source)

@@ -5,6 +5,11 @@ times out, this node publishes the submission itself. Both copies may then reach
 lane trusts no response from a peer. It watches the fold: the operations took effect when their
 number appears there, and never will once their last slot has passed without it.
 
+On a slow store every node times out, so all compete for the slots, and one may lose many in a row.
+With `spreads_submissions`, a lane that has missed a slot and keeps waiting therefore forwards its
+submission to all peers, and so does every lane after a slow submission. Whichever node wins a slot
+then publishes it.
+
 With one submission in flight, numbers reach the journal in order, and the fold needs to remember
 only the highest. Requests that arrive meanwhile gather in the next submission. This is the group
 commit: the slower the store or the higher the load, the more each append carries.
@@ -49,11 +54,14 @@ from tidings.engine.settings import Settings
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, node_of
 from tidings.engine.write.preference import Preference
-from tidings.engine.write.publisher import Publisher, emptied
+from tidings.engine.write.publisher import SLOW_APPEND_S, Publisher, emptied
 from tidings.errors import Indeterminate, Unavailable
 from tidings.types import Slot
 
 _DOOMED = Refused(Reason.BLOB_DOOMED)
+
+REPEAT_INTERVAL_S = SLOW_APPEND_S / 2
+"""How often a slow submission is sent to all peers, which drop older copies (U5)."""
 
 IsWanted = Callable[[], bool]
 """Returns whether all callers are still waiting for their results."""
@@ -118,6 +126,10 @@ class Lane:
         # Receives the results as soon as they are known, one event loop iteration before the
         # outcome is set.
         self._hand_over: HandOver | None = None
+        # Begins to forward the in-flight submission to all peers, unless that is forbidden or done.
+        self._spread: Callable[[], None] | None = None
+        # The loop times at which the latest submission began, and at which it was folded.
+        self._begun_s = self.folded_s = 0.0
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
 
@@ -192,11 +204,18 @@ class Lane:
             submission = Submission(
                 self._origin, self._number, self._last_slot, operations, blob_number
             )
-            self._outstanding = submission
+            self._outstanding, self._begun_s = submission, self._loop.time()
             outcome: asyncio.Future[list[Result] | None] = self._loop.create_future()
             self._outcome = outcome
             may_forward = self._gossip.has_peers and not _replaces_records(operations)
             is_awaited = partial(_is_awaited, outcome, is_wanted)
+            self._spread = None
+            if may_forward and self._settings.spreads_submissions:
+                spread = partial(self._spread_while_waiting, submission, outcome, is_awaited)
+                if self._preference.is_slow:
+                    self._loop.call_soon(spread)
+                else:
+                    self._spread = spread
             if not (may_forward and await self._forward(submission, is_awaited)):
                 self._publisher.offer(submission, self._refused, is_awaited)
             results = await outcome
@@ -206,6 +225,16 @@ class Lane:
                 return results
             if not is_wanted():
                 raise Abandoned
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a submission is in flight."""
+        return self._outcome is not None and not self._outcome.done()
+
+    @property
+    def submission_s(self) -> float:
+        """How long the latest submission has taken, or is taking. 0 if it has failed."""
+        return max((self._loop.time() if self.is_waiting else self.folded_s) - self._begun_s, 0.0)
 
     @property
     def _reserves(self) -> bool:
@@ -262,6 +291,20 @@ class Lane:
             self._publisher.offer(late, None, is_wanted)
         return True
 
+    def _spread_while_waiting(
+        self,
+        submission: Submission,
+        outcome: asyncio.Future[list[Result] | None],
+        is_wanted: IsWanted,
+    ) -> None:
+        """Forward a submission to all peers at intervals, emptied once a caller has left (U5)."""
+        if not outcome.done():
+            self._publisher.note_shared(submission)
+            self._gossip.spread(submission if is_wanted() else emptied(submission))
+            self._loop.call_later(
+                REPEAT_INTERVAL_S, self._spread_while_waiting, submission, outcome, is_wanted
+            )
+
     def _refused(self, error: Unavailable) -> None:
         """Fail the pending submission, which is known not to be in the journal."""
         if self._outcome is not None and not self._outcome.done():
@@ -281,7 +324,7 @@ class Lane:
             return False
         return True
 
-    def _observe(self, slot: Slot, _entry: Entry, applied: list[Applied]) -> None:
+    def _observe(self, slot: Slot, entry: Entry, applied: list[Applied]) -> None:
         """Resolve the pending submission if the folded entry contains it or it has expired."""
         outstanding, outcome = self._outstanding, self._outcome
         if outstanding is None or outcome is None or outcome.done():
@@ -290,10 +333,15 @@ class Lane:
             if results is not None and _same(submission, outstanding):
                 if results and self._hand_over is not None and results[0] != _DOOMED:
                     self._hand_over(results)
+                self.folded_s = self._loop.time()
+                self._preference.is_slow = self.folded_s - self._begun_s > SLOW_APPEND_S
                 outcome.set_result(results)
                 return
         if slot >= outstanding.last_slot:
             outcome.set_result(None)
+        elif self._spread is not None and node_of(entry.publisher) != self._node_id:
+            self._loop.call_at(self._begun_s + REPEAT_INTERVAL_S, self._spread)
+            self._spread = None
 
     def _observe_jump(self) -> None:
         """Fail the pending submission as indeterminate if it may be in a skipped slot."""

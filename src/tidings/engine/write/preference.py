@@ -35,6 +35,8 @@ class Preference:
         self._suspected: dict[str, float] = {}
         # Smoothed seconds from forwarding to the outcome.
         self._usual_s = settings.forward_timeout_max_s / PUBLISH_TIMEOUT_FACTOR
+        self.is_slow = False
+        """Whether the node's latest submission was so slow that any publisher is welcome."""
 
     def preferred(self) -> str:
         """Return the preferred publisher, which may be this node."""

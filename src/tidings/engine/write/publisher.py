@@ -22,7 +22,9 @@ learns who has the slot.
     U4  a submission is returned as refused only if no append that contained it can have taken
         effect, on this node or any other;
     U5  after a slow append, nothing is published for callers that have stopped waiting. Their
-        submissions are emptied, which settles them even if another node has a copy;
+        submissions are emptied, which settles them even if another node has a copy. A forwarded
+        submission is dropped, unless its node keeps sending it, has done so within `SLOW_APPEND_S`,
+        and had then folded every slot but the latest;
     U6  if the store can be rolled back, every append names this node's anchor, so it takes effect
         only in the history that this node has folded. A forwarded submission is published only once
         this node has folded its sender's anchor. An append after unread slots is never retried: the
@@ -101,6 +103,8 @@ class _Offer(msgspec.Struct, frozen=True):
     """Returns whether all callers are still waiting; None for a submission forwarded by a peer."""
     anchor: Anchor | None
     """The anchor of the peer that forwarded the submission, if the peer named one."""
+    spread_at: float
+    """The loop time at which this copy arrived, if the peer keeps sending it while it is wanted."""
 
     def with_submission(self, submission: Submission) -> "_Offer":
         """Return a copy of this offer with a different submission."""
@@ -112,6 +116,13 @@ class _Offer(msgspec.Struct, frozen=True):
 def emptied(submission: Submission) -> Submission:
     """Return a submission without operations that settles the same number (U5)."""
     return replace(submission, operations=[], blob_number=0)
+
+
+def _replaces(new: Submission, old: Submission, *, is_spread: bool) -> bool:
+    """Whether a submission replaces the offer of its origin. An emptied one stays empty."""
+    if new.number == old.number:
+        return is_spread and bool(old.operations or not new.operations)
+    return new.number > old.number
 
 
 class Publisher:
@@ -160,6 +171,7 @@ class Publisher:
         *,
         encoded: msgspec.Raw | None = None,
         anchor: Anchor | None = None,
+        is_spread: bool = False,
     ) -> None:
         """Queue a submission for the next entry, unless it is already settled.
 
@@ -171,17 +183,24 @@ class Publisher:
         node does not.
 
         `encoded` is the submission's existing encoding, if there is one. `anchor` is that of the
-        node that forwarded it.
+        node that forwarded it. With `is_spread`, that node keeps sending it while it is wanted.
 
         Raises:
             Corrupt: The submission has values of the wrong type, and is not published.
         """
         waiting = self._offered.get(submission.origin)
-        if waiting is None or waiting.submission.number < submission.number:
+        if waiting is None or _replaces(submission, waiting.submission, is_spread=is_spread):
             encoded = encoded or encode_submission(submission)
-            offer = _Offer(submission, encoded, refuse, is_wanted, anchor)
+            spread_at = self._loop.time() if is_spread else -math.inf
+            offer = _Offer(submission, encoded, refuse, is_wanted, anchor, spread_at)
             self._offered[submission.origin] = offer
             self._wakeup.set()
+
+    def note_shared(self, submission: Submission) -> None:
+        """Record that another node gets a copy, so that the submission cannot be refused (U4)."""
+        offer = self._offered.get(submission.origin)
+        if offer is not None and offer.submission.number == submission.number:
+            self._offered[submission.origin] = replace(offer, refuse=None)
 
     def _observe(self, _slot: Slot, _entry: Entry, _applied: list[Applied]) -> None:
         if self._is_behind_sender:
@@ -191,6 +210,8 @@ class Publisher:
     def _observe_jump(self) -> None:
         # J4: the jump has cancelled the callers whose operations came from the replaced state.
         self._may_have_abandoned = True
+        for origin, offer in self._offered.items():
+            self._offered[origin] = replace(offer, spread_at=-math.inf)
 
     async def run(self) -> None:
         """Publish until cancelled."""
@@ -265,7 +286,7 @@ class Publisher:
         """Return the offers that are still valid at `slot` and fit in a single entry."""
         if self._may_have_abandoned:
             self._may_have_abandoned = False
-            self._drop_abandoned()
+            self._drop_abandoned(slot)
         chosen: list[_Offer] = []
         size_left = self._journal.store.entry_bytes_max - ENVELOPE_BYTES
         for offer in list(self._offered.values()):
@@ -311,11 +332,15 @@ class Publisher:
         entry = Entry(self._incarnation, self._clock.now_ms(), submissions, level, before)
         return entry, encode_entry(entry, encoded)
 
-    def _drop_abandoned(self) -> None:
+    def _drop_abandoned(self, slot: Slot) -> None:
         """Drop or empty the submissions whose callers have stopped waiting (U5)."""
         for origin, offer in list(self._offered.items()):
             if offer.is_wanted is None:
-                del self._offered[origin]
+                # A copy that has waited in a socket during a pause is recent, but not current.
+                is_recent = self._loop.time() - offer.spread_at <= SLOW_APPEND_S
+                is_current = offer.anchor is not None and offer.anchor.slot >= slot - 2
+                if not (is_recent and is_current):
+                    del self._offered[origin]
             elif not offer.is_wanted():
                 self._offered[origin] = offer.with_submission(emptied(offer.submission))
 

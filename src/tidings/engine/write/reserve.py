@@ -31,6 +31,12 @@ RESERVE_SHARE = 0.25
 
 CHECK_INTERVAL_S = 1.0
 
+CHECK_ROUND_TRIPS = 20
+CHECK_INTERVAL_S_MAX = 30.0
+"""Submissions wait for each measurement, so a slow store is measured only once in this many round
+trips, but at least this often.
+"""
+
 CHECK_SHARE = 0.1
 """The fraction of the reserve that may be written before free space is measured again."""
 
@@ -73,6 +79,7 @@ class Reserve:
         # When free space was measured (loop time), and how much was written since.
         self._looked_s = -CHECK_INTERVAL_S
         self._taken_bytes = 0
+        self._interval_s = CHECK_INTERVAL_S
 
     @property
     def is_short(self) -> bool:
@@ -85,7 +92,7 @@ class Reserve:
         In that case, call `look` and then `refusal_of`.
         """
         self._taken_bytes += size_bytes
-        is_soon = self._loop.time() - self._looked_s < CHECK_INTERVAL_S
+        is_soon = self._loop.time() - self._looked_s < self._interval_s
         is_little = self._taken_bytes < CHECK_SHARE * self._reserve_bytes
         return is_soon and is_little and not self._shortage
 
@@ -107,6 +114,8 @@ class Reserve:
         # Also if the store fails, or every submission would wait for its timeout once more.
         self._looked_s, self._taken_bytes = now, 0
         room = await room_of(self._store)
+        slow_s = min(CHECK_ROUND_TRIPS * (self._loop.time() - now), CHECK_INTERVAL_S_MAX)
+        self._interval_s = max(CHECK_INTERVAL_S, slow_s)
         if room is not None:
             self._shortfall = _QUOTA if room.is_quota else _DISK
             self._reserve_bytes = min(RESERVE_BYTES, int(RESERVE_SHARE * room.total_bytes))

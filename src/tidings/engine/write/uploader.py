@@ -44,6 +44,12 @@ LINGER_RETRY_S = 0.025
 DELETIONS_MAX = 1000
 """The number of unused blobs that may wait for their deletion before uploads wait too."""
 
+BACKLOG_S = 2.0
+"""No upload begins if the submissions of the pending ones would outlast its put by this much."""
+
+UPLOADS_MIN = 2
+"""The number of uploads that may be pending however slow the order store is."""
+
 _TOO_LATE = NotStored(
     "the blob store is too slow to store these records before the request times out: try again"
 )
@@ -221,7 +227,16 @@ class Uploader:
             and sum(upload.size_bytes for upload in pending) < settings.uploading_bytes_max
             # Each upload needs its own submission, so the order store must keep up too.
             and not self._queue.is_upload_ready
+            and (len(pending) < UPLOADS_MIN or not self._is_backlog(len(pending)))
         )
+
+    def _is_backlog(self, upload_count: int) -> bool:
+        """Whether the order store is so slow that requests should rather share a later upload."""
+        latest = max(self._lanes, key=lambda lane: lane.folded_s)
+        submission_s = max(
+            lane.submission_s for lane in self._lanes if lane.is_waiting or lane is latest
+        )
+        return upload_count * submission_s > self._writer.link.typical_s + BACKLOG_S
 
     def _stored_spares(self) -> list[Upload]:
         return [upload for upload in self._queue.spare_uploads if upload.blob is not None]
