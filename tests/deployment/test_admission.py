@@ -219,7 +219,7 @@ async def test_broker_that_cannot_write_blobs_starts_and_disturbs_no_other() -> 
         with pytest.raises(Unavailable, match=r"have not confirmed .* access denied"):
             await hosts.start(reached_at(read_only, blobs=ALIAS))
         await asyncio.sleep(100)
-        assert first.presence.node_ids == [1, 2]
+        assert first.presence.node_ids == [1]
         assert (await read_generation(stores.order)).id == generation_id
 
 

@@ -78,6 +78,7 @@ class Admission:
         self._id: str | None = None
         self._confirmed_at = -math.inf
         self._inquiry = Inquiry(self._stores, rng, advertised)
+        self._has_just_joined = False
         self._refusal: WrongBlobStore | None = None
         self._guard = DeletionGuard(self._stores, rng)
         self._is_joint = stores.address == JOINT
@@ -105,7 +106,12 @@ class Admission:
         stores = self._stores
         evidence = await gather_evidence(stores, self._page_format, Proof.PENDING)
         if enforce(evidence) is Verdict.WAIT:
-            await self._confirm()
+            try:
+                await self._confirm()
+            except Unavailable:
+                await self._inquiry.withdraw()
+                raise
+            await self._finish_join()
             return
         if evidence.claim is Claim.NONE:
             await write_claim(stores, stores.user.order)
@@ -113,6 +119,7 @@ class Admission:
             with suppress(TimeoutError, Unavailable):
                 async with asyncio.timeout(timeout_s):
                     await self._confirm()
+                    await self._finish_join()
             if self._id or not self._inquiry.has_seen_running_broker:
                 break
 
@@ -124,24 +131,25 @@ class Admission:
             Corrupt: A store is damaged.
         """
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow())
+            tasks.create_task(self._follow(Responder(self._stores, tasks)))
             if not self._is_joint:
                 tasks.create_task(self._watch_marker())
 
-    async def _follow(self) -> None:
-        loop, responder = asyncio.get_running_loop(), Responder(self._stores)
+    async def _follow(self, responder: Responder) -> None:
+        loop = asyncio.get_running_loop()
         previous, busy_until = None, -math.inf
         while True:
             # The heartbeat and the blob store's own metrics report outages.
             with suppress(Unavailable):
                 async with self._lock:
                     generation = await self._confirm()
+                await self._finish_join()
                 if previous not in (None, generation):
                     busy_until = loop.time() + BUSY_S
                     for observe in self.observers:
                         observe()
                 previous = generation
-                await responder.respond(generation, may_delete=self._guard.may_delete)
+                responder.respond(generation, may_delete=self._guard.may_delete)
             is_busy = loop.time() < busy_until
             await asyncio.sleep(2 * BUSY_POLL_INTERVAL_S if is_busy else POLL_INTERVAL_S)
 
@@ -159,9 +167,14 @@ class Admission:
             return
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S), self._lock:
-                if loop.time() - self._confirmed_at > LEASE_S:
+                # A slow read may have outlived its lease by the time it returns.
+                while loop.time() - self._confirmed_at > LEASE_S:
                     await self._confirm()
         except TimeoutError:
+            if self._confirmed_at > -math.inf:
+                raise Unavailable(
+                    f"the order store does not respond within the lease on blobs, {LEASE_S:g} s"
+                ) from None
             raise Unavailable("the other brokers have not confirmed this blob store yet") from None
         except WrongBlobStore as error:
             raise AccessDenied(str(error)) from error
@@ -179,6 +192,7 @@ class Admission:
                 await self._join()
             except WrongBlobStore as error:
                 self._refusal = error
+                await self._inquiry.withdraw()
         raise self._refusal
 
     async def _join(self) -> None:
@@ -186,7 +200,8 @@ class Admission:
         stores, finding = self._stores, await self._inquiry.run()
         evidence = await gather_evidence(stores, self._page_format, finding.proof, finding.answer)
         enforce(evidence)
-        if finding.proof is Proof.UNSENT:
+        is_silence_explained = finding.proof is Proof.UNANSWERED and finding.is_store_slow
+        if finding.proof is Proof.UNSENT or is_silence_explained:
             raise Unavailable(decide(evidence).message(evidence.details))
         if finding.proof is Proof.UNANSWERED:
             # Once the leases have run out, the inquiry finds nobody, and the contents decide again.
@@ -202,8 +217,15 @@ class Admission:
                 self._id,
             )
             self._guard.begin(generation, is_trusted=finding.is_original or finding.is_vacant)
+            self._has_just_joined = True
+
+    async def _finish_join(self) -> None:
+        """Do the part of a join for which uploads need not wait."""
+        if self._has_just_joined:
+            await self._inquiry.withdraw()
             with suppress(Unavailable):
                 await self._guard.look_at_owner()
+            self._has_just_joined = False
 
     async def _order_addresses(self, finding: Finding) -> tuple[str, ...]:
         """Return the addresses of the order store that are now known to be the cluster's."""

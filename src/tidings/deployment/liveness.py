@@ -11,6 +11,7 @@ Observers may disagree for a few seconds. That is harmless: any broker serves an
 group documents are fenced by their versions.
 """
 
+import math
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple
@@ -50,6 +51,7 @@ class _Sighting(NamedTuple):
     beat: int
     since: Moment
     has_moved: bool
+    changed_at: float
 
 
 class Liveness:
@@ -90,7 +92,7 @@ class Liveness:
             if previous is None or previous[:2] != (broker.incarnation, broker.beat):
                 is_same = previous is not None and previous.incarnation == broker.incarnation
                 has_moved = is_fresh or (is_same and self.has_moved(broker.node_id))
-                previous = _Sighting(broker.incarnation, broker.beat, self.now, has_moved)
+                previous = _Sighting(broker.incarnation, broker.beat, self.now, has_moved, now_s)
             seen[broker.node_id] = previous
         self._seen = seen
         for node_id, (incarnation, last_beat) in list(self._ended.items()):
@@ -108,6 +110,13 @@ class Liveness:
         since = sighting.since._replace(readable_s=self.now.readable_s)
         self._seen[node_id] = sighting._replace(since=since)
 
+    def note_heard(self, node_id: int, now_s: float) -> None:
+        """Record a heartbeat that a registered broker has sent directly, between two reads."""
+        # The next read adds this time to the clocks, but it is no silence.
+        passed_s = min(now_s - self.noted_at, self._gap_s_max)
+        since = Moment(self.now.readable_s + passed_s, self.now.writable_s + passed_s)
+        self._seen[node_id] = self._seen[node_id]._replace(since=since)
+
     def note_ended(self, node_id: int) -> None:
         """Record that a broker's process has exited, so that its last heartbeats do not count."""
         if node_id in self._seen:
@@ -116,6 +125,14 @@ class Liveness:
     def has_moved(self, node_id: int) -> bool:
         """Whether a broker's registration is known to be written by a process on this store."""
         return node_id in self._seen and self._seen[node_id].has_moved
+
+    def has_ended(self, node_id: int) -> bool:
+        """Whether a broker's process is known to have exited."""
+        return node_id in self._ended
+
+    def changed_at(self, node_id: int) -> float:
+        """Return the loop time of the read that showed a broker's latest stored heartbeat."""
+        return self._seen[node_id].changed_at if node_id in self._seen else -math.inf
 
     def judge(self, node_id: int, timeout_s: float, *, needs_writes: bool = False) -> Life:
         """Judge a broker by its heartbeats. One that is not registered is dead.

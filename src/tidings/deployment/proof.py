@@ -5,17 +5,22 @@ copy has the same. So the requester writes a blob with a random name, and announ
 store. A broker looks for that blob, writes a second one, and responds in the order store. The
 requester then looks for the second blob. Both directions are needed, since one bucket may be
 replicated into another.
+
+Each request to the blob store has its own deadline. The members' silence counts against them only
+while the requester's own requests are quick: a slow store explains silence just as well.
 """
 
 import asyncio
+from collections.abc import Awaitable
 from contextlib import suppress
 from random import Random
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import msgspec
 
 from tidings.deployment.decision import Address, Proof
 from tidings.deployment.generation import (
+    REQUESTS_MAX,
     Generation,
     ProofRequest,
     Response,
@@ -30,6 +35,8 @@ from tidings.deployment.registrations import decode_brokers
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore
 
+T = TypeVar("T")
+
 POLL_INTERVAL_S = 1.0
 """How often a broker looks for requests and for a new generation."""
 
@@ -43,13 +50,18 @@ SILENCE_S = LEASE_S + 1
 """A generation counts as ended once no registration of a member has moved for this long."""
 
 RESPONSE_TIMEOUT_S = 10.0
-"""How long either side tries to write its blob."""
+"""How long either side tries one request to the blob store."""
 
 UNANSWERED_S = 2 * RESPONSE_TIMEOUT_S
 """How long a requester waits for running members. One hanging request must not get them fenced."""
 
-CLEANUP_TIMEOUT_S = 1.0
-"""How long the removal of a request and its blobs may take."""
+SLOW_S = RESPONSE_TIMEOUT_S / 4
+"""A blob store is slow if a request takes this long. Members of version 0.3.0 have only one
+`RESPONSE_TIMEOUT_S` for their two requests, and for their write to the order store.
+"""
+
+TIMING_INTERVAL_S = 5.0
+"""How often a waiting requester times the blob store."""
 
 REQUEST_LIFETIME_S = 60.0
 """Brokers remove a request that has been in the cell for this long. Its sender has died."""
@@ -73,6 +85,8 @@ class Finding(NamedTuple):
     """Whether the member that gave the proof deletes blobs, so that this is not a clone."""
     is_vacant: bool = False
     """Whether no broker is registered, as after a graceful shutdown."""
+    is_store_slow: bool = False
+    """Whether the blob store was slow or failed, so that healthy members may not have responded."""
 
     async def enter(
         self, stores: StorePair, rng: Random, order: tuple[str, ...]
@@ -121,10 +135,16 @@ class Inquiry:
         self._request: ProofRequest | None = None
         self._failures = 0
         self._error = ""
+        # The duration of the slowest request to the blob store in this attempt.
+        self._slowest_s = 0.0
+        self._timing_due_s = 0.0
         self.has_seen_running_broker = False
 
     async def run(self) -> Finding:
-        """Wait for a proof, or until none can be expected. Another call continues the inquiry."""
+        """Wait for a proof, or until none can be expected. Call `withdraw` afterwards.
+
+        Until then, another call continues with the same request and its response.
+        """
         generation = await read_generation(self._stores.order)
         address = await read_address(self._stores)
         if address is Address.JOINT:
@@ -132,8 +152,7 @@ class Inquiry:
         ignored = None if address is Address.NEW else self._advertised
         while (finding := await self._poll(ignored)) is None:  # noqa: ASYNC110 -- no notifications
             await asyncio.sleep(BUSY_POLL_INTERVAL_S)
-        await self._withdraw()
-        self._since_s, self._failures = self._liveness.now.readable_s, 0
+        self._since_s, self._failures, self._slowest_s = self._liveness.now.readable_s, 0, 0.0
         return finding
 
     async def _poll(self, ignored: tuple[str, int] | None) -> Finding | None:
@@ -159,10 +178,12 @@ class Inquiry:
             for broker, life in lives.items()
         )
         if self._expects_member or any(broker.proves_stores for broker in lives):
-            timeout_s = RESPONSE_TIMEOUT_S if self._error else UNANSWERED_S
+            timeout_s = RESPONSE_TIMEOUT_S if self._error else UNANSWERED_S + 2 * self._slowest_s
             if liveness.now.readable_s - self._since_s < (timeout_s if has_member else SILENCE_S):
                 if self._request is None:
                     await self._send()
+                elif liveness.now.readable_s >= self._timing_due_s and self._slowest_s < SLOW_S:
+                    await self._time_store(self._request)
                 return None
         elif not running and Life.UNKNOWN in lives.values():
             return None
@@ -173,28 +194,57 @@ class Inquiry:
             claimed = await read_claim(order)
             if claimed is not None and not claimed.has_path_of(self._stores.user):
                 proof = Proof.OLDER_ELSEWHERE
-        answer = self._error or "they do not respond. Can they reach it?"
-        return Finding(generation, proof, answer, bool(running), is_vacant=not registered)
+        is_slow = self._slowest_s >= SLOW_S
+        question = "Is it too slow for them?" if is_slow else "Can they reach it?"
+        answer = self._error or f"they do not respond. {question}"
+        return Finding(
+            generation,
+            proof,
+            answer,
+            bool(running),
+            is_vacant=not registered,
+            is_store_slow=is_slow,
+        )
 
     async def _send(self) -> None:
         """Store a request. If that fails, the inquiry can still find that no broker is running."""
         request = ProofRequest(f"{self._rng.getrandbits(128):032x}")
+        self._timing_due_s = self._liveness.now.readable_s + TIMING_INTERVAL_S
         try:
-            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                await self._stores.blobs.put(request.blobs[0], _CONTENT)
-                self._request = request
-                await update_generation(self._stores.order, lambda old: old.with_request(request))
-        except (TimeoutError, Unavailable) as error:
-            self._error = str(error) or "a write timed out"
+            await self._timed(self._stores.blobs.put(request.blobs[0], _CONTENT))
+            self._request = request
+            await update_generation(self._stores.order, lambda old: old.with_request(request))
+        except Unavailable as error:
+            self._error = str(error)
             await asyncio.sleep(POLL_INTERVAL_S)
         else:
             self._error = ""
+
+    async def _time_store(self, request: ProofRequest) -> None:
+        """Make the two requests that a member needs for its response."""
+        self._timing_due_s = self._liveness.now.readable_s + TIMING_INTERVAL_S
+        with suppress(Unavailable):
+            await self._timed(_exists(self._stores.blobs, request.blobs[0]))
+            if self._slowest_s < SLOW_S:
+                await self._timed(self._stores.blobs.put(request.blobs[0], _CONTENT))
+
+    async def _timed(self, request: Awaitable[object]) -> None:
+        """Make a request to the blob store, and record its duration. A failure counts as slow."""
+        loop = asyncio.get_running_loop()
+        begun_at = loop.time()
+        try:
+            await _within_timeout(request)
+        except Unavailable:
+            self._slowest_s = RESPONSE_TIMEOUT_S
+            raise
+        self._slowest_s = max(self._slowest_s, loop.time() - begun_at)
 
     async def _check_response(self, generation: Generation) -> Finding | None:
         """Return the result of the proof, if any. Withdraw a request that failed or was lost."""
         request = None if self._request is None else generation.request(self._request.nonce)
         response = None if request is None else request.response
         if request is not None and response is None:
+            self._error = ""
             return None
         if request is not None and response is not None and response.generation == generation.id:
             if response.is_found and await _exists(self._stores.blobs, request.blobs[1]):
@@ -205,13 +255,24 @@ class Inquiry:
                 self._since_s = self._liveness.now.readable_s
             if self._failures >= FAILED_PROOFS_MAX:
                 return Finding(generation, Proof.FAILED, _difference(self._stores, response))
-        await self._withdraw()
+        await self.withdraw()
         return None
 
-    async def _withdraw(self) -> None:
-        request, self._request = self._request, None
-        if request is not None:
+    async def withdraw(self) -> None:
+        """Remove the request, if there is one, so that the next proof begins with a new one."""
+        if (request := self._request) is not None:
             await _remove(self._stores, request)
+            if self._request is request:
+                self._request = None
+
+
+async def _within_timeout(request: Awaitable[T]) -> T:
+    """Wait for one request to the blob store."""
+    try:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            return await request
+    except TimeoutError:
+        raise Unavailable("a request to the blob store timed out") from None
 
 
 async def _exists(blobs: BlobStore, name: str) -> bool:
@@ -231,33 +292,47 @@ def _difference(stores: StorePair, response: Response) -> str:
 
 async def _remove(stores: StorePair, request: ProofRequest) -> None:
     """Remove a request and its blobs, unless a store fails. They are tiny and harmless."""
-    with suppress(TimeoutError, Unavailable):
-        async with asyncio.timeout(CLEANUP_TIMEOUT_S):
-            await update_generation(stores.order, lambda old: old.without_request(request.nonce))
+
+    async def delete(name: str) -> None:
+        with suppress(Unavailable):
+            await _within_timeout(stores.blobs.delete(name))
+
+    with suppress(Unavailable):
+        await update_generation(stores.order, lambda old: old.without_request(request.nonce))
+        async with asyncio.TaskGroup() as tasks:
             for name in request.blobs:
-                await stores.blobs.delete(name)
+                tasks.create_task(delete(name))
 
 
 class Responder:
     """A broker's side of the proofs."""
 
-    def __init__(self, stores: StorePair) -> None:
+    def __init__(self, stores: StorePair, tasks: asyncio.TaskGroup) -> None:
+        """Each request is handled in one of `tasks`, so that a slow one delays no other."""
         self._stores = stores
-        # When each request was first seen, by nonce.
+        self._tasks = tasks
+        # When each request was first seen, and the latest task for it, by nonce.
         self._seen_at: dict[str, float] = {}
+        self._handlers: dict[str, asyncio.Task[None]] = {}
 
-    async def respond(self, generation: Generation, *, may_delete: bool) -> None:
+    def respond(self, generation: Generation, *, may_delete: bool) -> None:
         """Respond to the open requests of this broker's generation, and remove expired ones."""
         now = asyncio.get_running_loop().time()
         nonces = [request.nonce for request in generation.requests]
         self._seen_at = {nonce: self._seen_at.get(nonce, now) for nonce in nonces}
-        async with asyncio.TaskGroup() as tasks:
-            for request in generation.requests:
-                if now - self._seen_at[request.nonce] >= REQUEST_LIFETIME_S:
-                    tasks.create_task(_remove(self._stores, request))
-                elif request.response is None:
-                    response = Response(generation.id, self._stores.address, may_delete)
-                    tasks.create_task(self._respond(request, response))
+        self._handlers = {nonce: task for nonce, task in self._handlers.items() if not task.done()}
+        for request in generation.requests:
+            if request.nonce in self._handlers or len(self._handlers) >= REQUESTS_MAX:
+                continue
+            if now - self._seen_at[request.nonce] >= REQUEST_LIFETIME_S:
+                work = _remove(self._stores, request)
+            elif request.response is None:
+                work = self._respond(
+                    request, Response(generation.id, self._stores.address, may_delete)
+                )
+            else:
+                continue
+            self._handlers[request.nonce] = self._tasks.create_task(work)
 
     async def _respond(self, request: ProofRequest, response: Response) -> None:
         def add_response(old: Generation) -> Generation:
@@ -266,12 +341,11 @@ class Responder:
 
         order, blobs = self._stores.order, self._stores.blobs
         # After a failure, the request is still open at the next poll.
-        with suppress(TimeoutError, Unavailable):
-            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                if await _exists(blobs, request.blobs[0]):
-                    await blobs.put(request.blobs[1], _CONTENT)
-                    response = msgspec.structs.replace(response, is_found=True)
-                generation = await update_generation(order, add_response, if_id=response.generation)
-                if response.is_found and generation.request(request.nonce) is None:
-                    # Another broker was faster, and the requester has cleaned up already.
-                    await blobs.delete(request.blobs[1])
+        with suppress(Unavailable):
+            if await _within_timeout(_exists(blobs, request.blobs[0])):
+                await _within_timeout(blobs.put(request.blobs[1], _CONTENT))
+                response = msgspec.structs.replace(response, is_found=True)
+            generation = await update_generation(order, add_response, if_id=response.generation)
+            if response.is_found and generation.request(request.nonce) is None:
+                # Another broker was faster, and the requester has cleaned up already.
+                await _within_timeout(blobs.delete(request.blobs[1]))

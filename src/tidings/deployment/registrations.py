@@ -44,7 +44,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     rack: str | None
     beat: int
     is_serving: bool = False
-    """Whether the broker has read the journal. Until then, it only reserves its node id."""
+    """Whether the broker leads partitions and coordinates groups."""
     metrics_port: int | None = None
     """The metrics port on the advertised host; None if metrics are disabled."""
     listeners: tuple[Listener, ...] = ()
@@ -55,6 +55,8 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     """The name of the listener at `host` and `port`; empty for the unnamed listener."""
     generation: str | None = None
     """The generation that the broker last joined, or an empty string. Older versions omit it."""
+    has_peer_heartbeats: bool = False
+    """Whether the broker accepts heartbeats over its peer connections."""
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
@@ -69,6 +71,11 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     def is_unregistered(self) -> bool:
         """Whether this is the placeholder of an unregistered broker."""
         return self.incarnation == _NOBODY
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the broker has read the journal. Until then, it only reserves its node id."""
+        return self.is_serving or self.beat > 0
 
     @property
     def address(self) -> tuple[str, int]:
@@ -128,7 +135,9 @@ def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None)
 
 
 async def update_brokers(
-    order: OrderStore, change: Callable[[Sequence[Registration]], Sequence[Registration]]
+    order: OrderStore,
+    change: Callable[[Sequence[Registration]], Sequence[Registration]],
+    on_conflict: Callable[[], None] = lambda: None,
 ) -> list[Registration]:
     """Change the registrations as `update_cell` does, and return them."""
 
@@ -137,7 +146,7 @@ async def update_brokers(
         new = change(old)
         return None if new == old else encode_brokers(new, cell)
 
-    return decode_brokers(await update_cell(order, CELL, change_cell))
+    return decode_brokers(await update_cell(order, CELL, change_cell, on_conflict))
 
 
 def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:

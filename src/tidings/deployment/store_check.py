@@ -3,6 +3,8 @@
 Checks raise `WrongBlobStore` for a refusal, and `Corrupt` or `Unavailable` if a store fails.
 """
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from random import Random
 
 from tidings.core.pages import IN_SEGMENTS, PageFormat
@@ -10,7 +12,7 @@ from tidings.deployment import ownership
 from tidings.deployment.contents import holds_blobs, inspect_contents
 from tidings.deployment.decision import Address, Blobs, Claim, Evidence, Proof
 from tidings.deployment.ownership import StorePair, WrongBlobStore, enforce, read_address
-from tidings.deployment.proof import Inquiry
+from tidings.deployment.proof import Finding, Inquiry
 from tidings.deployment.retrying_stores import retrying
 from tidings.errors import Corrupt, Unavailable
 
@@ -19,9 +21,9 @@ async def check_source(stores: StorePair, rng: Random) -> None:
     """Check the stores that `tidings copy` reads. They may be read-only."""
     stores = retrying(stores, rng)
     await ownership.read_ownership(stores.order, stores.blobs, stores.user)
-    finding = await Inquiry(stores, rng).run()
-    proof = Proof.NOBODY if finding.proof is Proof.UNSENT else finding.proof
-    evidence = await ownership.gather_evidence(stores, IN_SEGMENTS, proof, finding.answer)
+    async with _inquiry(stores, rng) as finding:
+        proof = Proof.NOBODY if finding.proof is Proof.UNSENT else finding.proof
+        evidence = await ownership.gather_evidence(stores, IN_SEGMENTS, proof, finding.answer)
     enforce(evidence, may_wait=False)
 
 
@@ -38,7 +40,13 @@ async def adopt(
     if not stores.address:
         await ownership.adopt_store(stores)
         return
-    finding = await Inquiry(stores, rng).run()
+    async with _inquiry(stores, rng) as finding:
+        await _adopt_shared(stores, rng, page_format, finding, has_owner=has_owner)
+
+
+async def _adopt_shared(
+    stores: StorePair, rng: Random, page_format: PageFormat, finding: Finding, *, has_owner: bool
+) -> None:
     # Older brokers may have moved here. A mistyped path has no owner.
     proof = Proof.NOBODY if finding.proof is Proof.OLDER_ELSEWHERE and has_owner else finding.proof
     details = {"address": stores.address, "claimed": "another path", "answer": finding.answer}
@@ -54,6 +62,17 @@ async def adopt(
         finding = finding._replace(proof=Proof.PASSED)
     if await finding.enter(stores, rng, stores.user.order) is None:
         raise Unavailable("a broker has just started. Run the command again")
+
+
+@asynccontextmanager
+async def _inquiry(stores: StorePair, rng: Random) -> AsyncIterator[Finding]:
+    """Yield the finding while it is fresh, and clean up afterwards."""
+    inquiry = Inquiry(stores, rng)
+    finding = await inquiry.run()
+    try:
+        yield finding
+    finally:
+        await inquiry.withdraw()
 
 
 async def check_adoptable(

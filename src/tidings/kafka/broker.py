@@ -246,6 +246,12 @@ class Broker:
             self._passwords = Passwords(self.users, self.rng)
         return self._passwords
 
+    @property
+    def controller_id(self) -> int:
+        """The broker to which clients send admin requests: this one, as long as it is listed."""
+        node_ids = self.brokers.node_ids
+        return self.settings.node_id if self.settings.node_id in node_ids else node_ids[0]
+
     def next_fetch_turn(self) -> int:
         """Return the next Fetch sequence number and increment the counter."""
         turn = self.fetch_turn

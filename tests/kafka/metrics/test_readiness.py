@@ -16,7 +16,7 @@ from tidings.testing.loop import run
 from tidings.types import Slot
 
 
-def test_broker_is_ready_after_journal_recovery() -> None:
+def test_broker_is_ready_after_journal_recovery_and_admission() -> None:
     async def main() -> list[PlainResponse]:
         memory = new_memory("cluster")
         clock = SystemClock()
@@ -27,12 +27,13 @@ def test_broker_is_ready_after_journal_recovery() -> None:
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(log.run())
             await log.barrier()
+            unconfirmed = await readiness(broker, may_upload=False)
             after = await readiness(broker)
             node.cancel()
-        return [before, after]
+        return [before, unconfirmed, after]
 
-    before, after = run(main())
-    assert (before.status, after.status) == (503, 200)
+    before, unconfirmed, after = run(main())
+    assert (before.status, unconfirmed.status, after.status) == (503, 503, 200)
     assert b"journal" in before.body
 
 

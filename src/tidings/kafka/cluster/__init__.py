@@ -4,7 +4,7 @@
 the broker registered and tracks which other brokers are alive. `agreed_level` determines the
 format level during an upgrade. `membership` is the interface that `serve` uses.
 
-- `peers` connects the brokers over TCP.
+- `peers` connects the brokers over TCP, and `peer_heartbeats` keeps them listed on a slow store.
 - `preferences` chooses a broker for each partition and group.
 - `metrics` reports a broker's view of the others.
 - `cost` and `prices` estimate what a cluster costs.

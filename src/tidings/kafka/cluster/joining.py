@@ -19,6 +19,7 @@ from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
+from tidings.kafka.cluster import peer_heartbeats
 from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.node_ids import register
 from tidings.kafka.cluster.peers import (
@@ -100,6 +101,7 @@ async def join(
         newest_level=settings.hold_format_level or NEWEST_LEVEL,
         listener=name,
         generation=storage.admission.generation_id,
+        has_peer_heartbeats=True,
     )
     own = await wait_for_stores(
         partial(register, storage.order, own, node_id=location.node_id, settings=presence_settings),
@@ -121,6 +123,7 @@ async def join(
         settings=presence_settings,
         is_linked=lambda node_id: _name(node_id) in peers.connected(),
         generation_id=lambda: storage.admission.generation_id,
+        send=lambda node_id, message: peers.send(_name(node_id), message),
     )
     await wait_for_stores(presence.discover, on_wait)
     return BrokerMembership(
@@ -204,6 +207,11 @@ class BrokerMembership:
         peers.end_observers.append(lambda name: presence.note_ended(_node_id(name)))
         self._update_peers()
 
+    @property
+    def may_upload(self) -> bool:
+        """See `ClusterMembership`."""
+        return bool(self._admission.generation_id)
+
     def known_level(self) -> int:
         """See `ClusterMembership`."""
         return self.known.agreed_level.level
@@ -214,7 +222,7 @@ class BrokerMembership:
         self.known.observers.append(partial(self._update_zone, log))
         self._update_zone(log)
         return (
-            self.peers.run(self._gossip, log.handle_message),
+            self.peers.run(self._gossip, partial(self._receive, log)),
             self._order.follow(partial(hear, log.journal)),
             self._admission.run(),
             self._serve(log),
@@ -247,11 +255,17 @@ class BrokerMembership:
             if self.known.may_count_as_dead:
                 broker.deadlines.recall()
 
+    def _receive(self, log: Log, source: str, message: bytes) -> None:
+        if message.startswith(peer_heartbeats.PREFIX):
+            self.known.peer_heartbeats.handle(message)
+        else:
+            log.handle_message(source, message)
+
     async def _is_peer(self, name: str, incarnation: str) -> bool:
         return name[1:].isdecimal() and await self.known.is_peer(_node_id(name), incarnation)
 
     def _update_zone(self, log: Log) -> None:
-        racks = {_name(broker.node_id): broker.rack for broker in self.known.registrations}
+        racks = {_name(broker.node_id): broker.rack for broker in self.known.peers}
         self.peers.distant = {name for name, rack in racks.items() if rack != self.known.own.rack}
         log.set_zone([name for name in racks if name not in self.peers.distant])
 
@@ -259,7 +273,7 @@ class BrokerMembership:
         self.peers.tell(
             {
                 _name(broker.node_id): PeerAddress(broker.gossip_host, broker.gossip_port)
-                for broker in self.known.registrations
+                for broker in self.known.peers
             }
         )
 

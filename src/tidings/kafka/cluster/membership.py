@@ -36,6 +36,10 @@ class ClusterMembership(Protocol):
     def known(self) -> "Presence | None":
         """The brokers of the cluster; None for a single broker."""
 
+    @property
+    def may_upload(self) -> bool:
+        """Whether the broker has been admitted to the cluster's blob store since its start."""
+
     def known_level(self) -> int:
         """Return the highest format level that every broker of the cluster supports."""
 
@@ -61,6 +65,7 @@ class StandaloneMembership:
 
     engine = ENGINE
     known = None
+    may_upload = True
 
     def __init__(self, settings: BrokerSettings) -> None:
         self.settings = settings

@@ -4,6 +4,12 @@ A broker considers another one dead if it sees no heartbeat (*beat*) for a sessi
 does not count while the order store is unreachable or this process is suspended. While the store
 rejects writes, as a full etcd does, no broker can write a heartbeat, so brokers that are connected
 to each other stay listed.
+
+On a slow store, heartbeats keep losing the race for their cell. Brokers then also send them
+directly (`peer_heartbeats`), and take turns at the cell, the one with the oldest heartbeat first.
+
+A starting broker that may not upload yet is on *standby* while another broker can: it sends
+heartbeats and is a peer, but it does not serve any partition or group.
 """
 
 import asyncio
@@ -25,8 +31,9 @@ from tidings.deployment.registrations import (
 from tidings.engine.log import Log
 from tidings.errors import Fenced, Unavailable
 from tidings.kafka.cluster.agreed_level import AgreedLevel
+from tidings.kafka.cluster.peer_heartbeats import PeerHeartbeats
 from tidings.kafka.cluster.preferences import Preferences
-from tidings.kafka.cluster.settings import DISCOVERY_BEATS, PresenceSettings
+from tidings.kafka.cluster.settings import DISCOVERY_BEATS, TURN_ROUND_TRIPS, PresenceSettings
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener
 from tidings.ports import OrderStore
 from tidings.types import TopicPartition
@@ -45,11 +52,13 @@ class Presence:
         settings: PresenceSettings,
         is_linked: Callable[[int], bool],
         generation_id: Callable[[], str] = str,
+        send: Callable[[int, bytes], None] = lambda _node_id, _message: None,
     ) -> None:
         """Start with no known peers.
 
         `is_linked` returns whether the broker with a given node id is connected to this broker.
         `generation_id` returns the value of `Registration.generation` for a heartbeat.
+        `send` sends a message to the `peer_heartbeats` of another broker.
         """
         self._order = order
         self.own = own
@@ -61,10 +70,14 @@ class Presence:
         self._registered: Sequence[Registration] = ()
         self._hurry_until = -math.inf
         self._hurried = asyncio.Event()
-        # Whether the store has accepted this broker's newest beat.
+        # Whether the store accepts writes, as far as this broker's newest beat has shown.
         self._can_beat = True
-        # Live brokers by node id, this one included.
+        # The duration of the latest read of the cell.
+        self._round_trip_s = 0.0
+        # The live brokers by node id, and those of them that serve.
+        self._running: tuple[Registration, ...] = (own,)
         self._live: tuple[Registration, ...] = (own,)
+        self.peer_heartbeats = PeerHeartbeats(own.incarnation, send, self._renew_session)
         # Each broker's last registration (None if it never moved) and when it was last seen, in
         # case it comes back.
         self._listed: dict[int, tuple[Registration | None, float]] = {}
@@ -72,6 +85,11 @@ class Presence:
         # Brokers that may not know yet that this one is serving, each with its heartbeat number
         # when this one started.
         self._unaware: dict[str, int] | None = None
+        # True until all other brokers have seen for the first time that this one is serving.
+        self._is_starting = True
+        # Brokers that have just begun to run, and until when they need not confirm a heartbeat.
+        # They accept no clients before they have been introduced, but need a moment to connect.
+        self._newcomers: dict[str, float] = {}
         self._is_away = False
         self._is_leaving = False
         self._beaten_at = self._liveness.noted_at
@@ -88,6 +106,11 @@ class Presence:
         If there are no other brokers, only this broker is listed.
         """
         return self._live
+
+    @property
+    def peers(self) -> Sequence[Registration]:
+        """The registrations of the live brokers, including those on standby."""
+        return self._running
 
     @property
     def node_ids(self) -> Sequence[int]:
@@ -107,7 +130,10 @@ class Presence:
     @property
     def may_count_as_dead(self) -> bool:
         """See `KnownBrokers`. Stays true until all other brokers have seen a new heartbeat."""
-        return bool(self._unaware) or self._is_overdue()
+        if self._unaware is None and self.own.beat:
+            # This broker is on standby.
+            return True
+        return (bool(self._unaware) or self._is_overdue()) and not self._is_confirmed()
 
     @property
     def lowest_level(self) -> int:
@@ -115,17 +141,44 @@ class Presence:
         return self.agreed_level.lowest_level
 
     def _is_overdue(self) -> bool:
-        """Whether other brokers may have missed enough heartbeats to consider this one dead."""
+        """Whether the stored heartbeat is so old that other brokers may consider this one dead."""
         settings = self._settings
         now = asyncio.get_running_loop().time()
         if now - self._beaten_at <= settings.unlinked_session_s:
             return False
-        others = [broker.node_id for broker in self._live if broker.node_id != self.own.node_id]
+        others = [broker.node_id for broker in self._running if broker.node_id != self.own.node_id]
         if not all(self._is_linked(node_id) for node_id in others):
             return True
         # While the store rejects all writes, connected brokers ignore missed heartbeats.
         seen_at = self._beaten_at if self._can_beat else self._liveness.noted_at
         return bool(others) and now - seen_at > settings.session_s
+
+    def _is_confirmed(self) -> bool:
+        """Whether every broker that may be running has confirmed a recent peer heartbeat."""
+        now = asyncio.get_running_loop().time()
+        others = [
+            broker
+            for broker in self._registered
+            if broker.is_running
+            and broker.node_id != self.own.node_id
+            and not self._liveness.has_ended(broker.node_id)
+        ]
+        return bool(others) and all(
+            now - self.peer_heartbeats.confirmed_at(broker.incarnation) <= self._session_s(broker)
+            or now <= self._newcomers.get(broker.incarnation, -math.inf)
+            for broker in others
+        )
+
+    def _session_s(self, broker: Registration) -> float:
+        settings = self._settings
+        return (
+            settings.session_s if self._is_linked(broker.node_id) else settings.unlinked_session_s
+        )
+
+    @property
+    def _round_s(self) -> float:
+        """The time that the store needs for one heartbeat of every broker."""
+        return TURN_ROUND_TRIPS * len(self._registered) * self._round_trip_s
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """See `KnownBrokers`."""
@@ -158,30 +211,34 @@ class Presence:
     # Beating ------------------------------------------------------------------------------------
 
     async def serve(self) -> None:
-        """Register this broker as serving, and send heartbeats until cancelled.
+        """Send heartbeats until cancelled. They register this broker as serving, or on standby.
 
         Raises:
             Fenced: Another broker has taken the node id.
             Corrupt: The cell's contents are invalid.
         """
+        loop, interval_s = asyncio.get_running_loop(), self._settings.beat_interval_s
         while not self._is_leaving:
+            begun_at = loop.time()
             try:
                 await self._beat()
             except Unavailable as error:
                 self._log_heartbeat_health(error)
             else:
                 self._log_heartbeat_health(None)
-            await self._wait_for_next_beat()
+            # Even after a slow heartbeat there is a pause, in which a newcomer can win the cell.
+            is_slow = loop.time() - begun_at > interval_s
+            await self._wait_for_next_beat(interval_s / 2 if is_slow else interval_s)
 
     def hurry(self) -> None:
         """Expect a starting broker, which waits for a heartbeat after each of its steps."""
         self._hurry_until = asyncio.get_running_loop().time() + self._settings.hurry_s
         self._hurried.set()
 
-    async def _wait_for_next_beat(self) -> None:
-        """Wait for one interval, or in a hurry until a broker has registered or begun to serve."""
+    async def _wait_for_next_beat(self, pause_s: float) -> None:
+        """Wait for `pause_s`, or in a hurry until a broker has registered or begun to serve."""
         loop, settings = asyncio.get_running_loop(), self._settings
-        due_at, stages = loop.time() + settings.beat_interval_s, _stages(self._registered)
+        due_at, stages = loop.time() + pause_s, _stages(self._registered)
         while loop.time() < due_at and _stages(self._registered) <= stages:
             if loop.time() < self._hurry_until:
                 await asyncio.sleep(settings.introduction_poll_s)
@@ -205,7 +262,7 @@ class Presence:
         """
         loop, settings = asyncio.get_running_loop(), self._settings
         await self.look()
-        deadline = loop.time() + DISCOVERY_BEATS * settings.beat_interval_s
+        deadline = loop.time() + DISCOVERY_BEATS * settings.beat_interval_s + self._round_s
         while loop.time() < deadline and not all(
             self._liveness.has_moved(broker.node_id)
             for broker in self._registered
@@ -242,7 +299,11 @@ class Presence:
         Raises:
             Unavailable, Corrupt: See `OrderStore.read_cell`.
         """
-        self._note(decode_brokers(await self._order.read_cell(CELL)))
+        loop = asyncio.get_running_loop()
+        begun_at = loop.time()
+        cell = await self._order.read_cell(CELL)
+        self._round_trip_s = loop.time() - begun_at
+        self._note(decode_brokers(cell))
 
     async def introduce(self) -> None:
         """Wait, up to a timeout, until all other brokers have seen that this one is serving.
@@ -254,47 +315,107 @@ class Presence:
         Raises:
             Corrupt: The cell's contents are invalid.
         """
+        timeout_s = self._settings.introduction_s + self._round_s
         try:
-            async with asyncio.timeout(self._settings.introduction_s):
-                while self._unaware is None or self._unaware:
+            async with asyncio.timeout(timeout_s):
+                while self._unaware is None or (self._unaware and not self._is_confirmed()):
                     await asyncio.sleep(self._settings.introduction_poll_s)
                     with suppress(Unavailable):
                         await self.look()
         except TimeoutError:
-            timeout_s = self._settings.introduction_s
-            logger.info("some brokers may not list this one yet, after %s s", timeout_s)
+            logger.info("some brokers may not list this one yet, after %.0f s", timeout_s)
 
     async def _beat(self) -> None:
-        could_beat, beaten_at = self._can_beat, self._beaten_at
-        own = self.own
-        previous: Sequence[Registration] | None = None
+        loop = asyncio.get_running_loop()
+        could_beat, begun_at = self._can_beat, loop.time()
+        beaten_at = self._beaten_at
+        own: Registration | None = None
+        # The cell's contents before the latest swap, as long as that swap has no response.
+        unanswered: Sequence[Registration] | None = None
 
         def with_beat(brokers: Sequence[Registration]) -> Sequence[Registration]:
-            nonlocal own, previous, beaten_at
+            nonlocal own, unanswered, beaten_at
             self._check_own(brokers)
-            if previous is not None and brokers != previous:
-                # Some swap has won, so the store does accept writes.
-                self._can_beat = could_beat
+            if own is None:
+                self._round_trip_s = loop.time() - begun_at
+            if unanswered is not None:
+                # If some swap has won, the store does accept writes.
+                self._can_beat = could_beat and brokers != unanswered
             self._note(brokers)
-            if self._is_leaving:
+            own = self._next_registration(brokers)
+            if self._is_leaving or self._gives_way(own):
+                own = None
                 return brokers
-            own = msgspec.structs.replace(
-                self.own,
-                beat=self._next_beat(brokers),
-                is_serving=True,
-                generation=self._generation_id(),
-            )
-            previous, beaten_at, self._can_beat = brokers, self._liveness.noted_at, False
+            unanswered, beaten_at = brokers, self._liveness.noted_at
             return registered([broker for broker in brokers if not self._is_forgotten(broker)], own)
 
-        updated = await update_brokers(self._order, with_beat)
-        if self._is_leaving:
+        def note_conflict() -> None:
+            nonlocal unanswered
+            unanswered, self._can_beat = None, True
+            self._tell_peers()
+
+        try:
+            updated = await update_brokers(self._order, with_beat, note_conflict)
+        except Unavailable:
+            self._can_beat &= unanswered is None
+            raise
+        if own is None or self._is_leaving:
             return
         self.own, self._can_beat = own, True
-        if self._unaware is None or self._is_overdue():
+        if own.is_serving and (self._unaware is None or self._is_overdue()):
             self._unaware = {broker.incarnation: broker.beat for broker in updated if broker != own}
-        self._note(updated)
         self._beaten_at = beaten_at
+        self._note(updated)
+
+    def _next_registration(self, brokers: Sequence[Registration]) -> Registration:
+        generation = self._generation_id()
+        # A beat with an unknown outcome may have been stored, so `self.own` can be outdated.
+        was_serving = any(
+            broker.is_serving and broker.incarnation == self.own.incarnation
+            for broker in (self.own, *brokers)
+        )
+        has_uploader = any(broker.is_serving and broker.generation != "" for broker in self._live)
+        return msgspec.structs.replace(
+            self.own,
+            beat=self._next_beat(brokers),
+            is_serving=was_serving or generation != "" or not has_uploader,
+            generation=generation,
+        )
+
+    def _gives_way(self, own: Registration) -> bool:
+        """Whether to leave the cell to a broker that has an older heartbeat and asks for its turn.
+
+        The broker with the oldest heartbeat never gives way, so some heartbeat is always stored.
+        A member of a generation gives way only to another, or the generation could look ended.
+        """
+        has_news = msgspec.structs.replace(own, beat=own.beat - 1) not in self._registered
+        if has_news or not self._can_beat or (own.is_serving and self.may_count_as_dead):
+            return False
+        if not all(
+            broker.has_peer_heartbeats and self._is_linked(broker.node_id)
+            for broker in self._running
+            if broker.node_id != own.node_id
+        ):
+            return False
+        changed_at, asked_at = self._liveness.changed_at, self.peer_heartbeats.asked_at
+        recent_at = self._liveness.noted_at - self._settings.gap_s_max - self._round_trip_s
+        return any(
+            changed_at(broker.node_id) < changed_at(own.node_id)
+            and asked_at(broker.incarnation) > max(recent_at, changed_at(broker.node_id))
+            for broker in self._running
+            if own.generation in ("", broker.generation)
+        )
+
+    def _tell_peers(self) -> None:
+        """After a response from the store, send a peer heartbeat if the stored one may not do."""
+        is_late = self.beat_age_s > self._settings.gap_s_max
+        if (is_late or self._unaware) and self._can_beat and not self._is_leaving:
+            self.peer_heartbeats.send(is_late=is_late)
+
+    def _renew_session(self, peer: Registration) -> bool:
+        """Handle a peer heartbeat, and return whether this broker lists its sender."""
+        self._liveness.note_heard(peer.node_id, asyncio.get_running_loop().time())
+        return any(broker.incarnation == peer.incarnation for broker in self._live)
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
         """Return the next heartbeat number, allowing for a last write with an unknown outcome."""
@@ -325,8 +446,7 @@ class Presence:
         The broker counts as dead until its next heartbeat.
         """
         self._liveness.note_ended(node_id)
-        live = [broker for broker in self._live if self._is_alive(broker)]
-        self._replace(live or [self.own])
+        self._replace([broker for broker in self._running if self._is_alive(broker)])
 
     def _log_heartbeat_health(self, error: Exception | None) -> None:
         """Log when heartbeats start failing and when they recover."""
@@ -345,6 +465,7 @@ class Presence:
         self._liveness.note(brokers, now, is_current=has_own, can_write=self._can_beat)
         if any(not is_serving for _, is_serving in _stages(brokers) - _stages(self._registered)):
             self.hurry()
+        self._note_newcomers(brokers, now)
         self._registered = brokers
         for broker in brokers:
             has_moved = self._liveness.has_moved(broker.node_id)
@@ -365,33 +486,49 @@ class Presence:
             ):
                 self._liveness.note_linked(broker.node_id)
         self.agreed_level.note([*brokers, self.own], self._liveness.now.readable_s)
-        live = [broker for broker in brokers if broker.is_serving and self._is_alive(broker)]
+        running = [broker for broker in brokers if broker.is_running and self._is_alive(broker)]
         if self._unaware:
             # A broker whose heartbeat number has increased has read this one's registration.
-            beats = {broker.incarnation: broker.beat for broker in live}
+            beats = {broker.incarnation: broker.beat for broker in running}
             still = {item for item in self._unaware.items() if beats.get(item[0]) == item[1]}
             self._unaware = dict(still)
-        self._replace(sorted(live, key=lambda broker: broker.node_id) or [self.own])
+        self._is_starting &= self._unaware is None or bool(self._unaware)
+        self._replace(sorted(running, key=lambda broker: broker.node_id))
+        self._tell_peers()
+
+    def _note_newcomers(self, brokers: Sequence[Registration], now: float) -> None:
+        waiting = [broker.incarnation for broker in self._registered if not broker.is_running]
+        self._newcomers = {name: until for name, until in self._newcomers.items() if until >= now}
+        for broker in brokers:
+            if broker.is_running and broker.has_peer_heartbeats and broker.incarnation in waiting:
+                self._newcomers[broker.incarnation] = now + self._settings.beat_interval_s
 
     def _is_alive(self, broker: Registration) -> bool:
-        settings = self._settings
         if broker.node_id == self.own.node_id:
             return not self._is_leaving
-        is_linked = self._is_linked(broker.node_id)
-        timeout_s = settings.session_s if is_linked else settings.unlinked_session_s
-        return self._liveness.judge(broker.node_id, timeout_s, needs_writes=is_linked) is Life.ALIVE
+        timeout_s, needs_writes = self._session_s(broker), self._is_linked(broker.node_id)
+        if self._is_starting:
+            # The other broker may not know yet that it should connect, and send heartbeats here.
+            timeout_s, needs_writes = self._settings.session_s + self._round_s, True
+        return (
+            self._liveness.judge(broker.node_id, timeout_s, needs_writes=needs_writes) is Life.ALIVE
+        )
 
     def _is_forgotten(self, broker: Registration) -> bool:
         life = self._liveness.judge(broker.node_id, self._settings.forget_s, needs_writes=True)
         return life is Life.DEAD
 
-    def _replace(self, live: Sequence[Registration]) -> None:
-        previous, self._live = self._live, tuple(live)
-        if _lives(previous) == _lives(self._live):
+    def _replace(self, running: Sequence[Registration]) -> None:
+        former_running, former_live = _lives(self._running), _lives(self._live)
+        self._running = tuple(running) or (self.own,)
+        self._live = tuple(broker for broker in running if broker.is_serving) or (self.own,)
+        self.peer_heartbeats.set_peers(running)
+        if former_live != _lives(self._live):
+            self._preferences.clear()
+            fields = {"brokers": [broker.node_id for broker in self._live]}
+            logger.info("live brokers: %s", _listed(self._live), extra={"fields": fields})
+        elif former_running == _lives(self._running):
             return
-        self._preferences.clear()
-        fields = {"brokers": [broker.node_id for broker in self._live]}
-        logger.info("live brokers: %s", _listed(self._live), extra={"fields": fields})
         for observe in self.observers:
             observe()
 

@@ -8,6 +8,9 @@ PREFERENCES_MAX = 100_000
 DISCOVERY_BEATS = 1.5
 """For how many heartbeat intervals a starting broker waits for the other registrations to move."""
 
+TURN_ROUND_TRIPS = 4
+"""The round trips that a starting broker allows for each broker's turn at the cell."""
+
 RECALL_INTERVAL_S = 0.25
 """How often a broker checks whether others may have taken over its partitions."""
 
@@ -35,7 +38,7 @@ class PresenceSettings:
     """How long a departed broker is remembered as absent, because it may be restarting."""
 
     introduction_s: float = 3.0
-    """The maximum time that a starting broker waits for the others to list it."""
+    """How long a starting broker waits for the others to list it, besides their round trips."""
 
     introduction_poll_s: float = 0.05
     """How often brokers read the registrations while one of them is starting."""

@@ -47,7 +47,7 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
         "error_code": ErrorCode.none,
         "endpoint_type": _ENDPOINT_BROKER,
         "cluster_id": broker.cluster_id,
-        "controller_id": broker.settings.node_id,
+        "controller_id": broker.controller_id,
         "brokers": [
             {**node._asdict(), "broker_id": node.node_id, "is_fenced": node in fenced}
             for node in (*broker.brokers.live(context.listener), *fenced)

@@ -56,7 +56,7 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
     return {
         "brokers": [node._asdict() for node in broker.brokers.live(context.listener)],
         "cluster_id": broker.cluster_id,
-        "controller_id": broker.settings.node_id,
+        "controller_id": broker.controller_id,
         "topics": _topics(broker, context, request),
         "cluster_authorized_operations": (
             cluster_operations(context) if wants_cluster else OPERATIONS_NOT_REQUESTED

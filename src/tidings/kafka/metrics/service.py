@@ -83,7 +83,7 @@ class Metrics:
             return await health() if broker.log.has_recovered else await ready()
 
         async def ready() -> PlainResponse:
-            return await readiness(broker, probe)
+            return await readiness(broker, probe, may_upload=around.may_upload)
 
         pages = {"/metrics": metrics, "/healthz": health, "/readyz": ready, "/servingz": serves}
         host, port = listening.getsockname()[:2]
@@ -104,7 +104,9 @@ async def _begin(log: Log, appends: AppendMetrics) -> None:
     log.journal.observers.append(appends.observe)
 
 
-async def readiness(broker: Broker, probe: BlobProbe | None = None) -> PlainResponse:
+async def readiness(
+    broker: Broker, probe: BlobProbe | None = None, *, may_upload: bool = True
+) -> PlainResponse:
     """Return whether the broker has read the journal and can use both stores."""
     if not broker.log.has_recovered:
         return PlainResponse(503, b"reading the journal\n")
@@ -119,4 +121,6 @@ async def readiness(broker: Broker, probe: BlobProbe | None = None) -> PlainResp
         return PlainResponse(503, f"the order store is not responding: {error}\n".encode())
     if probe is not None and probe.trouble is not None:
         return PlainResponse(503, f"the blob store is unavailable: {probe.trouble}\n".encode())
+    if not may_upload:
+        return PlainResponse(503, b"the other brokers have not confirmed the blob store yet\n")
     return PlainResponse(200, b"ok\n")

@@ -1,0 +1,115 @@
+"""Heartbeats that go directly to the other brokers, while the stored heartbeat is late.
+
+All stored heartbeats compete for one cell, which changes at most once per round trip. On a slow
+store, a healthy broker can therefore lose that race for longer than a session. Such a broker tells
+its peers whenever the store has responded to it. A peer that lists the broker begins a new session,
+and confirms that. The sender counts the session from the time at which it sent the heartbeat, so
+its own estimate never ends later than the peer's session.
+
+Only brokers that have `Registration.has_peer_heartbeats` get these messages.
+"""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from tidings.deployment.registrations import Registration
+
+logger = logging.getLogger(__name__)
+
+PREFIX = b"\xc1"
+"""The first byte of these messages. MessagePack, in which gossip is encoded, never uses it."""
+
+
+class _Heartbeat(msgspec.Struct, frozen=True, array_like=True, tag=0):
+    sender: str
+    """The incarnation of the sender."""
+    sent_at: float
+    """The sender's loop time."""
+    is_late: bool
+    """Whether the sender asks for its turn at the cell."""
+
+
+class _Confirmation(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    sender: str
+    heartbeat: _Heartbeat
+
+
+_decode = msgspec.msgpack.Decoder(_Heartbeat | _Confirmation).decode
+
+
+class _Peer(msgspec.Struct):
+    """The loop times of the latest messages of one broker."""
+
+    registration: Registration
+    confirmed_at: float = -math.inf
+    asked_at: float = -math.inf
+
+
+class PeerHeartbeats:
+    """One broker's side of the exchange."""
+
+    def __init__(
+        self,
+        incarnation: str,
+        send: Callable[[int, bytes], None],
+        on_heartbeat: Callable[[Registration], bool],
+    ) -> None:
+        """`on_heartbeat` renews a peer's session, and returns whether the peer is listed."""
+        self._incarnation = incarnation
+        self._send = send
+        self._on_heartbeat = on_heartbeat
+        self._now = asyncio.get_running_loop().time
+        # By incarnation, because a queued message may reach the next run of a broker.
+        self._peers: dict[str, _Peer] = {}
+
+    def set_peers(self, brokers: Sequence[Registration]) -> None:
+        """Name the live brokers. Messages of all others are ignored."""
+        self._peers = {
+            broker.incarnation: self._peers.get(broker.incarnation) or _Peer(broker)
+            for broker in brokers
+            if broker.has_peer_heartbeats and broker.incarnation != self._incarnation
+        }
+
+    def send(self, *, is_late: bool) -> None:
+        """Send a heartbeat to all peers."""
+        message = _encode(_Heartbeat(self._incarnation, self._now(), is_late))
+        for peer in self._peers.values():
+            self._send(peer.registration.node_id, message)
+
+    def handle(self, data: bytes) -> None:
+        """Handle a message that begins with `PREFIX`. Invalid messages are logged and dropped."""
+        try:
+            message = _decode(data[len(PREFIX) :])
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            logger.warning("dropped an invalid heartbeat of another broker: %s", error)
+            return
+        if (peer := self._peers.get(message.sender)) is None:
+            return
+        if isinstance(message, _Confirmation):
+            if message.heartbeat.sender == self._incarnation:
+                peer.confirmed_at = message.heartbeat.sent_at
+            return
+        if message.is_late:
+            peer.asked_at = self._now()
+        if self._on_heartbeat(peer.registration):
+            self._send(
+                peer.registration.node_id, _encode(_Confirmation(self._incarnation, message))
+            )
+
+    def confirmed_at(self, incarnation: str) -> float:
+        """Return when the latest heartbeat that a peer has confirmed was sent."""
+        peer = self._peers.get(incarnation)
+        return -math.inf if peer is None else peer.confirmed_at
+
+    def asked_at(self, incarnation: str) -> float:
+        """Return when a peer last asked for its turn at the cell."""
+        peer = self._peers.get(incarnation)
+        return -math.inf if peer is None else peer.asked_at
+
+
+def _encode(message: _Heartbeat | _Confirmation) -> bytes:
+    return PREFIX + msgspec.msgpack.encode(message)

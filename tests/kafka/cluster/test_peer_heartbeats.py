@@ -1,0 +1,181 @@
+"""Presence on a slow order store, where heartbeats keep losing the race for their cell."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.registrations import CELL, Registration, decode_brokers
+from tidings.errors import Indeterminate, Unavailable
+from tidings.kafka.cluster.node_ids import register
+from tidings.kafka.cluster.peer_heartbeats import PREFIX, PeerHeartbeats
+from tidings.kafka.cluster.presence import Presence
+from tidings.kafka.cluster.settings import PresenceSettings
+from tidings.stores.memory import MemoryOrderStore
+
+SETTINGS = PresenceSettings()
+ROUND_TRIP_S = 1.5
+POLL_S = 0.1
+
+
+class Broker:
+    """A broker with its own path to the store. Its peer connections never close."""
+
+    def __init__(self, store: MemoryOrderStore, brokers: list["Broker"]) -> None:
+        self._store = store
+        self._brokers = brokers
+        self.round_trip_s = 0.0
+        self.is_cut_off = self.loses_races = self.is_mute = self.is_deaf = False
+        self.received_count = 0
+
+    async def start(self, tasks: asyncio.TaskGroup, *, is_old: bool) -> None:
+        port = len(self._brokers)
+        own = Registration(
+            0, f"life {port}", "host", port, "host", 9, None, 0, has_peer_heartbeats=not is_old
+        )
+        own = await register(self, own, node_id=None, settings=SETTINGS)
+        self.presence = Presence(
+            self,
+            own,
+            settings=SETTINGS,
+            is_linked=lambda _: True,
+            send=(lambda *_: None) if is_old else self._send,
+        )
+        self._brokers.append(self)
+        self.task = tasks.create_task(self.presence.serve())
+
+    def _send(self, node_id: int, message: bytes) -> None:
+        receiver = self._brokers[node_id - 1]
+        if not (self.is_mute or receiver.is_deaf):
+            receiver.received_count += 1
+            asyncio.get_running_loop().call_soon(receiver.presence.peer_heartbeats.handle, message)
+
+    async def read_cell(self, name: str) -> bytes | None:
+        await asyncio.sleep(self.round_trip_s / 2)
+        cell = await self._store.read_cell(name)
+        await asyncio.sleep(self.round_trip_s / 2)
+        if self.is_cut_off:
+            raise Unavailable("away")
+        return cell
+
+    async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
+        await asyncio.sleep(self.round_trip_s / 2)
+        if self.is_cut_off:
+            raise Indeterminate("away")
+        is_set = not self.loses_races and await self._store.swap_cell(name, old, new)
+        await asyncio.sleep(self.round_trip_s / 2)
+        return is_set
+
+    async def stored_beats(self) -> list[int]:
+        return [broker.beat for broker in decode_brokers(await self._store.read_cell(CELL))]
+
+
+@asynccontextmanager
+async def cluster(
+    count: int, round_trip_s: float, *, has_old_broker: bool = False
+) -> AsyncIterator[list[Broker]]:
+    store, brokers = MemoryOrderStore(), []
+    async with asyncio.TaskGroup() as tasks:
+        for number in range(1, count + 1):
+            await Broker(store, brokers).start(tasks, is_old=has_old_broker and number == count)
+            await asyncio.sleep(0.3)
+        await asyncio.sleep(3)
+        for broker in brokers:
+            broker.round_trip_s = round_trip_s
+        yield brokers
+        for broker in brokers:
+            broker.task.cancel()
+
+
+async def observe(brokers: list[Broker], duration_s: float) -> set[tuple[bool, bool]]:
+    """Return the states of the first broker: whether all list it, and whether it refuses."""
+    first, *others = brokers
+    states = set()
+    for _ in range(int(duration_s / POLL_S)):
+        await asyncio.sleep(POLL_S)
+        is_listed = all(1 in other.presence.node_ids for other in others)
+        assert is_listed or first.presence.may_count_as_dead
+        states.add((is_listed, first.presence.may_count_as_dead))
+    return states
+
+
+@pytest.mark.parametrize("count", [2, 3, 8])
+@on_virtual_time
+async def test_brokers_stay_listed_and_take_turns_on_a_slow_store(count) -> None:
+    async with cluster(count, ROUND_TRIP_S) as brokers:
+        for _ in range(5):
+            before = await brokers[0].stored_beats()
+            assert await observe(brokers, 4 * count * ROUND_TRIP_S) == {(True, False)}
+            assert all(map(int.__gt__, await brokers[0].stored_beats(), before))
+
+
+@on_virtual_time
+async def test_broker_that_loses_every_race_stays_listed() -> None:
+    async with cluster(3, 0.01) as brokers:
+        brokers[0].loses_races = True
+        assert await observe(brokers, 2 * SETTINGS.forget_s) == {(True, False)}
+        assert not any(broker.presence.may_count_as_dead for broker in brokers)
+
+
+@on_virtual_time
+async def test_healthy_brokers_send_no_peer_heartbeats() -> None:
+    async with cluster(3, 0.01) as brokers:
+        before = [broker.received_count for broker in brokers]
+        await asyncio.sleep(60)
+        assert [broker.received_count for broker in brokers] == before
+
+
+@pytest.mark.parametrize("round_trip_s", [0.01, ROUND_TRIP_S])
+@pytest.mark.parametrize("fault", ["is_cut_off", "is_mute", "paused"])
+@on_virtual_time
+async def test_peer_heartbeats_do_not_delay_a_takeover(fault, round_trip_s) -> None:
+    async with cluster(3, round_trip_s) as brokers:
+        brokers[0].loses_races = True
+        await asyncio.sleep(20)
+        if fault == "paused":
+            brokers[0].task.cancel()
+        else:
+            setattr(brokers[0], fault, True)
+        await observe(brokers, SETTINGS.session_s + 2 + 6 * round_trip_s)
+        assert [broker.presence.node_ids for broker in brokers[1:]] == [[2, 3]] * 2
+
+
+@on_virtual_time
+async def test_broker_refuses_records_unless_every_peer_confirms() -> None:
+    async with cluster(3, 0.01) as brokers:
+        brokers[0].loses_races = brokers[2].is_deaf = True
+        assert (False, True) in await observe(brokers, 30)
+        assert 1 in brokers[1].presence.node_ids
+
+
+@on_virtual_time
+async def test_older_broker_gets_no_peer_heartbeats_and_counts_as_unconfirmed() -> None:
+    async with cluster(3, 0.01, has_old_broker=True) as brokers:
+        brokers[0].loses_races = True
+        assert (False, True) in await observe(brokers, 30)
+        assert brokers[2].received_count == 0
+
+
+@on_virtual_time
+async def test_confirmation_for_a_former_run_or_an_invalid_message_is_ignored(caplog) -> None:
+    sent: list[bytes] = []
+    former, current, peer = (
+        PeerHeartbeats(name, lambda _, message: sent.append(message), lambda _: True)
+        for name in ("former", "current", "peer")
+    )
+    registrations = [
+        Registration(1, name, "host", 1, "host", 9, None, 0, has_peer_heartbeats=True)
+        for name in ("peer", "former")
+    ]
+    former.set_peers(registrations[:1])
+    current.set_peers(registrations[:1])
+    peer.set_peers(registrations[1:])
+    former.send(is_late=False)
+    peer.handle(sent.pop())
+    for receiver in (former, current):
+        receiver.handle(sent[0])
+    assert current.confirmed_at("peer") < former.confirmed_at("peer") == 0
+    current.handle(PREFIX + b"nonsense")
+    assert "invalid heartbeat" in caplog.text
