@@ -19,7 +19,7 @@ sim: setup  ## Simulate the designs and clusters with thousands of fresh seeds, 
 	for design in $(SIM_DESIGNS); do \
 	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
-	for kind in cluster delivery zones liveness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
+	for kind in cluster delivery zones liveness slowness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
 	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
 	$(BIN)/python -m tests.programs.batch_orders

@@ -25,6 +25,7 @@ from tidings.simulator.plan import (
 from tidings.simulator.resend_simulation import RESENDS
 from tidings.simulator.rollback_simulation import FAILOVER
 from tidings.simulator.runs import KINDS, draw_plan, simulate
+from tidings.simulator.slowness_simulation import SLOWNESS
 from tidings.simulator.zone_simulation import ZONES
 
 READ_S = 3.0
@@ -94,6 +95,7 @@ def test_expected_events_are_defined_for_every_correct_design() -> None:
             LIVENESS,
             MISTAKES,
             RESENDS,
+            SLOWNESS,
             ZONES,
         ]
     )

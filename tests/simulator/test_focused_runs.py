@@ -9,6 +9,7 @@ from tidings.simulator.batch import run_seeds
 from tidings.simulator.delivery_simulation import DELIVERY
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
 from tidings.simulator.liveness_simulation import LIVENESS
+from tidings.simulator.slowness_simulation import SLOWNESS, SLOWNESS_EXPECTED
 
 EVENTS = {
     DELIVERY: (
@@ -19,9 +20,10 @@ EVENTS = {
     ),
     LIVENESS: ("call-rejected", "connection vanished", "garbage deleted", "requests compared"),
     PUBLISHING: ("append-rejected", "append unsettled", "send fail", "submission dropped"),
+    SLOWNESS: SLOWNESS_EXPECTED,
     UPKEEP: ("backup resumed", "orphan deleted", "page rewritten", "read beside a delete"),
 }
-SEEDS = {DELIVERY: 10, LIVENESS: 1, PUBLISHING: 5, UPKEEP: 4}
+SEEDS = {DELIVERY: 10, LIVENESS: 1, PUBLISHING: 5, SLOWNESS: 8, UPKEEP: 4}
 
 
 @pytest.mark.parametrize("kind", EVENTS)

@@ -8,6 +8,7 @@ and `trace` records what happens. `runs` lists the kinds of runs:
 - `delivery_simulation` runs brokers with pipelining producers and waiting consumers.
 - `zone_simulation` runs them in three zones, which die and return.
 - `liveness_simulation` runs them under faults that never end.
+- `slowness_simulation` runs them on slow stores, or throttled, and bounds the waits of producers.
 - `resend_simulation` runs brokers with producers that lose their connections, and resend or abort.
 - `group_simulation` runs consumer and share groups on a single broker.
 - `rollback_simulation` restores a backup, or promotes a lagging replica, under running nodes.

@@ -19,6 +19,7 @@ from tidings.simulator.resend_simulation import RESENDS, RESENDS_EXPECTED
 from tidings.simulator.rollback_simulation import FAILOVER, FAILOVER_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 from tidings.simulator.simulation import Outcome
+from tidings.simulator.slowness_simulation import SLOWNESS, SLOWNESS_EXPECTED
 from tidings.simulator.zone_simulation import ZONES, ZONES_EXPECTED
 
 CHUNK_SEEDS: Final = 10
@@ -106,6 +107,7 @@ EXPECTED: Final[dict[str, tuple[str, ...]]] = {
     RESENDS: RESENDS_EXPECTED,
     ZONES: ZONES_EXPECTED,
     LIVENESS: LIVENESS_EXPECTED,
+    SLOWNESS: SLOWNESS_EXPECTED,
     FAILOVER: FAILOVER_EXPECTED,
     MISTAKES: MISTAKES_EXPECTED,
     CLONES: CLONES_EXPECTED,

@@ -200,6 +200,7 @@ def _draw_settings(rng: Random) -> Settings:
     settings = Settings(
         linger_s=0.005,
         gossip_interval_s=0.02,
+        spreads_submissions=True,
         checkpoint_pages=1,
         collect_interval_s=0.5,
         collect_orphans_after_s=rng.choice((0.1, 0.5, 3600.0)),

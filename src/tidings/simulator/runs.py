@@ -30,6 +30,7 @@ from tidings.simulator.rollback_simulation import (
     run_restored,
 )
 from tidings.simulator.simulation import Outcome, RunFunction, execute
+from tidings.simulator.slowness_simulation import SLOWNESS, draw_slowness, run_slowness
 from tidings.simulator.zone_simulation import ZONES, draw_zones
 from tidings.testing.loop import SimLoop, new_loop
 
@@ -51,6 +52,7 @@ KINDS: Final[dict[str, RunKind]] = {
     RESENDS: RunKind(draw_resends, run_resends, new_process_loop),
     ZONES: RunKind(draw_zones, run_delivery, new_process_loop),
     LIVENESS: RunKind(draw_liveness, run_liveness, new_process_loop),
+    SLOWNESS: RunKind(draw_slowness, run_slowness, new_process_loop),
     GROUPS: RunKind(draw_groups, run_groups),
     RESTORED: RunKind(draw_restored, run_restored),
     FAILOVER: RunKind(draw_failover, run_failover),

@@ -1,8 +1,8 @@
 """Runs real clients on a cluster under faults, and checks their history.
 
     python -m tests.programs.chaos.cluster_run [--minutes 60] [--store etcd|postgres] [--seed 1]
-        [--rate 15] [--no-java] [--never-heal | --slow-uploads | --zones] [--keep FOLDER]
-        [--upgrade-from COMMIT]
+        [--rate 15] [--no-java] [--never-heal | --slow-uploads | --slow-stores | --zones]
+        [--keep FOLDER] [--upgrade-from COMMIT]
 
 Three brokers run on a three-member etcd and an S3 server, or on PostgreSQL, each process on its own
 host (`hosts`). A seed determines the kills, pauses, partitions and clock skews (`cluster_plan`).
@@ -12,6 +12,7 @@ violation the exit status is 1, and the folder with the history and logs is kept
 
 With --never-heal, the faults are instead small and permanent (`lasting_faults`). With
 --slow-uploads, they are only those that keep batches waiting, so that applications often abort.
+With --slow-stores, nothing fails, but a store or a broker is slow for minutes (`slow_periods`).
 With --zones, each broker dies together with a member of etcd. Topics linger and merge, some are
 compacted or expire (`upkeep`), and the run ends with a backup under load and its `restore`.
 With --upgrade-from, the brokers start as that commit, and one is upgraded before each third of the
@@ -72,6 +73,7 @@ from tests.programs.chaos.judge import Judgement, judge
 from tests.programs.chaos.lasting_faults import LastingFaults
 from tests.programs.chaos.load import Load, running_clients, wait_for_commit
 from tests.programs.chaos.restore import Backup, back_up, check_restore
+from tests.programs.chaos.slow_periods import SlowPeriods
 from tests.programs.chaos.upkeep import UpkeepClient
 from tests.support.servers import dependencies, old_versions
 from tests.support.servers.dependencies import Missing
@@ -108,6 +110,8 @@ class Settings:
     """Whether to inject `lasting_faults` instead of a plan."""
     has_slow_uploads: bool = False
     """Whether to inject only `UPLOAD_KINDS`."""
+    has_slow_stores: bool = False
+    """Whether to go through `slow_periods` instead of a plan."""
     has_zones: bool = False
     """Whether each broker is in its own zone, and only `ZONE_KINDS` are injected."""
     old_package: Path | None = None
@@ -160,7 +164,12 @@ class ClusterChaos:
         """Execute the run and check its history."""
         settings = self._settings
         with cluster(
-            settings.folder, Network(), settings.store, BROKERS, has_zones=settings.has_zones
+            settings.folder,
+            Network(),
+            settings.store,
+            BROKERS,
+            has_zones=settings.has_zones,
+            delays_order=settings.has_slow_stores,
         ) as servers:
             self._run_under_faults(servers)
             self._shut_down(servers)
@@ -198,6 +207,9 @@ class ClusterChaos:
                 if self._settings.never_heals:
                     lasting.run(self._settings.seconds)
                     nemesis.restart_exited_brokers()
+                elif self._settings.has_slow_stores:
+                    periods = SlowPeriods(servers, nemesis, self._recorder, self._print_progress)
+                    periods.run(self._settings.store)
                 else:
                     self._run_plan(nemesis, servers, rng)
             except KeyboardInterrupt:
@@ -298,6 +310,7 @@ def _parse_arguments() -> argparse.Namespace:
     faults = parser.add_mutually_exclusive_group()
     faults.add_argument("--never-heal", action="store_true", help="small, permanent faults")
     faults.add_argument("--slow-uploads", action="store_true", help="mostly faults of S3")
+    faults.add_argument("--slow-stores", action="store_true", help="slowness; ignores --minutes")
     faults.add_argument("--zones", action="store_true", help="three zones, which die and return")
     parser.add_argument("--upgrade-from", metavar="COMMIT", help="a rolling upgrade under faults")
     parser.add_argument("--keep", type=Path, help="run in this new folder and keep it")
@@ -307,8 +320,8 @@ def _parse_arguments() -> argparse.Namespace:
         arguments.never_heal or arguments.slow_uploads or arguments.zones
     ) and arguments.store != ETCD:
         parser.error("these faults need an S3 server: use --store etcd")
-    if arguments.upgrade_from and arguments.never_heal:
-        parser.error("--upgrade-from cannot be combined with --never-heal")
+    if arguments.upgrade_from and (arguments.never_heal or arguments.slow_stores):
+        parser.error("--upgrade-from cannot be combined with --never-heal or --slow-stores")
     return arguments
 
 
@@ -335,6 +348,7 @@ def main() -> int:
             has_java=not arguments.no_java,
             never_heals=arguments.never_heal,
             has_slow_uploads=arguments.slow_uploads,
+            has_slow_stores=arguments.slow_stores,
             has_zones=arguments.zones,
             old_package=old_package,
         )

@@ -13,12 +13,15 @@ from tests.support.servers import databases
 from tests.support.servers.databases import Server
 from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import Host, Network
+from tests.support.servers.relay import set_round_trip
 
 BROKER_PORT = 9092
 METRICS_PORT = 9404
 
 ETCD, POSTGRES = "etcd", "postgres"
 STORES = (ETCD, POSTGRES)
+
+ORDER_DELAY = "order-delay"
 
 STATUS_TIMEOUT_S = 2.0
 """The timeout for an etcd member's status request."""
@@ -45,6 +48,11 @@ class Cluster:
     blobs: Server
     s3_conditions: Path
     """The conditions file of the relay in front of the S3 server, if there is one."""
+
+    @property
+    def order_delay(self) -> Path:
+        """The delay file of the relays in front of the order store, if there are any."""
+        return self.s3_conditions.with_name(ORDER_DELAY)
 
     @property
     def address(self) -> str:
@@ -74,7 +82,13 @@ def _is_leader(server: Server) -> bool:
 
 @contextlib.contextmanager
 def cluster(
-    folder: Path, network: Network, store: str, broker_count: int, *, has_zones: bool = False
+    folder: Path,
+    network: Network,
+    store: str,
+    broker_count: int,
+    *,
+    has_zones: bool = False,
+    delays_order: bool = False,
 ) -> Iterator[Cluster]:
     """Start the stores and create stopped brokers. Stop everything on exit.
 
@@ -82,17 +96,26 @@ def cluster(
         Missing: A server cannot be installed.
     """
     conditions = folder / "s3-conditions"
+    delay = folder.absolute() / ORDER_DELAY
     with ExitStack() as stack:
+
+        def entrance(server: Server) -> Server:
+            if not delays_order:
+                return server
+            set_round_trip(delay, 0.0)
+            return stack.enter_context(databases.delayed(server, delay))
+
         if store == ETCD:
             hosts = [network.add(f"etcd{number}") for number in (1, 2, 3)]
             order = stack.enter_context(databases.etcd_cluster(3, on=hosts))
             blobs = stack.enter_context(databases.s3(on=network.add("s3")))
             relay = stack.enter_context(databases.s3_relay(blobs, conditions))
-            options = ["--order", etcd_url(order), "--blobs", databases.s3_url(relay.address)]
+            options = ["--order", etcd_url([*map(entrance, order)])]
+            options += ["--blobs", databases.s3_url(relay.address)]
         else:
             blobs = stack.enter_context(databases.postgres(on=network.add("postgres")))
             order = [blobs]
-            options = ["--store", databases.postgres_url(blobs.address)]
+            options = ["--store", databases.postgres_url(entrance(blobs).address)]
         if has_zones:
             options += ["--client-zones", f"b1={network.here.address}"]
             # A replay must find the log start and fetch it before it moves again.

@@ -71,10 +71,12 @@ class BrokerIncarnation(Incarnation):
         if not self.is_over:
             self._loop.resume(self.process)
 
-    def call_store(self, kind: str, execute: Execute, refuse: Callback | None = None) -> None:
+    def call_store(
+        self, kind: str, execute: Execute, refuse: Callback | None = None, round_trip_s: float = 0.0
+    ) -> None:
         """See `Incarnation`. The store keeps working while the process is paused."""
         begin = super().call_store
-        self._loop.call_soon(begin, kind, execute, refuse, context=self._loop.outside)
+        self._loop.call_soon(begin, kind, execute, refuse, round_trip_s, context=self._loop.outside)
 
 
 class SimBroker(SimNode):

@@ -46,6 +46,8 @@ class FaultModel:
         self._reads = Random(f"{plan.seed}/reads")
         self._slow_reads = plan.slow_reads
         self.is_slow = False
+        # The time that is added to each round trip to the "order" or "blob" store.
+        self.round_trips_s: dict[str, float] = {}
         self._failing = plan.failing_call
         self._takes_effect = plan.failing_call is not None and plan.failing_call.takes_effect
         self._call_count = 0

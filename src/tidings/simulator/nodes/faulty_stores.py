@@ -45,7 +45,8 @@ async def _ask(
     call: Callable[[], Coroutine[Any, Any, T]],
     lack: str = "order-away",
 ) -> T:
-    life.count_request("order" if lack == "order-away" else "blob")
+    store = "order" if lack == "order-away" else "blob"
+    life.count_request(store)
     if lack in life.lacks:
         await asyncio.sleep(REFUSAL_S)
         raise Unavailable("no route to the store")
@@ -64,8 +65,10 @@ async def _ask(
         if not response.done():
             response.set_exception(Unavailable("connection refused"))
 
-    life.call_store(kind, execute, refuse)
-    timeout = loop.call_later(life.call_timeout_s, _time_out, response)
+    # A slow store is one that still responds within its client's timeout.
+    round_trip_s = life.round_trip_s(store)
+    life.call_store(kind, execute, refuse, round_trip_s)
+    timeout = loop.call_later(life.call_timeout_s + round_trip_s, _time_out, response)
     try:
         return await response
     finally:

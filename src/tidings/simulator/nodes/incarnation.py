@@ -55,6 +55,10 @@ class Incarnation:
         """Count a request to the "order" or "blob" store."""
         self._trace.count(f"{store} request")
 
+    def round_trip_s(self, store: str) -> float:
+        """Return the time that is added to each call to the "order" or "blob" store."""
+        return self._fault_model.round_trips_s.get(store, 0.0)
+
     def read_pause_s(self) -> float:
         """See `FaultModel`."""
         return self._fault_model.read_pause_s()
@@ -73,17 +77,20 @@ class Incarnation:
         self.is_cut_off = self.hears_nothing = self.is_connecting = False
         self.refused_from_s = math.inf
 
-    def call_store(self, kind: str, execute: Execute, refuse: Callback | None = None) -> None:
+    def call_store(
+        self, kind: str, execute: Execute, refuse: Callback | None = None, round_trip_s: float = 0.0
+    ) -> None:
         """Execute a call after a delay, or never.
 
         Args:
             kind: "append" for a conditional append, otherwise "call".
             execute: Executes the call, and returns a function that delivers the response.
             refuse: Delivers a definite error, if the store has such errors.
+            round_trip_s: A further delay, half of which the request takes.
         """
-        self.gate.pass_through(lambda: self._begin(kind, execute, refuse))
+        self.gate.pass_through(lambda: self._begin(kind, execute, refuse, round_trip_s / 2))
 
-    def _begin(self, kind: str, execute: Execute, refuse: Callback | None) -> None:
+    def _begin(self, kind: str, execute: Execute, refuse: Callback | None, way_s: float) -> None:
         if self.is_over:
             return
         fate = self._fault_model.fate(kind)
@@ -100,18 +107,18 @@ class Incarnation:
             if fate.crash is not None:
                 self._crash(self, fate.crash)
             return
-        self._fault_model.note_arrival(loop.time() + fate.delay_s)
+        self._fault_model.note_arrival(loop.time() + fate.delay_s + way_s)
 
         def arrive() -> None:
             if self.is_over and self.has_local_stores:
                 return
             response = refuse if fate.is_rejected and refuse else execute()
             if fate.is_answered and not self.hears_nothing:
-                loop.call_later(self._fault_model.response_delay_s(), self._hear, response)
+                loop.call_later(self._fault_model.response_delay_s() + way_s, self._hear, response)
             elif fate.crash is not None:
                 self._crash(self, fate.crash)
 
-        loop.call_later(fate.delay_s, arrive)
+        loop.call_later(fate.delay_s + way_s, arrive)
 
     def _hear(self, response: Callback) -> None:
         if not self.is_over:
