@@ -63,6 +63,10 @@ logger = logging.getLogger(__name__)
 CATCH_UP_TIMEOUT_S = 2.0
 """How long a Metadata request waits for an unresponsive order store."""
 
+SLOW_CATCH_UP_S = 1.0
+SLOW_STORE_S = 10.0
+"""After a wait of `SLOW_CATCH_UP_S`, the order store counts as slow for this long."""
+
 
 @dataclass(slots=True)
 class Broker:
@@ -161,6 +165,7 @@ class Broker:
     brokers: KnownBrokers = field(init=False)
     """All brokers of the cluster, including this one."""
 
+    _slow_until_s: float = field(init=False, default=0.0)
     _users: "Users | None" = field(init=False, default=None)
     _passwords: "Passwords | None" = field(init=False, default=None)
 
@@ -279,11 +284,20 @@ class Broker:
             await self.log.barrier()
             return
         await self.log.wait_until_recovered()
+        loop = asyncio.get_running_loop()
+        begun_s = loop.time()
         try:
             async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
                 await self.log.barrier()
         except (Unavailable, TimeoutError) as error:
             logger.info("responding from cached state: %s", str(error) or "no answer in time")
+        if loop.time() - begun_s >= SLOW_CATCH_UP_S:
+            self._slow_until_s = loop.time() + SLOW_STORE_S
+
+    @property
+    def is_store_slow(self) -> bool:
+        """Whether `catch_up` has recently had to wait long for the order store."""
+        return bool(self._slow_until_s) and asyncio.get_running_loop().time() < self._slow_until_s
 
     async def run(self) -> None:
         """Run the broker's own tasks until cancelled."""

@@ -13,7 +13,7 @@ from tests.support.kafka.topics_log import TopicsLog
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.errors import Unavailable
-from tidings.kafka.broker import CATCH_UP_TIMEOUT_S, Broker
+from tidings.kafka.broker import CATCH_UP_TIMEOUT_S, SLOW_STORE_S, Broker
 from tidings.kafka.known_brokers import KnownBroker, Listener, group_key, partition_key
 from tidings.kafka.settings import BrokerSettings
 from tidings.testing.clock import SimClock
@@ -195,6 +195,30 @@ async def test_metadata_is_served_from_memory_during_a_store_outage(*, hangs: bo
     assert [topic.name for topic in response.topics] == ["a"]
     now = asyncio.get_running_loop().time()
     assert now == (CATCH_UP_TIMEOUT_S if hangs else 0)
+
+
+@on_virtual_time
+async def test_metadata_of_known_topics_does_not_wait_again_for_a_slow_store() -> None:
+    log, loop = ClusterLog(a=1), asyncio.get_running_loop()
+    broker, log.hangs = cluster_broker(log), True
+
+    async def wait_s(name: str) -> float:
+        begun_s = loop.time()
+        await call(broker, "metadata", 9, topics=[{"name": name}], allow_auto_topic_creation=False)
+        return loop.time() - begun_s
+
+    waits_s = [await wait_s(name) for name in ("a", "a", "new")]
+    assert waits_s == [CATCH_UP_TIMEOUT_S, 0, CATCH_UP_TIMEOUT_S]
+    await asyncio.sleep(SLOW_STORE_S)
+    assert await wait_s("a") == CATCH_UP_TIMEOUT_S
+
+
+@on_virtual_time
+async def test_broker_that_is_not_listed_names_another_as_the_controller() -> None:
+    settings = BrokerSettings(node_id=3)
+    broker = Broker(ClusterLog(), SimClock(lambda: 0.0), settings, CLUSTER_ID, TwoBrokers())
+    assert (await call(broker, "metadata", 12, topics=None)).controller_id == 1
+    assert (await call(broker, "describe_cluster", 1)).controller_id == 1
 
 
 @on_virtual_time

@@ -51,7 +51,9 @@ TopicRow = dict[str, Any] | bytes
 
 async def metadata(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
     """Describe the requested topics, or all topics. Missing topics are created if allowed."""
-    await broker.catch_up()
+    # A client that has lost a leader sends many of these, ahead of its Produce requests.
+    if not broker.is_store_slow or await _names_unknown_topic(broker, request):
+        await broker.catch_up()
     wants_cluster = field(request, "include_cluster_authorized_operations", default=False)
     return {
         "brokers": [node._asdict() for node in broker.brokers.live(context.listener)],
@@ -62,6 +64,13 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
             cluster_operations(context) if wants_cluster else OPERATIONS_NOT_REQUESTED
         ),
     }
+
+
+async def _names_unknown_topic(broker: Broker, request: Entity) -> bool:
+    async for chunk in slices(request.topics or ()):
+        if any(topic.name not in broker.log.state.topics for topic in chunk):
+            return True
+    return False
 
 
 def topic_operations(context: Context, name: str) -> int:
