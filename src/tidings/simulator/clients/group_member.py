@@ -311,14 +311,11 @@ async def _committed_offsets(
         NoResponse, GroupRequestError: The broker did not respond, or returned an error.
     """
     floor = dict(judge.known)
-    response = await calls.ask(
-        host,
-        "offset_fetch",
-        group_id=GROUP,
-        topics=[{"name": TOPIC, "partition_indexes": partitions}],
-    )
-    _check(ErrorCode(response.error_code))
-    [topic] = response.topics
+    topics = [{"name": TOPIC, "partition_indexes": partitions}]
+    response = await calls.ask(host, "offset_fetch", groups=[{"group_id": GROUP, "topics": topics}])
+    [group] = response.groups
+    _check(ErrorCode(group.error_code))
+    [topic] = group.topics
     for result in topic.partitions:
         _check(ErrorCode(result.error_code))
     offsets = {
