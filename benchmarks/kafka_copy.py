@@ -26,7 +26,7 @@ from kio.schema.errors import ErrorCode
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from tests.programs.chaos.command import print_line
-from tests.programs.comparisons.migration import mirror_maker, recipe
+from tests.programs.comparisons.migration import mirror_maker, recipe, wait_until
 from tests.programs.kafka_copy.clients import TIMEOUT_S, consumer, producer
 from tests.support.cli.copy_process import copying
 from tests.support.cluster.operator import NO_SERVICES
@@ -107,6 +107,8 @@ def measure_pause(old: str, options: argparse.Namespace) -> None:
         for future in admin.create_topics(new_topics, request_timeout=TIMEOUT_S).values():
             future.result()
 
+    wait_until(lambda: set(topics) <= set(admin.list_topics().topics), "all topics are listed")
+
     async def commit(offset: int) -> None:
         async with join(*read_addresses(old)) as cluster:
             offsets = dict.fromkeys(range(options.partitions), offset)
@@ -130,7 +132,10 @@ def measure_pause(old: str, options: argparse.Namespace) -> None:
             use(run + 1)
             stopped_s = time.perf_counter()
             copy.answer("yes")
-            copy.finish()
+            output = copy.finish()
+            assert f"copied {(run + 2) * len(topics) * options.partitions:,} records" in output, (
+                output
+            )
             print_line(f"pause: {time.perf_counter() - stopped_s:.1f} s, estimated: {estimate} s")
 
 
