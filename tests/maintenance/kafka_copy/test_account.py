@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from itertools import count
 from pathlib import Path
 
 import msgspec
@@ -26,7 +27,7 @@ from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.share_offsets import move_share_group
 from tidings.maintenance.kafka_copy import account as account_module
-from tidings.maintenance.kafka_copy import transactions
+from tidings.maintenance.kafka_copy import records, transactions
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
 from tidings.protocol.batches.record_batch import Compression
 from tidings.types import TopicPartition
@@ -43,12 +44,14 @@ def text(account):
     return "\n".join(account.lines())
 
 
+@pytest.mark.parametrize("failing_fetch", range(7))
 @on_virtual_time
-async def test_account_counts_copied_and_aborted_records_once_despite_retries():
-    failures = [True, False, True]
+async def test_account_counts_records_once_despite_a_retry(failing_fetch, monkeypatch):
+    fetches = count()
+    monkeypatch.setattr(records, "FETCH_BYTES_MAX", 1)
 
     async def fail(api_key):
-        if api_key == FETCH and failures and failures.pop():
+        if api_key == FETCH and next(fetches) == failing_fetch:
             raise ConnectionResetError
 
     async with source() as broker:
