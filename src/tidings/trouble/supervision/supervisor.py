@@ -91,9 +91,11 @@ class Supervisor:
         )
         self._judge(reads_listings=False)
         with log.open("wb") as output, ExitStack() as stack:
+            # A delivery lasts until the application has stopped, which may wait for it.
+            after_stop = stack.enter_context(ExitStack())
             wiring.deploy(output, stack)
             delivery = run.input.delivery(wiring.recipient(output))
-            stack.callback(delivery.close)
+            after_stop.callback(delivery.close)
             work = self._work = Work(run, feeder, delivery)
             restarts = self._start(output, stack)
             phases = Phases(run, wiring, work, restarts) if run.promises else None
