@@ -120,6 +120,19 @@ async def test_broker_that_loses_every_race_stays_listed() -> None:
 
 
 @on_virtual_time
+async def test_broker_needs_no_confirmation_from_a_peer_that_has_exited() -> None:
+    async with cluster(2, 0.01) as (survivor, killed):
+        survivor.loses_races = True
+        await asyncio.sleep(20)
+        killed.task.cancel()
+        survivor.loses_races = False
+        while survivor.presence.beat_age_s > 1:  # noqa: ASYNC110 -- no event to await
+            await asyncio.sleep(POLL_S)
+        survivor.presence.note_ended(2)
+        assert not survivor.presence.may_count_as_dead
+
+
+@on_virtual_time
 async def test_healthy_brokers_send_no_peer_heartbeats() -> None:
     async with cluster(3, 0.01) as brokers:
         before = [broker.received_count for broker in brokers]

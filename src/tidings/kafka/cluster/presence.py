@@ -163,7 +163,7 @@ class Presence:
             and broker.node_id != self.own.node_id
             and not self._liveness.has_ended(broker.node_id)
         ]
-        return bool(others) and all(
+        return all(
             now - self.peer_heartbeats.confirmed_at(broker.incarnation) <= self._session_s(broker)
             or now <= self._newcomers.get(broker.incarnation, -math.inf)
             for broker in others
@@ -409,7 +409,9 @@ class Presence:
     def _tell_peers(self) -> None:
         """After a response from the store, send a peer heartbeat if the stored one may not do."""
         is_late = self.beat_age_s > self._settings.gap_s_max
-        if (is_late or self._unaware) and self._can_beat and not self._is_leaving:
+        # The next response comes a round trip from now at the earliest.
+        will_be_late = self.beat_age_s + self._round_trip_s > self._settings.gap_s_max
+        if (will_be_late or self._unaware) and self._can_beat and not self._is_leaving:
             self.peer_heartbeats.send(is_late=is_late)
 
     def _renew_session(self, peer: Registration) -> bool:

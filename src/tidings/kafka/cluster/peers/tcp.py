@@ -48,6 +48,9 @@ Receive = Callable[[str, bytes], None]
 _BROKEN = (PeerRejected, EOFError, OSError)
 """Errors that end a connection; a timeout is an OSError."""
 
+_PROBE_PAUSES = (0, 1, 4, 16)
+"""The pause before each probe, in multiples of `retry_min_s`. On a busy host an exit takes long."""
+
 _NO_ADDRESS = (ValueError, OverflowError)
 """Additional connection errors, caused by an invalid host name or port."""
 
@@ -324,9 +327,11 @@ class TcpPeers:
         Only previously connected nodes are probed, because a firewall may refuse connections for a
         node that is alive.
         """
-        for pause_s in (0.0, self._settings.retry_min_s):
+        for pause in _PROBE_PAUSES:
             # An exiting process may close its connections before its listening socket.
-            await asyncio.sleep(pause_s)
+            await asyncio.sleep(pause * self._settings.retry_min_s)
+            if not self._is_lost(name):
+                return
             try:
                 async with asyncio.timeout(self._settings.handshake_s):
                     _, writer = await asyncio.open_connection(*address)
@@ -338,6 +343,9 @@ class TcpPeers:
                     for observe in self.end_observers:
                         observe(name)
                 return
+            except ConnectionResetError:
+                # The socket was closed with this connection in its backlog.
+                continue
             except (OSError, *_NO_ADDRESS):
                 return
 
