@@ -26,7 +26,10 @@ EVENTS = {
 SEEDS = {DELIVERY: 10, LIVENESS: 1, PUBLISHING: 5, SLOWNESS: 8, UPKEEP: 4}
 
 
-@pytest.mark.parametrize("kind", EVENTS)
+@pytest.mark.parametrize(
+    "kind",
+    [pytest.param(kind, marks=pytest.mark.extended if kind == SLOWNESS else ()) for kind in EVENTS],
+)
 def test_focused_runs_are_valid(kind: str) -> None:
     counts: Counter[str] = Counter()
     for seed in seeds(SEEDS[kind], until=lambda: all(map(counts.get, EVENTS[kind]))):

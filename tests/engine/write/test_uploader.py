@@ -390,6 +390,8 @@ async def test_requests_share_uploads_while_the_order_store_is_slow() -> None:
             return await append(slot, entry)
 
         node.order.inner.append = append_slowly
+        node.blobs.latency_s = 2 * append_s
+        await node.latency_s(LARGE)
         latencies = []
         for _ in range(200):
             latencies.append(tasks.create_task(node.latency_s(LARGE)))

@@ -23,7 +23,7 @@ from tidings.errors import Unavailable
 from tidings.stores import postgres
 from tidings.stores.postgres.bootstrap import ORDER_CONNECTIONS_MAX
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 TIMEOUT_S = 0.5
 

@@ -8,6 +8,7 @@ from tests.support.mutants.delivery import DELIVERY_MUTANTS
 from tests.support.mutants.histories import HISTORY_MUTANTS
 from tests.support.mutants.integrity import INTEGRITY_MUTANTS
 from tests.support.mutants.runner import Mutant
+from tests.support.mutants.slowness import SLOWNESS_MUTANTS
 from tests.support.mutants.transactions import TRANSACTION_MUTANTS
 from tests.support.mutants.upkeep import UPKEEP_MUTANTS
 from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
@@ -31,6 +32,7 @@ MUTANTS = [
     *DAMAGE_MUTANTS,
     *HISTORY_MUTANTS,
     *INTEGRITY_MUTANTS,
+    *SLOWNESS_MUTANTS,
     *TRANSACTION_MUTANTS,
     Mutant(
         "an append without a response counts as stored",
