@@ -137,7 +137,7 @@ REVIEWED = {
     "check": f"{PROMISE} --report --ww-deps --strict-commits",
     "console": "--host --port --name --metrics --schema-registry",
     "consume": """
-        --partition --from --last --count --follow --group --key --grep --where --uncommitted
+        --partition --from --until --last --count --follow --group --key --grep --where --uncommitted
         --format --decode
     """,
     "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic --strict",
@@ -153,7 +153,7 @@ REVIEWED = {
         --file --format --key-field --constant-key --key --key-separator --header --partition
         --any-partition --schema --message --key-schema --key-message --encoding --delimiter
         --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
-        --compression --retry-timeout --resume-at
+        --compression --retry-timeout --resume-at --empty-as-null --resend
     """,
     "run": " ".join([BROKER, LAUNCH, *(option.split()[0] for option in SERVE), "--tables-direct"]),
     "schemas": "--schema-registry",

@@ -41,7 +41,7 @@ SECTIONS = {
     "produce": {
         COMMON: "file key-field header schema broker help",
         "Input": "format json encoding",
-        "Keys and partitions": "*key key-separator *partition",
+        "Keys and partitions": "*key key-separator empty-as-null *partition resend",
         "Schemas": "*message key-schema",
         "CSV files": "delimiter decimal skip-* columns type no-quoting keep-empty-rows",
         "Delivery": "compression retry-timeout resume-at",
@@ -49,7 +49,7 @@ SECTIONS = {
     },
     "consume": {
         COMMON: "from last follow where json broker help",
-        "Selection": "partition count group key grep uncommitted",
+        "Selection": "partition until count group key grep uncommitted",
         "Output": "keys format decode",
         "TLS and authentication": _SECURITY,
     },

@@ -8,7 +8,7 @@ import msgspec
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.producer import Producer, Retries, SendOutcome, first_failure, record_bytes
-from tidings.client.record_lines import NULL, bytes_of
+from tidings.client.record_lines import NULL, RecordLine, bytes_of
 from tidings.client.resume_point import ResumePoint
 from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest
@@ -108,6 +108,27 @@ def record_of_row(row: Row, unit: str, key_field: str | None, encoders: Encoders
         return Outgoing(row.number, key, encoders.value_bytes(row.document))
     except InvalidRequest as error:
         raise InvalidRequest(f"{unit} {row.number}: {error}") from error
+
+
+def record_of_line(number: int, line: RecordLine, encoders: Encoders) -> Outgoing:
+    """Return the record for a line of `tidings consume --json`.
+
+    Raises:
+        InvalidRequest: The line does not match a schema, or it was decoded and has no schema.
+    """
+    for part in line.decoded:
+        if getattr(encoders, part, None) is None:
+            raise InvalidRequest(
+                f"line {number} lacks the stored bytes, because the download decoded its {part}. "
+                "Download the records without decoding, or choose a schema to serialize them with."
+            )
+    try:
+        is_plain = encoders.value is None or line.value == NULL
+        value = bytes_of(line.value) if is_plain else encoders.value_bytes(line.value)
+        key = encoders.key_bytes(line.key)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"line {number} is not a record: {error}") from error
+    return Outgoing(number, key, value, line.headers, line.timestamp_ms, line.partition)
 
 
 def in_chunks(records: Iterable[Outgoing]) -> Iterator[list[Outgoing]]:

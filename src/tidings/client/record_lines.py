@@ -4,14 +4,14 @@ The lines of `kcat -J` and `rpk topic consume` are accepted as input too.
 """
 
 import base64
-from typing import Annotated, NamedTuple
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
 from tidings.inputs.text import decode_line
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.records import Headers, name_bytes, name_of
 from tidings.types import Json
 
 NULL = b"null"
@@ -22,6 +22,10 @@ _SHOWN_CHARACTERS = 80
 
 _Timestamp = Annotated[int, msgspec.Meta(ge=_NO_TIMESTAMP, le=2**63 - 1)]
 
+_Part = Literal["key", "value", "headers"]
+
+_RECORD_FIELDS = frozenset(("partition", "offset", "key", "value"))
+
 
 class _Line(msgspec.Struct, forbid_unknown_fields=True):
     value: msgspec.Raw = _ABSENT
@@ -29,6 +33,7 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     headers: list[Json] | dict[str, Json] | None = None
     timestamp: _Timestamp | None = None
     partition: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    decoded: tuple[_Part, ...] = ()
     # kcat's names for the value and the timestamp.
     payload: msgspec.Raw = _ABSENT
     ts: _Timestamp | None = None
@@ -47,6 +52,15 @@ class RecordLine(NamedTuple):
     headers: Headers
     timestamp_ms: int | None
     partition: int | None
+    decoded: tuple[_Part, ...]
+    """The parts that the console's decoded download has replaced by their JSON form."""
+
+    @property
+    def has_json_value(self) -> bool:
+        """Whether the value is a JSON document, and not the text or Base64 of stored bytes."""
+        if "value" in self.decoded:
+            return True
+        return not (self.value == NULL or self.value.startswith(b'"') or _base64_of(self.value))
 
 
 def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
@@ -58,7 +72,9 @@ def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
         "timestamp": fields.timestamp_ms,
         "key": content(key),
         "value": content(value),
-        "headers": [[name, content(header)] for name, header in fields.headers],
+        "headers": [
+            [content(name_bytes(name)), content(header)] for name, header in fields.headers
+        ],
     }
 
 
@@ -86,15 +102,30 @@ def bytes_of(document: bytes) -> bytes | None:
     try:
         if document.startswith(b'"'):
             return msgspec.json.decode(document, type=str).encode()
-        if document.startswith(b"{"):
-            members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
-            if list(members) == ["base64"]:
-                return base64.b64decode(
-                    msgspec.json.decode(members["base64"], type=str), validate=True
-                )
+        if encoded := _base64_of(document):
+            return base64.b64decode(msgspec.json.decode(encoded, type=str), validate=True)
     except ValueError as error:
         raise InvalidRequest(f"invalid base64 or string: {error}") from error
     return msgspec.json.format(document, indent=-1)
+
+
+def _base64_of(document: bytes) -> msgspec.Raw | None:
+    """Return the member of an object that has only the member `base64`."""
+    if not document.startswith(b"{"):
+        return None
+    members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+    return members["base64"] if list(members) == ["base64"] else None
+
+
+def is_record_line(line: bytes) -> bool:
+    """Return whether a line is the output of `json_of`, and so stands for a complete record."""
+    if not line.startswith(b"{") or b'"offset"' not in line:
+        return False
+    try:
+        msgspec.json.decode(line, type=_Line)
+        return msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys() >= _RECORD_FIELDS
+    except (ValueError, RecursionError):
+        return False
 
 
 def read_record(number: int, line: bytes) -> RecordLine:
@@ -128,6 +159,7 @@ def _record_of(line: _Line) -> RecordLine:
         [(name, bytes_of(msgspec.json.encode(header))) for name, header in _pairs(line.headers)],
         None if timestamp_ms == _NO_TIMESTAMP else timestamp_ms,
         line.partition,
+        line.decoded,
     )
 
 
@@ -149,6 +181,8 @@ def _pair(header: Json) -> tuple[str, Json]:
     match header:
         case [str(name), value]:
             return name, value
+        case [{"base64": _} as name, value] if len(name) == 1:
+            return name_of(bytes_of(msgspec.json.encode(name)) or b""), value
         case {"key": str(name), "value": value} if len(header) == 2:  # rpk
             return name, value
         case _:

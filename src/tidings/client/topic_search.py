@@ -284,7 +284,8 @@ async def follow(
 ) -> AsyncIterator[list[Match[T]]]:
     """Yield records from `positions` up to `ends`, or indefinitely as they arrive.
 
-    An empty list means that no record arrived for a while.
+    The records of a partition are in the order of their offsets. An empty list means that no
+    record arrived for a while.
 
     Raises:
         BrokerRefused: For example, a position is out of range.
@@ -309,7 +310,7 @@ async def follow(
             filtered = await _in_thread(partial(_sift, result, window, filter_))
             positions[number] = max(filtered.end, positions[number])
             matches += filtered.matches
-        yield sorted(matches, key=lambda match: match.timestamp_ms)
+        yield matches
 
 
 def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:

@@ -139,3 +139,30 @@ def test_consume_reads_committed_records_by_default(run: Run, kafka: RunningBrok
     uncommitted = run("consume", "ledger", "--uncommitted").stdout
     assert uncommitted.split() == ["abort_transaction", "commit_transaction", "open"]
     producer.abort_transaction()
+
+
+def test_empty_key_or_value_can_be_sent_as_null(run: Run, kafka: RunningBroker) -> None:
+    run("produce", "nulls", "-K:", "-Z", stdin="a:\n:b\nc:d\n")
+    run("produce", "nulls", "-K:", stdin="a:\n")
+    records = [(record.key, record.value) for record in kafka.records("nulls")]
+    assert records == [(b"a", None), (None, b"b"), (b"c", b"d"), (b"a", b"")]
+
+
+@pytest.mark.parametrize(
+    ("options", "printed"),
+    [
+        (["--until", "2"], "0\n1\n"),
+        (["--from", "1", "--until", "2023-11-14T22:13:23Z"], "1\n2\n"),
+        (["--last", "1", "--until", "3"], "2\n"),
+        (["--until", "2999-01-01T00:00Z"], "0\n1\n2\n3\n"),
+        (["--from", "3", "--until", "1"], ""),
+    ],
+)
+def test_consume_stops_before_an_offset_or_time(run, kafka, options, printed) -> None:
+    kafka.create_topic("timed")
+    start_ms = 1_700_000_000_000
+    kafka.append(
+        "timed", [NewRecord(b"%d" % n, timestamp_ms=start_ms + 1000 * n) for n in range(4)]
+    )
+    result = run("consume", "timed", *options)
+    assert (result.stdout, result.stderr) == (printed, "")

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -21,6 +22,7 @@ from tidings.cli.settings.values import ParsedValue
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
+from tidings.client.errors import BrokerRefused
 from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
@@ -31,7 +33,7 @@ from tidings.data.schemas.decoding import Decoded, schema_header
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import TYPE, TYPES_MAX, TopicTypes
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.escaping import visible_json
@@ -48,6 +50,9 @@ CHUNK_RECORDS = 1000
 LAST_MAX = 1_000_000
 """The maximum value of `--last`. The selected records are held in memory."""
 
+HINT_LOOKUPS_MAX = 3
+"""The number of binary values whose schema is looked up for the hint at `--decode`."""
+
 _PRINTED = JsonDialect.PRINTED
 
 
@@ -62,6 +67,14 @@ _PRINTED = JsonDialect.PRINTED
     callback=position,
     help="Where to start: earliest, latest, an offset, an ISO 8601 time, a relative time such as "
     "-2h, or milliseconds since the epoch.",
+)
+@click.option(
+    "--until",
+    "stop",
+    default="latest",
+    show_default=True,
+    callback=position,
+    help="Stop before this offset or time, which is written as for --from.",
 )
 @click.option(
     "--last",
@@ -112,6 +125,7 @@ def consume(
     topics: tuple[str, ...],
     partition: int | None,
     start: Position,
+    stop: Position,
     last: int | None,
     count: int | None,
     follow: bool,
@@ -139,6 +153,8 @@ def consume(
         warn_if_given("--keys", "with --json, which always prints the key")
     if follow and any("%" in topic for topic in topics):
         raise click.ClickException("-f means --follow. For a format string, use --format.")
+    if follow and stop != "end":
+        raise click.UsageError("--until cannot be combined with --follow.")
     has_start = click.get_current_context().get_parameter_source("start") != ParameterSource.DEFAULT
     if last is not None and (group is not None or has_start):
         raise click.UsageError("--last cannot be combined with --from or --group.")
@@ -164,7 +180,7 @@ def consume(
 
     async def act(cluster: Cluster) -> None:
         reader = _Reader(cluster, schemas, filters, printer, group, uncommitted, count)
-        cursors = [await reader.open(topic, partition, start) for topic in names]
+        cursors = [await reader.open(topic, partition, start, stop) for topic in names]
         try:
             for cursor in cursors:
                 if group is not None:
@@ -310,8 +326,12 @@ class _Reader:
             selection.reads_content for selection in filters.values()
         )
         self._read_count = 0
+        # With --json, the stored bytes are usually what is wanted.
+        self._hints_left = 0 if printer.schemas or printer.as_json else HINT_LOOKUPS_MAX
 
-    async def open(self, topic: str, partition: int | None, start: Position) -> _Cursor:
+    async def open(
+        self, topic: str, partition: int | None, start: Position, stop: Position
+    ) -> _Cursor:
         cluster = self._cluster
         leaders = await cluster.leaders(topic, partition=partition)
         stops = await admin.offsets(
@@ -321,6 +341,8 @@ class _Reader:
         if not self._only_committed:
             stops = ends
         positions = await offsets_of_position(cluster, topic, leaders, start, ends)
+        ends = await offsets_of_position(cluster, topic, leaders, stop, ends)
+        stops = {number: min(offset, ends[number]) for number, offset in stops.items()}
         if self._needs_schemas:
             self._filters[topic].use_formats(await formats_of(cluster, topic))
         return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
@@ -353,6 +375,7 @@ class _Reader:
         while len(records) < count and not search.is_over:
             records += [match.kept for match in await search.step(count - len(records))]
         records = records[::-1][: self._remaining]
+        await self._hint_at_decoding(cursor, records)
         for start in range(0, len(records), CHUNK_RECORDS):
             self._print(cursor, records[start : start + CHUNK_RECORDS])
         cursor.positions = dict(cursor.stops)
@@ -426,6 +449,7 @@ class _Reader:
                 raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
         matches = filter(selection.keep, records) if selection.reads_content else records
         printed = [*islice(matches, self._remaining)]
+        await self._hint_at_decoding(cursor, printed)
         self._print(cursor, printed)
         # Advance only after printing, so that the group rereads the records if stdout was closed.
         last = printed[-1] if self._remaining == 0 else records[-1]
@@ -433,6 +457,24 @@ class _Reader:
         self._read_count += len(records)
         if self._read_count % COMMIT_EVERY == 0:
             await self.commit(cursor)
+
+    async def _hint_at_decoding(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
+        """Name `--decode` once if the first of these records has a registered schema."""
+        if not self._hints_left or not records:
+            return
+        fields = records[0].fields
+        header = schema_header(fields.headers, "value")
+        if fields.value is None or not (header or fields.value.startswith(b"\0")):
+            return
+        self._hints_left -= 1
+        origin = Origin(cursor.topic, "value")
+        with suppress(TidingsError, BrokerRefused):  # A consumer need not be able to read schemas.
+            await self._schemas.refresh(self._cluster)
+            if self._schemas.decoder.unframe(origin, fields.value, header) is not None:
+                self._hints_left = 0
+                say(
+                    f"{cursor.topic} has a registered schema. Add --decode to print JSON.", err=True
+                )
 
     def _print(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
         if records:

@@ -3,7 +3,7 @@
 import gc
 import os
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import chain
 from typing import BinaryIO, NamedTuple, TypeVar
 
@@ -25,12 +25,14 @@ from tidings.cli.records.produce_input import (
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
+from tidings.client.dead_letters import resent
+from tidings.client.errors import BrokerRefused
 from tidings.client.file_loader import Encoder, Encoders, Loader, Outgoing, Survey
 from tidings.client.producer import Retries
 from tidings.client.resume_point import ResumePoint, read_resume_point
 from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.rows.model import RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding, read_separator
 from tidings.inputs.times import epoch_seconds_hint
@@ -152,6 +154,12 @@ class _SchemaChoice(NamedTuple):
     help=r"Split each line into key and value at this separator, such as ':' or '\t'.",
 )
 @click.option(
+    "-Z",
+    "--empty-as-null",
+    is_flag=True,
+    help="With --key-separator: send an empty key or value as null. A null value is a tombstone.",
+)
+@click.option(
     "-H",
     "--header",
     "headers",
@@ -165,6 +173,12 @@ class _SchemaChoice(NamedTuple):
 )
 @click.option(
     "--any-partition", is_flag=True, help="With --json: ignore the partitions in the input."
+)
+@click.option(
+    "--resend",
+    is_flag=True,
+    help="With --json: give each record the current time, and the partition that its dead-letter "
+    "headers name, or else the partition of its key.",
 )
 @click.option(
     "--schema",
@@ -212,9 +226,11 @@ def produce(
     constant_key: str | None,
     key: str | None,
     key_separator: bytes | None,
+    empty_as_null: bool,
     headers: Headers,
     partition: int | None,
     any_partition: bool,
+    resend: bool,
     schema: str | None,
     message: str | None,
     key_schema: str | None,
@@ -260,6 +276,10 @@ def produce(
         and (as_json or input_format in (LINES, WHOLE)),
         "--key-separator requires --format lines.": key_separator
         and input_format not in (None, LINES),
+        "--empty-as-null requires --key-separator.": empty_as_null and not key_separator,
+        "--resend requires --json.": resend and not as_json,
+        "--resend chooses the partitions, so it cannot be combined with --partition or "
+        "--any-partition.": resend and (any_partition or partition is not None),
         "--any-partition requires --json.": any_partition and not as_json,
         "--partition and --any-partition cannot be combined.": any_partition
         and partition is not None,
@@ -290,7 +310,9 @@ def produce(
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     chosen_format = RECORDS if as_json else LINES if key_separator else input_format
-    destination = _Destination(topic, headers, partition, any_partition)
+    destination = _Destination(
+        topic, headers, partition, any_partition=any_partition, resend=resend
+    )
 
     async def act(cluster: Cluster) -> None:
         encoders = Encoders()
@@ -304,7 +326,14 @@ def produce(
             gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
             try:
                 settings = InputSettings(
-                    chosen_format, key, key_field, constant_key, key_separator, rows, encoders
+                    chosen_format,
+                    key,
+                    key_field,
+                    constant_key,
+                    key_separator,
+                    rows,
+                    encoders,
+                    empty_as_null,
                 )
                 records = Input(source, settings, cleanup)
                 for note in records.notes:
@@ -323,7 +352,7 @@ def produce(
                 await _check(loader, records, survey)
             except InvalidRequest as error:
                 raise InvalidRequest(f"Nothing was sent: {error}") from error
-            await _send(records, survey, destination, loader)
+            await _send(cluster, records, survey, destination, loader)
 
     run_with_cluster(broker, act)
 
@@ -359,12 +388,16 @@ class _Destination:
         topic: str,
         headers: Headers,
         partition: int | None,
-        any_partition: bool,  # noqa: FBT001 -- private, with one caller
+        *,
+        any_partition: bool,
+        resend: bool,
     ) -> None:
         self._topic = topic
         self._headers = headers
         self._partition = partition
-        self._keeps_partitions = partition is None and not any_partition
+        self._keeps_partitions = partition is None and not any_partition and not resend
+        self._resends = resend
+        self._has_checked_schema = False
         self._count = 0
         self._warnings: set[str] = set()
 
@@ -386,6 +419,9 @@ class _Destination:
 
     def address(self, record: Outgoing) -> Outgoing:
         """Return a record with its final partition and headers."""
+        if self._resends:
+            record = resent(record, self._topic, self._count)
+            return msgspec.structs.replace(record, headers=[*record.headers, *self._headers])
         if record.timestamp_ms is not None and (hint := epoch_seconds_hint(record.timestamp_ms)):
             self.warn_once("time", f"line {record.number} is dated 1970: {hint}")
         partition = record.partition if self._keeps_partitions else self._partition
@@ -405,6 +441,20 @@ class _Destination:
             record, headers=[*record.headers, *self._headers], partition=partition
         )
 
+    async def warn_if_schema(self, cluster: Cluster, number: int) -> None:
+        """Warn once if the topic has a schema, because line `number` is stored as plain JSON."""
+        if self._has_checked_schema:
+            return
+        self._has_checked_schema = True
+        schemas, subject = RegisteredSchemas(), f"{self._topic}-value"
+        with suppress(TidingsError, BrokerRefused):  # A producer need not be able to read schemas.
+            await schemas.refresh(cluster)
+            if schemas.version(subject) is not None:
+                warn(
+                    f"the value on line {number} is stored as plain JSON, although the topic has "
+                    f"a registered schema. To serialize it, add --schema {subject}."
+                )
+
     def warn_once(self, subject: str, message: str) -> None:
         """Print the first warning about a subject."""
         if subject not in self._warnings:
@@ -413,13 +463,19 @@ class _Destination:
 
 
 async def _send(
-    records: Input, survey: Survey | None, destination: _Destination, loader: Loader
+    cluster: Cluster,
+    records: Input,
+    survey: Survey | None,
+    destination: _Destination,
+    loader: Loader,
 ) -> None:
     is_complete = False
     try:
         for chunk in records.chunks():
             for warning in records.encoders.warnings():
                 destination.warn_once(warning, warning)
+            if records.first_json_value is not None:
+                await destination.warn_if_schema(cluster, records.first_json_value)
             await loader.send([destination.address(record) for record in chunk])
             sent = counted(loader.acknowledged, "record")
             show_progress(

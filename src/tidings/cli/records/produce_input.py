@@ -19,9 +19,10 @@ from tidings.client.file_loader import (
     Survey,
     in_chunks,
     open_file,
+    record_of_line,
     record_of_row,
 )
-from tidings.client.record_lines import NULL, bytes_of, read_record
+from tidings.client.record_lines import is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
 from tidings.inputs.rows.delimited import lacks_header
@@ -59,6 +60,8 @@ class InputSettings(NamedTuple):
     key_separator: bytes | None
     rows: RowOptions
     encoders: Encoders
+    has_nulls: bool = False
+    """Whether an empty key or value beside the key separator stands for null."""
 
 
 def _format_of(source: BinaryIO) -> str | None:
@@ -92,6 +95,9 @@ class Input:
         self._start = source.tell() if _is_regular(source) else None
         self._rows: RowFile | None = None
         self.blank_lines = 0
+        self.first_json_value: int | None = None
+        """The first line of `--json` whose value is a JSON document that no schema serializes."""
+        self._may_be_records = settings.format is None and settings.key_field is None
         self.notes: list[str] = []
         """Messages that tell the user how the input was interpreted."""
         if self._is_headerless_csv():
@@ -199,15 +205,27 @@ class Input:
     def _line_chunks(self, parse: _ParseLine) -> Iterator[list[Outgoing]]:
         self.blank_lines = 0
         for lines in read_lines(self._source, self._settings.rows.encoding):
+            if self._may_be_records and lines:
+                self._warn_if_records(lines[0][1])
             records = [record for line in lines if (record := parse(*line)) is not None]
             self.blank_lines += len(lines) - len(records)
             yield from in_chunks(records)
+
+    def _warn_if_records(self, first_line: bytes) -> None:
+        self._may_be_records = False
+        if is_record_line(first_line):
+            warn(
+                "the input has complete records, but each line becomes a value. Use --json to "
+                "restore their keys, values and headers, or --format to confirm the format."
+            )
 
     def _plain_line(self, number: int, line: bytes) -> Outgoing | None:
         record = split_line(number, line, self._settings.key_separator)
         if record is None:
             return None
         key, value = record
+        if self._settings.has_nulls:
+            return self._text_record(number, key or None, value or None)
         if self._may_mean_field and number <= KEY_CHECK_LINES:
             self._warn_if_key_is_field(number, value)
         return self._text_record(number, self._constant_key() if key is None else key, value)
@@ -249,16 +267,14 @@ class Input:
     def _record_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():
             return None
-        record, encoders = read_record(number, line), self.encoders
-        try:
-            key = encoders.key_bytes(record.key)
-            if key is None:
-                key = encoders.text_key_bytes(self._constant_key())
-            is_plain = encoders.value is None or record.value == NULL
-            value = bytes_of(record.value) if is_plain else encoders.value_bytes(record.value)
-        except InvalidRequest as error:
-            raise InvalidRequest(f"line {number} is not a record: {error}") from error
-        return Outgoing(number, key, value, record.headers, record.timestamp_ms, record.partition)
+        parsed = read_record(number, line)
+        record = record_of_line(number, parsed, self.encoders)
+        if self.first_json_value is None and self.encoders.value is None and parsed.has_json_value:
+            self.first_json_value = number
+        if record.key is None and self._key is not None:
+            key = self._text_record(number, self._constant_key(), None).key
+            return msgspec.structs.replace(record, key=key)
+        return record
 
     def _whole(self) -> Outgoing:
         value = self._source.read(WHOLE_BYTES_MAX + 1)
@@ -266,10 +282,11 @@ class Input:
             raise InvalidRequest(f"the file is too large (limit: {WHOLE_BYTES_MAX:,} bytes)")
         return self._text_record(1, self._constant_key(), value)
 
-    def _text_record(self, number: int, key: bytes | None, value: bytes) -> Outgoing:
+    def _text_record(self, number: int, key: bytes | None, value: bytes | None) -> Outgoing:
         encoders = self.encoders
         try:
-            return Outgoing(number, encoders.text_key_bytes(key), encoders.value_bytes(value))
+            data = None if value is None else encoders.value_bytes(value)
+            return Outgoing(number, encoders.text_key_bytes(key), data)
         except InvalidRequest as error:
             raise InvalidRequest(f"line {number}: {error}") from error
 

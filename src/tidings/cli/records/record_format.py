@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
+from tidings.protocol.batches.records import name_bytes
 
 FORMAT_HELP = (
     "Print each record with this format string. No newline is added. %s is the value, %k the key, "
@@ -28,7 +29,7 @@ _FIELDS: dict[bytes, Formatter] = {
     b"o": lambda _topic, record, _key, _value: b"%d" % record.offset,
     b"T": lambda _topic, record, _key, _value: b"%d" % record.fields.timestamp_ms,
     b"h": lambda _topic, record, _key, _value: b",".join(
-        name.encode() + b"=" + (value or b"") for name, value in record.fields.headers
+        name_bytes(name) + b"=" + (value or b"") for name, value in record.fields.headers
     ),
     b"%": lambda *_: b"%",
 }

@@ -325,7 +325,7 @@ static PyObject *headers_of(const Record *record, const uint8_t *end)
     PyObject *headers = PyTuple_New(count);
     for (Py_ssize_t place = 0; headers != NULL && place < count; place++) {
         skip_sized(&cursor, &length);
-        PyObject *name = PyUnicode_DecodeUTF8((const char *)cursor.at - length, length, "replace");
+        PyObject *name = PyUnicode_DecodeUTF8((const char *)cursor.at - length, length, NULL);
         skip_sized(&cursor, &length);
         PyObject *value = content(cursor.at - (length > 0 ? length : 0), length);
         PyObject *header = name == NULL || value == NULL ? NULL : PyTuple_Pack(2, name, value);
@@ -380,6 +380,11 @@ static PyObject *decode_records(PyObject *module, PyObject *args)
         Py_XDECREF(placed);
     }
     PyBuffer_Release(&data);
+    /* Python's decoder keeps the bytes of a header name that is not UTF-8. */
+    if (found == NULL && PyErr_ExceptionMatches(PyExc_UnicodeDecodeError)) {
+        PyErr_Clear();
+        Py_RETURN_NONE;
+    }
     return found;
 }
 

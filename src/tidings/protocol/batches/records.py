@@ -36,6 +36,37 @@ _CACHED_VARINTS = 8192
 _varint = lru_cache(_CACHED_VARINTS)(varint)
 
 
+class BinaryName(str):
+    """A header name that is not UTF-8. It reads as text with U+FFFD, and is written as `data`."""
+
+    __slots__ = ("data",)
+    data: bytes
+
+
+def name_of(data: bytes) -> str:
+    """Decode a header name in such a way that `name_bytes` returns the same bytes."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        name = BinaryName(data.decode(errors="replace"))
+        name.data = data
+        return name
+
+
+def name_bytes(name: str) -> bytes:
+    """Encode a header name.
+
+    Raises:
+        InvalidRequest: The name cannot be encoded in UTF-8.
+    """
+    try:
+        return name.data if isinstance(name, BinaryName) else name.encode()
+    except UnicodeEncodeError as error:
+        raise InvalidRequest(
+            f"header {name!r} cannot be encoded as UTF-8: {error.reason}"
+        ) from error
+
+
 class RecordFields(NamedTuple):
     """The fields of a record."""
 
@@ -140,22 +171,12 @@ def encode_record(delta: int, base_ms: int, record: RecordFields) -> bytes:
 
 def _encode_headers(headers: Headers) -> bytes:
     return varint(len(headers)) + b"".join(
-        _length_prefixed(_encode_header_key(key)) + _length_prefixed(value)
-        for key, value in headers
+        _length_prefixed(name_bytes(key)) + _length_prefixed(value) for key, value in headers
     )
 
 
 def _length_prefixed(content: bytes | None) -> bytes:
     return _NULL if content is None else varint(len(content)) + content
-
-
-def _encode_header_key(key: str) -> bytes:
-    try:
-        return key.encode()
-    except UnicodeEncodeError as error:
-        raise InvalidRequest(
-            f"header {key!r} cannot be encoded as UTF-8: {error.reason}"
-        ) from error
 
 
 def _decode(data: bytes, position: int, base_ms: int, append_ms: int | None) -> PlacedRecord:
@@ -168,7 +189,7 @@ def _decode(data: bytes, position: int, base_ms: int, append_ms: int | None) -> 
     for _ in range(count):
         name, position = _read_length_prefixed(data, position)
         content, position = _read_length_prefixed(data, position)
-        headers.append(((name or b"").decode(errors="replace"), content))
+        headers.append((name_of(name or b""), content))
     time_ms = base_ms + timestamp_delta if append_ms is None else append_ms
     return PlacedRecord(offset_delta, RecordFields(time_ms, key, value, tuple(headers)))
 

@@ -18,7 +18,7 @@ from tidings.data.schemas.decoding import header_name
 from tidings.data.schemas.lookup import PARTS, Origin, origins_of
 from tidings.inputs.record_formats import Format
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields
+from tidings.protocol.batches.records import RecordFields, name_of
 from tidings.services.console.schema_decoding import Schemas
 
 _NOTHING = RecordFields(0, None, None, ())
@@ -49,6 +49,10 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
         if self.has_format and not is_text and origin.format is not None and self.text is not None:
             encode = partial(schemas.encode_format, origin, self.text)
             return await asyncio.get_running_loop().run_in_executor(None, encode)
+        return self.plain()
+
+    def plain(self) -> bytes | None:
+        """Return the bytes without regard to a schema or format, or None for null."""
         if self.base64 is not None:
             try:
                 return b64decode(self.base64, validate=True)
@@ -71,7 +75,7 @@ class ConsoleRecord(msgspec.Struct, forbid_unknown_fields=True):
 
     key: NewContent = msgspec.field(default_factory=NewContent)
     value: NewContent = msgspec.field(default_factory=NewContent)
-    headers: list[tuple[str, NewContent]] = []
+    headers: list[tuple[str | NewContent, NewContent]] = []
     partition: int | None = None
     copy_of: Copied | None = None
 
@@ -98,10 +102,11 @@ async def append(cluster: Cluster, schemas: Schemas, topic: str, new_record: Con
     if "value" not in copies:
         value = await new_record.value.data(schemas, origins["value"], old.value)
     if "headers" not in copies:
-        headers = [
-            (name, await content.data(schemas, Origin(topic, "header", formats.headers.get(name))))
-            for name, content in new_record.headers
-        ]
+        headers = []
+        for given, content in new_record.headers:
+            name = given if isinstance(given, str) else name_of(given.plain() or b"")
+            origin = Origin(topic, "header", formats.headers.get(name))
+            headers.append((name, await content.data(schemas, origin)))
     # A serialized value starts with its schema id, so no header may name another schema.
     written = [
         header_name(part)

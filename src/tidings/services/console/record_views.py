@@ -28,7 +28,7 @@ class View(Generic[T]):
     def __init__(
         self,
         selection: RecordFilter,
-        render: Callable[[ConsumedRecord], T],
+        render: Callable[[ConsumedRecord], T | None],
     ) -> None:
         self.selection = selection
         self._render = render
@@ -64,20 +64,36 @@ def for_page(
         "key": show(fields.key, decode=key)._asdict(),
         "value": show(fields.value, decode=value)._asdict(),
         "headers": [
-            [name, show(data, decode=in_header)._asdict()] for name, data in fields.headers
+            [str(name), show(data, decode=in_header)._asdict()] for name, data in fields.headers
         ],
         "transaction": record.transaction,
     }
 
 
-def for_file(schemas: Schemas, topic: str, formats: RecordFormats, record: ConsumedRecord) -> bytes:
-    """Format a record as a line of `tidings consume --json --decode` output."""
+def for_file(
+    _schemas: Schemas, _topic: str, _formats: RecordFormats, record: ConsumedRecord
+) -> bytes:
+    """Format a record as a line of `tidings consume --json`, which keeps all of its bytes."""
+    return msgspec.json.encode(json_of(record, record.fields.key, record.fields.value)) + b"\n"
+
+
+def for_decoded_file(
+    schemas: Schemas, topic: str, formats: RecordFormats, record: ConsumedRecord
+) -> bytes:
+    """Format a record as `tidings consume --json --decode` does, and name the decoded parts."""
     origins = origins_of(topic, formats)
+    decoded_parts: list[str] = []
 
     def decoded(part: str, data: bytes | None) -> object:
         header = schema_header(record.fields.headers, part)
         registered = schemas.decode(origins[part], header, JsonDialect.PRINTED, data)
-        return msgspec.Raw(registered.text) if registered and registered.text else data
+        if registered is None or not registered.text:
+            return data
+        decoded_parts.append(part)
+        return msgspec.Raw(registered.text)
 
     key, value = decoded("key", record.fields.key), decoded("value", record.fields.value)
-    return msgspec.json.encode(json_of(with_text_headers(record, formats), key, value)) + b"\n"
+    readable = with_text_headers(record, formats)
+    if [*readable.fields.headers] != [*record.fields.headers]:
+        decoded_parts.append("headers")
+    return msgspec.json.encode(json_of(readable, key, value) | {"decoded": decoded_parts}) + b"\n"

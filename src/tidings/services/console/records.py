@@ -1,4 +1,4 @@
-"""Handlers that search, follow, download, show and produce a topic's records."""
+"""Handlers that search, follow, download, show, produce and resend a topic's records."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -17,16 +17,17 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
-from tidings.client.topic_search import Filter, Match, TopicSearch, follow
+from tidings.client.topic_search import Filter, TopicSearch, follow
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.lookup import origins_of
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console import resending
 from tidings.services.console.content import WHOLE_CHARACTERS
 from tidings.services.console.producer import ConsoleRecord, append, record_at
-from tidings.services.console.record_views import Line, View, for_file, for_page
+from tidings.services.console.record_views import Line, View, for_decoded_file, for_file, for_page
 from tidings.services.console.responses import (
     FAILURES,
     JsonResponse,
@@ -53,6 +54,7 @@ LIVE_PAUSE_S = 0.25
 _NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
 
 T = TypeVar("T")
+Render = Callable[[Schemas, str, RecordFormats, ConsumedRecord], T]
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -61,16 +63,27 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def search(request: Request) -> Response:
         """Stream the matching records as JSON Lines."""
-        return StreamingResponse(_lines(pool, schemas, request), media_type="application/x-ndjson")
+        return _streamed(pool, partial(_search, schemas, request))
+
+    async def count_for_resending(request: Request) -> Response:
+        """Stream the number of records that `resend` would send, and where they are."""
+        return _streamed(pool, partial(_count_for_resending, schemas, request))
+
+    async def resend(request: Request) -> Response:
+        """Send the matching records to the topic `to`, and stream the outcomes."""
+        if not request.query_params.get("to"):
+            raise HTTPException(400, "Name the topic to send the records to.")
+        return _streamed(pool, partial(_resend, schemas, request))
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
-        _filter(schemas, RecordFormats(), request, for_file)  # Validate before the download starts.
+        render = for_decoded_file if choice_of(request, "decode", ("0", "1")) == "1" else for_file
+        _filter(schemas, RecordFormats(), request, render)  # Validate before the download starts.
         async with pool.cluster() as cluster:
-            await _leaders(cluster, request)
+            await _spans(cluster, await _leaders(cluster, request), request)
         name = f"{request.path_params['topic']}.jsonl"
         return StreamingResponse(
-            _file(pool, schemas, request),
+            _file(pool, schemas, request, render),
             media_type="application/x-ndjson",
             headers={"Content-Disposition": f'attachment; filename="{name}"'},
         )
@@ -118,6 +131,8 @@ def routes(pool: ConnectionPool) -> list[Route]:
         Route(path, search),
         Route(path + ".jsonl", whole),
         Route(path, produce, methods=["POST"]),
+        Route("/api/topics/{topic}/resend", count_for_resending),
+        Route("/api/topics/{topic}/resend", resend, methods=["POST"]),
         Route(path + "/{partition:int}/{offset:int}", one),
     ]
 
@@ -125,15 +140,20 @@ def routes(pool: ConnectionPool) -> list[Route]:
 # Searching --------------------------------------------------------------------------------------
 
 
-async def _lines(pool: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
-    encode = msgspec.json.Encoder().encode
-    try:
-        async with pool.cluster() as cluster:
-            async for line in _search(cluster, schemas, request):
-                yield encode(line) + b"\n"
-    except FAILURES as error:
-        # The HTTP status has already been sent, so report the error in the body.
-        yield _failed(error)
+def _streamed(pool: ConnectionPool, lines_of: Callable[[Cluster], AsyncIterator[Line]]) -> Response:
+    """Return a response in JSON Lines, whose last line is an error if something fails."""
+
+    async def encoded() -> AsyncIterator[bytes]:
+        encode = msgspec.json.Encoder().encode
+        try:
+            async with pool.cluster() as cluster:
+                async for line in lines_of(cluster):
+                    yield encode(line) + b"\n"
+        except FAILURES as error:
+            # The HTTP status has already been sent, so report the error in the body.
+            yield _failed(error)
+
+    return StreamingResponse(encoded(), media_type="application/x-ndjson")
 
 
 def _failed(error: Exception) -> bytes:
@@ -141,8 +161,8 @@ def _failed(error: Exception) -> bytes:
     return msgspec.json.encode({"error": text, "status": status}) + b"\n"
 
 
-async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> AsyncIterator[Line]:
-    topic, query = request.path_params["topic"], request.query_params
+async def _search(schemas: Schemas, request: Request, cluster: Cluster) -> AsyncIterator[Line]:
+    topic = request.path_params["topic"]
     formats = await formats_of(cluster, topic)
     record_filter = _filter(await schemas.visible(cluster), formats, request, for_page)
     leaders = await _leaders(cluster, request)
@@ -151,8 +171,7 @@ async def _search(cluster: Cluster, schemas: Schemas, request: Request) -> Async
         async for line in _follow(cluster, topic, leaders, record_filter):
             yield line
         return
-    rest = query.get("rest")
-    spans = _read_spans(rest, leaders) if rest else await _spans(cluster, topic, leaders, request)
+    spans = await _spans(cluster, leaders, request)
     search = TopicSearch(
         cluster, topic, leaders, spans, record_filter, newest_first=order != _OLDEST
     )
@@ -180,30 +199,79 @@ def _progress(search: TopicSearch[Line]) -> Line:
     }
 
 
-async def _file(pool: ConnectionPool, schemas: Schemas, request: Request) -> AsyncIterator[bytes]:
+async def _file(
+    pool: ConnectionPool, schemas: Schemas, request: Request, render: Render[bytes]
+) -> AsyncIterator[bytes]:
     """Yield all matching records up to the current end."""
-    topic = request.path_params["topic"]
     try:
         async with pool.cluster() as cluster:
-            leaders = await _leaders(cluster, request)
-            spans = await _spans(cluster, topic, leaders, request)
-            visible_schemas = await schemas.visible(cluster)
-            starts = {number: span.start for number, span in spans.items()}
-            ends = {number: span.stop for number, span in spans.items()}
-            formats = await formats_of(cluster, topic)
-            record_filter = _filter(visible_schemas, formats, request, for_file)
-            async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
-                yield b"".join(match.kept for match in matches)
+            spans = await _spans(cluster, await _leaders(cluster, request), request)
+            async for lines in _matches(cluster, schemas, request, spans, render):
+                yield b"".join(lines)
     except FAILURES as error:
         # The file ends early with a message.
         yield _failed(error)
+
+
+async def _count_for_resending(
+    schemas: Schemas, request: Request, cluster: Cluster
+) -> AsyncIterator[Line]:
+    spans = await _stable_spans(cluster, request)
+    async for line in resending.preview(_matches(cluster, schemas, request, spans, _for_resending)):
+        yield line
+    # With these ranges, the page sends the records that were counted, and no newer ones.
+    yield {"rest": _write_spans(spans)}
+
+
+async def _resend(schemas: Schemas, request: Request, cluster: Cluster) -> AsyncIterator[Line]:
+    spans = await _stable_spans(cluster, request)
+    letters = _matches(cluster, schemas, request, spans, _for_resending)
+    async for line in resending.send(cluster, request.query_params["to"], letters):
+        yield line
+    yield {"is_complete": True}
+
+
+def _for_resending(
+    _schemas: Schemas, _topic: str, _formats: RecordFormats, record: ConsumedRecord
+) -> resending.Letter | None:
+    """Leave out the records of aborted and open transactions, whatever the search asks for."""
+    return None if record.transaction else resending.letter_of(record)
+
+
+async def _stable_spans(cluster: Cluster, request: Request) -> dict[int, range]:
+    """Return the requested ranges up to the first open transaction, whose outcome is unknown."""
+    leaders = await _leaders(cluster, request)
+    topic = request.path_params["topic"]
+    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST, committed=True)
+    spans = await _spans(cluster, leaders, request)
+    return {
+        number: range(span.start, min(span.stop, ends[number])) for number, span in spans.items()
+    }
+
+
+async def _matches(
+    cluster: Cluster,
+    schemas: Schemas,
+    request: Request,
+    spans: Mapping[int, range],
+    render: Render[T | None],
+) -> AsyncIterator[list[T]]:
+    """Yield the matching records in these ranges, in the order of each partition."""
+    topic = request.path_params["topic"]
+    leaders = await _leaders(cluster, request)
+    starts = {number: span.start for number, span in spans.items()}
+    ends = {number: span.stop for number, span in spans.items()}
+    formats = await formats_of(cluster, topic)
+    record_filter = _filter(await schemas.visible(cluster), formats, request, render)
+    async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
+        yield [match.kept for match in matches]
 
 
 def _filter(
     schemas: Schemas,
     formats: RecordFormats,
     request: Request,
-    render: Callable[[Schemas, str, RecordFormats, ConsumedRecord], T],
+    render: Render[T | None],
 ) -> View[T]:
     """Build the record filter for a request. It works like the filter of `tidings consume`."""
     topic, text = request.path_params["topic"], request.query_params.get("filter", "")
@@ -240,9 +308,12 @@ async def _leaders(cluster: Cluster, request: Request) -> Mapping[int, int]:
 
 
 async def _spans(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], request: Request
+    cluster: Cluster, leaders: Mapping[int, int], request: Request
 ) -> dict[int, range]:
     """Return the offset ranges to search, bounded by the requested offset or time, if any."""
+    if rest := request.query_params.get("rest"):
+        return _read_spans(rest, leaders)
+    topic = request.path_params["topic"]
     starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     offset, time_ms = number_of(request, "offset"), number_of(request, "time")
@@ -262,7 +333,7 @@ async def _follow(
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     async for matches in follow(cluster, topic, leaders, positions, record_filter):
-        newest: list[Match[Line]] = matches[-LIVE_STEP_MAX:]
+        newest = sorted(matches, key=lambda match: match.timestamp_ms)[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
         # Send this even without records, to detect when the page has been closed.

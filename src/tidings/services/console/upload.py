@@ -1,6 +1,7 @@
 """Loads an uploaded file into a topic, as `tidings produce --file` does."""
 
 import asyncio
+import codecs
 import io
 from collections.abc import Iterator
 from functools import partial
@@ -12,6 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from tidings.client.dead_letters import resent
 from tidings.client.errors import BrokerRefused
 from tidings.client.file_loader import (
     Encoders,
@@ -20,8 +22,10 @@ from tidings.client.file_loader import (
     Survey,
     in_chunks,
     open_file,
+    record_of_line,
     record_of_row,
 )
+from tidings.client.record_lines import is_record_line, read_record
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
@@ -42,7 +46,8 @@ EXPANDED_BYTES_MAX = 1024 * 1024 * 1024
 
 PREVIEW_RECORDS = 3
 
-_WHOLE = "whole"
+_WHOLE, _RECORDS = "whole", "records"
+_RECORDS_NOTE = "Each line is a record with its key, value and headers. It gets the current time."
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -58,7 +63,9 @@ def routes(pool: ConnectionPool) -> list[Route]:
         in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
         async with slots, pool.cluster() as cluster:
             leaders = await cluster.leaders(topic)
-            file = await in_thread(_Upload, request, data, await schemas.visible(cluster))
+            file = await in_thread(
+                _Upload, request, data, await schemas.visible(cluster), len(leaders)
+            )
             if is_preview:
                 return JsonResponse(await in_thread(file.preview))
             loader = Loader(cluster, topic, leaders, SystemClock().now_ms, unit=file.unit)
@@ -79,8 +86,9 @@ def routes(pool: ConnectionPool) -> list[Route]:
 class _Upload:
     """An uploaded file and its options. The methods are blocking and may raise InvalidRequest."""
 
-    def __init__(self, request: Request, data: bytes, schemas: Schemas) -> None:
+    def __init__(self, request: Request, data: bytes, schemas: Schemas, partitions: int) -> None:
         query = request.query_params
+        self._resent = partial(resent, topic=request.path_params["topic"], partitions=partitions)
         self._data = data
         self._key = query.get("key") or None
         self._encoders = Encoders()
@@ -89,13 +97,20 @@ class _Upload:
             encoder = schemas.registered.encoder(subject, None, query.get("message") or None)
             self._encoders = Encoders(value=encoder)
         file = io.BytesIO(data)
-        chosen = choice_of(request, "format", ("", *ROW_FORMATS, _WHOLE))
+        chosen = choice_of(request, "format", ("", *ROW_FORMATS, _RECORDS, _WHOLE))
+        if not chosen and is_record_line(file.readline().removeprefix(codecs.BOM_UTF8)):
+            chosen = _RECORDS
+        file.seek(0)
         self._format = chosen or detect_format(query.get("name", ""), file)
         if self._format is None:
             raise InvalidRequest("Cannot detect the format from the file name. Choose a format.")
         self._rows: RowFile | None = None
+        self._has_records = self._format == _RECORDS
+        if self._has_records and self._key is not None:
+            raise InvalidRequest("The records in this file have keys. Leave the key field empty.")
         if self._format != _WHOLE:
-            self._rows = open_file(file, self._format, self._options(request))
+            row_format = "jsonl" if self._has_records else self._format
+            self._rows = open_file(file, row_format, self._options(request))
         self.unit = self._rows.unit if self._rows else "line"
 
     def _options(self, request: Request) -> RowOptions:
@@ -125,7 +140,13 @@ class _Upload:
             size += len(row.document)
             if size > EXPANDED_BYTES_MAX:
                 raise InvalidRequest("The file has too many records. Use `tidings produce --file`.")
-            yield record_of_row(row, self.unit, self._key, self._encoders)
+            if self._has_records:
+                line = read_record(row.number, row.document)
+                # Text and Base64 are the stored bytes, which a schema must not serialize again.
+                encoders = self._encoders if line.has_json_value else Encoders()
+                yield self._resent(record_of_line(row.number, line, encoders))
+            else:
+                yield record_of_row(row, self.unit, self._key, self._encoders)
 
     def preview(self) -> dict[str, object]:
         rows = list(islice(self._rows.rows(), PREVIEW_RECORDS)) if self._rows else []
@@ -136,6 +157,8 @@ class _Upload:
             fields = []
         count = Survey(self.records()).count
         warnings = [f"Warning: {warning}" for warning in self._encoders.warnings()]
+        if self._has_records:
+            fields, warnings = [], [_RECORDS_NOTE, *warnings]
         return {
             "format": self._format,
             "records": count,

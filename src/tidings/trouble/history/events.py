@@ -164,5 +164,5 @@ def content_of(
     key: bytes | None, value: bytes | None, headers: Iterable[tuple[str, bytes | None]]
 ) -> Content:
     """Convert a record to its history representation."""
-    converted = tuple((name, data_of(header)) for name, header in headers)
+    converted = tuple((str(name), data_of(header)) for name, header in headers)
     return Content(data_of(key), data_of(value), converted)

@@ -68,9 +68,9 @@ export async function sendFile(path, query, file) {
 }
 
 /** Yield lists of what a response has on its lines, as they come. */
-export async function* lines(path, query, signal) {
+export async function* lines(path, query, signal, method = "GET") {
   const response = await answer(
-    await ask(url(`/api/${path}`, query), { signal, headers: CHANGES }),
+    await ask(url(`/api/${path}`, query), { method, signal, headers: CHANGES }),
   );
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -82,13 +82,33 @@ export async function* lines(path, query, signal) {
       rest = found.pop();
       const values = found.map((line) => JSON.parse(line));
       const failed = values.find((each) => each.error !== undefined);
-      if (failed) throw failure(failed.error, failed.status);
-      if (values.length) yield values;
+      const others = values.filter((each) => each !== failed);
+      if (others.length) yield others;
+      if (failed) throw Object.assign(failure(failed.error, failed.status), { isFromServer: true });
     }
   } finally {
     // Whoever has enough stops the server, too.
     reader.cancel().catch(() => {});
   }
+}
+
+/** The offset ranges that cover some records, as the parameter `rest` takes them. */
+export function rangesOf(records) {
+  const ranges = new Map();
+  for (const { partition, offset } of records) {
+    const [first, last] = ranges.get(partition) ?? [offset, offset];
+    ranges.set(partition, [Math.min(first, offset), Math.max(last, offset)]);
+  }
+  return [...ranges].map(([number, [first, last]]) => `${number}:${first}-${last + 1}`).join();
+}
+
+/** A record with all of its bytes, as the line that `tidings consume --json` prints. */
+export async function recordLine(topic, record) {
+  const address = url(`/api/${topicPath(topic, "/records.jsonl")}`, { rest: rangesOf([record]) });
+  const line = (await (await answer(await ask(address))).text()).trim();
+  const { error, status } = line ? JSON.parse(line) : { error: "The record has been deleted." };
+  if (error) throw failure(error, status);
+  return line;
 }
 
 export const topicPath = (topic, rest = "") => `topics/${encodeURIComponent(topic)}${rest}`;

@@ -7,7 +7,8 @@ import { reasonOf } from "./rights.js";
 /**
  * Show a form in a dialog. What `act` throws is shown, and the dialog stays.
  *
- * `needs` is the right for it, if brokers do not name that themselves.
+ * `needs` is the right for it, if brokers do not name that themselves. With `staysOpen`, the
+ * dialog shows the result of `act` until the user closes it.
  */
 export function form(options) {
   const { title, fields, action, act, needs, isDangerous = false, keep = "Cancel" } = options;
@@ -35,7 +36,8 @@ export function form(options) {
         trouble.textContent = "";
         try {
           await act();
-          dialog.close();
+          if (options.staysOpen) [go.hidden, stay.textContent] = [true, "Close"];
+          else dialog.close();
           changed();
         } catch (error) {
           trouble.textContent = reasonOf(error, needs);

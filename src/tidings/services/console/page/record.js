@@ -1,11 +1,15 @@
 // One record: its line in a list, and its details.
 
-import { get, topicPath } from "./api.js";
-import { copy, h, save } from "./dom.js";
+import { get, rangesOf, recordLine, topicPath } from "./api.js";
+import { copy, h } from "./dom.js";
 import { count, day, moment, offsetName, size } from "./format.js";
-import { inBlocks, pretty, prettyText } from "./json.js";
+import { inBlocks, pretty } from "./json.js";
 import { around, firstLine, marked } from "./marks.js";
 import { produce } from "./produce.js";
+import { resend } from "./resend.js";
+
+/** The most characters of a header that is shown beside the value. */
+const BESIDE_MAX = 120;
 
 const FATES = {
   open: "open: read_committed consumers wait for it",
@@ -45,6 +49,9 @@ export function recordRow(record, topic, find) {
 
 function details(record, topic) {
   const { key, value, headers, transaction } = record;
+  // A stack trace needs the full width.
+  const long = headers.filter(([, { text }]) => text.length > BESIDE_MAX || text.includes("\n"));
+  const short = headers.filter((header) => !long.includes(header));
   const term = (name, content, kind) => [h("dt", { class: kind }, name), h("dd", {}, content)];
   return h(
     "div",
@@ -62,9 +69,12 @@ function details(record, topic) {
         value.schema && term("Schema", schemaOf(value)),
         term("Key", code(key)),
         term("Headers", h("span", { class: "dim" }, headers.length ? "" : "none")),
-        headers.map(([name, content]) => term(name, code(content), "header")),
+        short.map(([name, content]) => term(name, code(content), "header")),
       ),
       body(value),
+      long.map(([name, content]) =>
+        h("figure", {}, h("figcaption", {}, "Header ", h("code", {}, name)), body(content)),
+      ),
     ),
     footer(record, topic),
   );
@@ -77,13 +87,15 @@ function footer(record, topic) {
     "footer",
     {},
     h("button", { onclick: () => copy(record.value.text) }, "Copy value"),
-    h("button", { onclick: () => copy(prettyText(asJson(record))) }, "Copy record"),
+    h("button", { onclick: async () => copy(await recordLine(topic.name, record)) }, "Copy record"),
     h(
       "a",
       { class: "button", href: `/api/${address}?download=value`, download: true },
       `Download value, ${size(record.value.size)}`,
     ),
     h("button", { onclick: again }, "Produce again…"),
+    !record.transaction &&
+      h("button", { onclick: () => resend(topic, { rest: rangesOf([record]) }) }, "Send to…"),
   );
 }
 
@@ -117,36 +129,4 @@ async function whole(record, topic) {
   const parts = [record.key, record.value, ...record.headers.map(([, content]) => content)];
   if (!parts.some((part) => part.is_cut)) return record;
   return get(topicPath(topic.name, `/records/${record.partition}/${record.offset}`));
-}
-
-/** A record in JSON, as `tidings consume --json --decode` prints it. */
-function asJson(record) {
-  const of = ({ kind, text, subject, has_format: hasFormat, is_cut: isCut }) => {
-    if (isCut)
-      throw new Error(`Record ${record.offset} is too large to copy. Download its value instead.`);
-    if (kind === "null") return "null";
-    // What a schema decoded is JSON already, and JavaScript would round its numbers.
-    if (kind !== "hex") return subject || hasFormat ? text : JSON.stringify(text);
-    const bytes = text.split(" ").map((digits) => String.fromCharCode(Number.parseInt(digits, 16)));
-    return JSON.stringify({ base64: btoa(bytes.join("")) });
-  };
-  const headers = record.headers.map(([name, value]) => `[${JSON.stringify(name)},${of(value)}]`);
-  const fields = {
-    partition: record.partition,
-    offset: record.offset,
-    timestamp: record.time_ms,
-    key: of(record.key),
-    value: of(record.value),
-    headers: `[${headers}]`,
-  };
-  return `{${Object.entries(fields).map(([name, json]) => `"${name}":${json}`)}}`;
-}
-
-/** Save records as a file, one on each line. */
-export async function download(topic, records) {
-  const parts = [];
-  for (const record of records) {
-    parts.push(`${asJson(await whole(record, topic))}\n`);
-  }
-  save(`${topic.name}.jsonl`, "application/x-ndjson", parts);
 }

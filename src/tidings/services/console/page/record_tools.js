@@ -1,10 +1,11 @@
 // The tools above the records of a topic: what to find, where to begin, and downloads.
 
-import { topicPath, url } from "./api.js";
+import { rangesOf, topicPath, url } from "./api.js";
 import { choice, h, menu } from "./dom.js";
 import { fieldList } from "./fields.js";
 import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "./format.js";
 import { settled } from "./navigate.js";
+import { resend } from "./resend.js";
 
 const ORDERS = [
   ["newest", "Newest first"],
@@ -43,7 +44,7 @@ export const askedOf = (wanted) => ({
  *
  * `change(changes)` gets what the user wants now, and `download()` saves what is shown.
  */
-export function recordTools(topic, wanted, { change, live, download }) {
+export function recordTools(topic, wanted, { change, live, shown }) {
   const fields = fieldList("fields");
   const text = (name, placeholder, others) => {
     const input = h("input", {
@@ -124,7 +125,7 @@ export function recordTools(topic, wanted, { change, live, download }) {
       offset,
       partition,
       committed,
-      h("span", { class: "end" }, live, downloads(topic, wanted, download)),
+      h("span", { class: "end" }, live, downloads(topic, wanted, shown)),
     ),
     fit,
     /** Offer what some of these records have. */
@@ -135,13 +136,22 @@ export function recordTools(topic, wanted, { change, live, download }) {
   };
 }
 
-function downloads(topic, wanted, download) {
-  const all = h("a", { class: "button", download: true }, "");
-  const these = h("button", { onclick: download }, "These records");
-  return menu("Download", "↓", [these, all], () => {
+function downloads(topic, wanted, shown) {
+  const link = (text) => h("a", { class: "button", download: true }, text);
+  const [these, all, decoded] = ["These records", "", ""].map(link);
+  const send = h("button", { onclick: () => resend(topic, askedOf(wanted)) }, "");
+  return menu("Download or send", "↓", [these, all, decoded, send], () => {
     const isPart = ["time", "offset"].includes(wanted.order);
-    if (wanted.find || wanted.filter) all.textContent = "All that match";
-    else all.textContent = isPart ? "All from this position" : "All records";
-    all.href = url(`/api/${topicPath(topic.name, "/records.jsonl")}`, askedOf(wanted));
+    let name = isPart ? "All from this position" : "All records";
+    if (wanted.find || wanted.filter) name = "All that match";
+    all.textContent = name;
+    decoded.textContent = `${name}, decoded for reading`;
+    send.textContent = `Send ${name.toLowerCase()} to…`;
+    const address = (more) =>
+      url(`/api/${topicPath(topic.name, "/records.jsonl")}`, { ...askedOf(wanted), ...more });
+    these.hidden = !shown().length;
+    these.href = address({ rest: rangesOf(shown()) });
+    all.href = address();
+    decoded.href = address({ decode: 1 });
   });
 }

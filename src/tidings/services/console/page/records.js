@@ -3,7 +3,6 @@
 import { h } from "./dom.js";
 import { count, moment, plural } from "./format.js";
 import { remember } from "./navigate.js";
-import { download } from "./record.js";
 import { recordList } from "./record_list.js";
 import { askedOf, recordTools } from "./record_tools.js";
 import { onTopic, reasonOf } from "./rights.js";
@@ -26,7 +25,7 @@ export async function showRecords(place, signal, topic) {
   const tools = recordTools(topic, wanted, {
     change,
     live,
-    download: () => download(topic, list.records()),
+    shown: list.records,
   });
   let isLive = false;
   let running = new AbortController();

@@ -10,11 +10,12 @@ import { onTopic } from "./rights.js";
 const BYTES_MAX = 32 * 1024 * 1024;
 
 const FORMATS = [
-  ["", "From the file name"],
+  ["", "Detected"],
   ["csv", "CSV or TSV"],
   ["json", "JSON"],
   ["jsonl", "JSON Lines"],
   ["parquet", "Parquet"],
+  ["records", "Records, as downloaded here"],
   ["whole", "The whole file as one record"],
 ];
 
@@ -88,7 +89,7 @@ export async function upload(topic) {
   form({
     title: `Upload to ${topic}`,
     fields: [
-      field("File", file, "Each row becomes a JSON record."),
+      field("File", file, "Each row becomes a JSON record. A download is restored."),
       field("Format", choice("Format", FORMATS, "", set("format"))),
       field("Key field", input("key", { list: fieldNames.id }), "Leave empty for no key."),
       fieldNames,
