@@ -24,6 +24,7 @@ SERVE = {
     "--rest-proxy-host ::1": ("", "--rest-proxy"),
     "--console-port 1": ("--no-console", ""),
     "--console-host ::1": ("--no-console", ""),
+    "--console-read-only": ("--no-console", ""),
     "--console-name a": ("--no-console --no-schema-registry --no-tables", "--no-console"),
     "--schema-registry-port 1": ("--no-schema-registry", ""),
     "--schema-registry-host ::1": ("--no-schema-registry", ""),
@@ -135,9 +136,10 @@ REVIEWED = {
         --consistency-models --leave-db-running --strict-host-key-checking
     """,
     "check": f"{PROMISE} --report --ww-deps --strict-commits",
-    "console": "--host --port --name --metrics --schema-registry",
+    "console": "--host --port --name --metrics --schema-registry --read-only",
     "consume": """
-        --partition --from --until --last --count --follow --group --key --grep --where --uncommitted
+        --partition --from --until --last --count --follow --group --key --grep --where
+        --uncommitted
         --format --decode
     """,
     "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic --strict",

@@ -6,6 +6,7 @@ request over a `connection`.
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
   groups.
 - `record_lines` converts records to and from JSON, and `file_loader` sends the rows of data files.
+  `dead_letters` decides how a record is sent again.
 - `idempotence` lets the producer retry, and a `resume_point` lets a failed load continue.
 - `record_filter` selects records by conditions and full-text `search`.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.

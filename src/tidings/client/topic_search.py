@@ -6,6 +6,7 @@ millions of records does not block other tasks.
 """
 
 import asyncio
+import heapq
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -284,8 +285,8 @@ async def follow(
 ) -> AsyncIterator[list[Match[T]]]:
     """Yield records from `positions` up to `ends`, or indefinitely as they arrive.
 
-    The records of a partition are in the order of their offsets. An empty list means that no
-    record arrived for a while.
+    Partitions are merged by time, but each keeps the order of its offsets. An empty list means that
+    no record arrived for a while.
 
     Raises:
         BrokerRefused: For example, a position is out of range.
@@ -296,7 +297,7 @@ async def follow(
         positions = {index: start for index, start in positions.items() if start < stops[index]}
         if not positions:
             return
-        matches: list[Match[T]] = []
+        by_partition: list[list[Match[T]]] = []
         for result in await fetch_marked(
             cluster,
             topic,
@@ -309,8 +310,8 @@ async def follow(
             window = range(positions[number], stops[number])
             filtered = await _in_thread(partial(_sift, result, window, filter_))
             positions[number] = max(filtered.end, positions[number])
-            matches += filtered.matches
-        yield matches
+            by_partition.append(filtered.matches)
+        yield list(heapq.merge(*by_partition, key=lambda match: match.timestamp_ms))
 
 
 def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:

@@ -1,4 +1,5 @@
 import re
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -82,6 +83,14 @@ def test_report_escapes_node_names_in_embedded_script(tmp_path: Path) -> None:
     log.sent(Envelope(HTML_INJECTION, "n0", msgspec.Raw(b"{}")))
     log.close()
     assert "<img" not in render_report(load_record(path))
+
+
+def test_report_shows_settings_in_words() -> None:
+    run = record()
+    settings = {"time_limit_s": 20.0, "availability": None, "txn": False, "faults": []}
+    page = render_report(replace(run, settings=settings | {"concurrency": 2, "node_count": 2}))
+    text = " ".join(re.sub(r"<.*?>", " ", page.partition('id="settings"')[2]).split())
+    assert "time limit 20 s required availability none transactions no faults none" in text
 
 
 def test_report_omits_missing_settings_and_messages() -> None:

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from tests.support.sweeps import sample
 from tidings.data.schemas import avro_reader
 from tidings.data.schemas.avro import AvroSchema
+from tidings.data.schemas.avro_example import example_payload
 from tidings.data.schemas.parsed_schema import SchemaSource
 
 PRIMITIVES = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"]
@@ -235,3 +236,26 @@ def test_shared_avro_types_are_visited_once():
 def test_recursive_avro_default_is_invalid():
     schema = parse(record({"name": "next", "type": "R", "default": {}}))
     assert "default of 'next' is not a value" in schema.faults()[0]
+
+
+def test_example_has_every_field_and_can_be_produced():
+    logical = {"date": "int", "timestamp-micros": "long", "uuid": "string", "big-decimal": "bytes"}
+    types = [
+        *PRIMITIVES,
+        *({"type": kind, "logicalType": name} for name, kind in logical.items()),
+        {"type": "bytes", "logicalType": "decimal", "precision": 4, "scale": 2},
+        enum("NEW", "PAID"),
+        fixed(3),
+        ["null", "R"],
+        {"type": "array", "items": "R"},
+        {"type": "map", "values": {"type": "array", "items": ["null", "int"]}},
+    ]
+    schema = parse(record(*({"name": f"f{n}", "type": kind} for n, kind in enumerate(types))))
+    text = schema.to_json(example_payload(schema.schema))
+    assert list(json.loads(text).values())[-3:] == [None, [], {"key": [0]}]
+    assert schema.to_json(schema.encode(text)) == text
+
+
+@pytest.mark.parametrize("kind", ["R", fixed(2**30)])
+def test_endless_or_huge_type_has_no_example(kind):
+    assert example_payload(parse(record({"name": "a", "type": kind})).schema) is None

@@ -448,6 +448,7 @@ def test_avro_values_are_decoded_searched_and_produced(
     # An edited value is encoded with the schema.
     schemas = console.get("topics/fruits/schemas")
     assert (schemas["key"], schemas["value"]["version"]) == (None, 1)
+    assert json.loads(schemas["value"]["example"]) == {"fruit": ""}
     changed = {"text": '{"fruit": "medlar"}', "subject": "fruits-value", "version": 1}
     console.send("POST", "topics/fruits/records", {"value": changed})
     assert kafka.records("fruits")[-1].value == values[1]
@@ -554,3 +555,21 @@ def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
             assert console.request(f"{subjects}/a", method="DELETE", headers=cross_site)[0] == 403
         finally:
             process.kill()
+
+
+def test_lag_of_a_transaction_marker_is_told_from_unread_records(console, kafka) -> None:
+    kafka.create_topic("marked", 3)
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "marks"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    for partition in range(3):
+        producer.produce("marked", b"record", partition=partition)
+    producer.commit_transaction()
+    for partition, offset in ((0, 1), (1, 0)):
+        move = {"to": "offset", "value": offset, "topic": "marked", "partition": partition}
+        console.send("POST", "group", {**move, "is_try": False}, id="marker-reader")
+    group = console.get("group", id="marker-reader")
+    assert [(each["lag"], each["markers"]) for each in group["offsets"]] == [(1, 1), (2, 0), (0, 0)]
+    # The last field of a sample is the backlog of the partition without a commit.
+    assert (group["lag"], group["markers"], group["history"][-1][-1]) == (3, 1, 2)
+    console.send("DELETE", "group", id="marker-reader")

@@ -14,7 +14,7 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from tests.support.servers.brokers import free_port
 from tests.support.servers.browser import Browser
-from tests.support.servers.console_pages import Page
+from tests.support.servers.console_pages import LONG_NAME, PAGES, Page
 from tests.support.servers.consoles import Console, reverse_proxy, running_console
 from tidings.cli import main
 from tidings.embedded import NewRecord
@@ -24,7 +24,6 @@ from tidings.testing.real_broker import RunningBroker
 pytestmark = [pytest.mark.extended, pytest.mark.real]
 
 XSS_PAYLOAD = "<img src=x onerror=document.title='evil'><script>document.title='evil'</script>"
-LONG_NAME = "n" * 249
 BIG_INTEGER = "12345678901234567890"
 
 
@@ -64,29 +63,6 @@ def console(kafka: RunningBroker) -> Iterator[Console]:
         quota = {"clients": {"client-id": "billing"}, "limits": limits}
         running.send("PATCH", "quotas", quota)
         yield running
-
-
-PAGES = {
-    "/": "news",
-    "/topics/news": "line 79",
-    "/topics/news/groups": "ann",
-    "/topics/news/partitions": "Next offset",
-    "/topics/news/settings": "retention.ms",
-    "/groups": "ann",
-    "/groups/ann": "nnn",
-    f"/topics/{LONG_NAME}": "nnn",
-    "/schemas": "orders-value",
-    "/schemas/orders-value": "Version 2",
-    "/transactions": "No transaction is open",
-    "/topics/news/table": "no Iceberg catalog",
-    "/topics/news/access": "do not enforce ACLs",
-    "/access": "no users with a password",
-    "/access/acls": "do not enforce ACLs",
-    "/access/quotas": "billing",
-    "/brokers": "controller",
-    "/brokers/configs": "log.retention.ms",
-    "/sql": "Each topic is a table",
-}
 
 
 @pytest.mark.parametrize(("width", "dark"), [(390, True), (1280, False)])

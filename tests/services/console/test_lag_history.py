@@ -23,7 +23,10 @@ def test_lag_is_recorded_for_groups_never_viewed(monkeypatch):
     async def listed_groups(_cluster):
         return [ListedGroup("quiet", "Stable", "classic")]
 
-    async def group_offsets(_cluster, group):
+    async def group_details(_cluster, group):
+        return group
+
+    async def all_offsets(_cluster, group):
         assert group == "quiet"
         lag = remaining.pop()
         if not remaining:
@@ -33,7 +36,8 @@ def test_lag_is_recorded_for_groups_never_viewed(monkeypatch):
 
     monkeypatch.setattr(lag_history, "INTERVAL_S", 0)
     monkeypatch.setattr(lag_history, "listed_groups", listed_groups)
-    monkeypatch.setattr(lag_history, "group_offsets", group_offsets)
+    monkeypatch.setattr(lag_history, "group_details", group_details)
+    monkeypatch.setattr(lag_history, "all_offsets", all_offsets)
 
     async def main():
         history = LagHistory(StubAccess())

@@ -6,6 +6,31 @@ from tests.support.servers.browser import Browser
 
 WAIT_TIMEOUT_MS = 60_000
 
+LONG_NAME = "n" * 249
+
+PAGES = {
+    "/": "news",
+    "/topics/news": "line 79",
+    "/topics/news/groups": "ann",
+    "/topics/news/partitions": "Next offset",
+    "/topics/news/settings": "retention.ms",
+    "/groups": "ann",
+    "/groups/ann": "nnn",
+    f"/topics/{LONG_NAME}": "nnn",
+    "/schemas": "orders-value",
+    "/schemas/orders-value": "Version 2",
+    "/transactions": "No transaction is open",
+    "/topics/news/table": "no Iceberg catalog",
+    "/topics/news/access": "do not enforce ACLs",
+    "/access": "no users with a password",
+    "/access/acls": "do not enforce ACLs",
+    "/access/quotas": "billing",
+    "/brokers": "controller",
+    "/brokers/configs": "log.retention.ms",
+    "/sql": "Each topic is a table",
+}
+"""The pages of the console, each with a text that it shows once the test data has loaded."""
+
 
 class Page:
     """A console page, driven like a user with a mouse and a keyboard."""

@@ -57,6 +57,9 @@ if TYPE_CHECKING:
     type=ParsedValue("url", read_http_url),
     help="The schema registry URL for schema changes. Without it, schemas are read-only.",
 )
+@click.option(
+    "--read-only", is_flag=True, help="Refuse all changes, and hide the controls for them."
+)
 def console(
     *,
     broker: Brokers,
@@ -65,6 +68,7 @@ def console(
     names: Sequence[str],
     metrics: str | None,
     schema_registry: str | None,
+    read_only: bool,
 ) -> None:
     """Serve the web console for any Kafka cluster, until Ctrl-C.
 
@@ -85,6 +89,7 @@ def console(
             reach_brokers,
             address,
             metrics_url=metrics,
+            is_read_only=read_only,
             registry=remote_registry(reach_brokers, schema_registry),
         )
 

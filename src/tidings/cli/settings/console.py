@@ -82,6 +82,12 @@ CONSOLE_SETTINGS = [
         callback=names_of,
         help="Allowed host names for the console, in addition to localhost and IP addresses.",
     ),
+    Setting(
+        ["--console-read-only"],
+        is_flag=True,
+        default=False,
+        help="Refuse all changes through the console, and hide its controls for them.",
+    ),
 ]
 
 
@@ -129,6 +135,7 @@ def console_part(
                 write_address(listeners[0].advertised.host, listeners[0].advertised.port),
                 metrics_url=_metrics_of(broker.settings),
                 knows_visitors=True,
+                is_read_only=bool(values["console_read_only"]),
                 registry=None if registry is None else registry.application(broker),
                 table_of=table_of,
             )

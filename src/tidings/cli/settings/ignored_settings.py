@@ -46,7 +46,7 @@ def _without_effect(
     if not values["rest_proxy"]:
         yield "--rest-proxy-*", "without --rest-proxy"
     if not values["console"]:
-        yield "--console-host --console-port", "with --no-console"
+        yield "--console-host --console-port --console-read-only", "with --no-console"
     if not values["schema_registry"]:
         yield "--schema-registry-*", "with --no-schema-registry"
     if not values["tables"]:

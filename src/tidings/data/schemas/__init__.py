@@ -6,7 +6,7 @@
 - `parsed_schema` is the interface that all formats implement, and `formats` dispatches to them.
 - `avro`: `avro_types` parses schemas, `avro_schema_writer` serializes them, and
   `avro_compatibility` compares them. `avro_reader` decodes values, `avro_writer` encodes them, and
-  `avro_logical` converts logical types.
+  `avro_logical` converts logical types. `avro_example` builds an example value.
 - `json_text` parses and serializes schemas within limits, and `json_values` parses records.
 - `json_schema`: `json_loader` parses schemas into `json_parts`, using `json_classic` for early
   drafts and `json_modern` for later ones; both share `json_reader` and `java_patterns`.

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 from starlette.applications import Starlette
 from starlette.datastructures import MutableHeaders
@@ -72,6 +73,19 @@ class RequestContext:
         await self._application(without_prefix(scope), receive, send_with_headers)
 
 
+class _ReadOnly:
+    """Middleware that allows only the methods that read, so a new route for changes is closed."""
+
+    def __init__(self, application: ASGIApp) -> None:
+        self._application = application
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["type"] == "lifespan" or scope.get("method") in ("GET", "HEAD"):
+            await self._application(scope, receive, send)
+        else:
+            await JsonResponse({"error": "This console is read-only."}, 403)(scope, receive, send)
+
+
 class _PageRoute(Route):
     """Matches every path outside the API, because the page has routes of its own."""
 
@@ -85,13 +99,15 @@ def console_application(
     *,
     metrics_url: str | None = None,
     knows_visitors: bool = False,
+    is_read_only: bool = False,
     registry: ASGIApp | None = None,
     table_of: tables.TableOf | None = None,
 ) -> Starlette:
     """Return the console application for the cluster that `reach` connects to.
 
     `address` is the cluster address to display. If `knows_visitors` is true, each visitor has their
-    own permissions. Otherwise, all visitors share the permissions of `reach`.
+    own permissions. Otherwise, all visitors share the permissions of `reach`. A read-only console
+    refuses every change, whatever the visitor's permissions.
     """
     pool = ConnectionPool(reach)
     history = LagHistory(pool)
@@ -115,6 +131,9 @@ def console_application(
         queries.close()
         pool.close()
 
+    middleware = [Middleware(RequestContext, knows_visitors=knows_visitors)]
+    if is_read_only:
+        middleware.append(Middleware(_ReadOnly))
     return Starlette(
         routes=[
             Route("/api/about", about),
@@ -131,9 +150,9 @@ def console_application(
             *users.routes(pool),
             *quotas.routes(pool),
             files.route(),
-            _PageRoute("/{path:path}", files.index),
+            _PageRoute("/{path:path}", partial(files.index, is_read_only=is_read_only)),
         ],
-        middleware=[Middleware(RequestContext, knows_visitors=knows_visitors)],
+        middleware=middleware,
         exception_handlers=dict.fromkeys(FAILURES, explain),
         lifespan=lifespan,
     )

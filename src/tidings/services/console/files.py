@@ -23,7 +23,7 @@ _REVALIDATE = "no-cache"
 mimetypes.add_type("text/javascript", ".js")
 
 
-def index(request: Request) -> Response:
+def index(request: Request, *, is_read_only: bool) -> Response:
     """Return the HTML page, with the current version in the URLs of its files.
 
     The URLs are relative unless a reverse proxy sends its path prefix, so the console also works
@@ -34,6 +34,8 @@ def index(request: Request) -> Response:
     root = f"{prefix}/" if prefix else "../" * depth or "./"
     html = (FOLDER / "index.html").read_text(encoding="utf-8")
     html = html.replace('"/page/', f'"/page/{_version()}/').replace('="/', f'="{root}')
+    if is_read_only:
+        html = html.replace("<body>", "<body data-read-only>")
     return HTMLResponse(html, headers={"Cache-Control": _REVALIDATE, "Vary": "X-Forwarded-Prefix"})
 
 

@@ -14,11 +14,12 @@ from starlette.routing import Route
 from tidings.client import admin, group_details
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
-from tidings.client.group_details import GroupDetails, GroupOffset, ListedGroup
+from tidings.client.group_details import GroupOffset, ListedGroup
 from tidings.client.search import Search
 from tidings.client.topics import PartitionKey, summary
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
+from tidings.services.console.group_lag import all_offsets, lag_totals, only_markers_left
 from tidings.services.console.lag_history import LagHistory, Pace
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
@@ -84,15 +85,18 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
         group = _id_of(request)
         async with pool.cluster() as cluster:
             details = await group_details.group_details(cluster, group)
-            offsets = await _offsets(cluster, details)
+            offsets = await all_offsets(cluster, details)
+            marked = await only_markers_left(cluster, offsets)
         recording = history.look(group, offsets)
         return JsonResponse(
             {
                 "group": group,
                 "state": details.state,
                 "members": [member._asdict() for member in details.members],
-                "offsets": [{**offset._asdict(), **_lag([offset])} for offset in offsets],
-                **_lag(offsets),
+                "offsets": [
+                    {**offset._asdict(), **lag_totals([offset], marked)} for offset in offsets
+                ],
+                **lag_totals(offsets, marked),
                 "history": list(recording.samples),
                 "pace": _pace_json(recording.pace()),
             }
@@ -155,26 +159,11 @@ async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[GroupRo
         rows.append(row := listed._asdict())
         with suppress(BrokerRefused):
             details = await group_details.group_details(cluster, listed.group)
-            offsets = await _offsets(cluster, details)
+            offsets = await all_offsets(cluster, details)
             row["state"], row["members"] = details.state, len(details.members)
             row["topics"] = list(dict.fromkeys(offset.topic for offset in offsets))
-            row.update(_lag(offsets))
+            row.update(lag_totals(offsets, await only_markers_left(cluster, offsets)))
     return rows
-
-
-async def _offsets(cluster: Cluster, group: GroupDetails) -> list[GroupOffset]:
-    """Return the offsets in all partitions of the topics that a group has committed or reads."""
-    assigned = [partition for member in group.members for partition in member.partitions]
-    return await group_details.group_offsets(cluster, group.group, assigned, whole_topics=True)
-
-
-def _lag(offsets: Sequence[GroupOffset]) -> dict[str, int]:
-    """Return the totals of a group's partitions; see `GroupOffset`."""
-    return {
-        "lag": sum(offset.lag for offset in offsets),
-        "uncommitted": sum(offset.uncommitted for offset in offsets),
-        "beyond_end": sum(offset.beyond_end for offset in offsets),
-    }
 
 
 def _lag_of(row: GroupRow) -> int:
@@ -193,7 +182,7 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
         return None
     if not offsets:
         return None
-    return {**group._asdict(), **_lag(offsets)}
+    return {**group._asdict(), **lag_totals(offsets, await only_markers_left(cluster, offsets))}
 
 
 async def _chosen(cluster: Cluster, group: str, body: Move) -> Sequence[GroupOffset]:

@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from tidings.client.errors import BrokerRefused
-from tidings.client.group_details import GroupOffset, group_offsets, listed_groups
+from tidings.client.group_details import GroupOffset, group_details, listed_groups
 from tidings.client.topics import PartitionKey
 from tidings.clock import SystemClock
 from tidings.errors import TidingsError
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.group_lag import all_offsets
 from tidings.services.visitors import Visitor, visitor
 
 INTERVAL_S = 5.0
@@ -41,6 +42,8 @@ class LagSample(NamedTuple):
     """The number of records consumed since the first sample."""
     written: int
     """The number of records produced to the group's partitions since the first sample."""
+    uncommitted: int
+    """The number of records in the partitions that have no committed offset."""
 
 
 class Pace(NamedTuple):
@@ -63,7 +66,7 @@ class Recording:
 
     def add(self, now_ms: int, offsets: Sequence[GroupOffset]) -> None:
         """Add a sample, and drop old ones."""
-        _, _, read, written = self.samples[-1] if self.samples else (0, 0, 0, 0)
+        _, _, read, written, _ = self.samples[-1] if self.samples else (0, 0, 0, 0, 0)
         now = {
             (position.topic, position.partition): (position.committed, position.end)
             for position in offsets
@@ -78,7 +81,8 @@ class Recording:
             written += max(end - end_before, 0)
         self._before = now
         lag = sum(position.lag for position in offsets)
-        self.samples.append(LagSample(now_ms, lag, read, written))
+        uncommitted = sum(position.uncommitted for position in offsets)
+        self.samples.append(LagSample(now_ms, lag, read, written, uncommitted))
         while self.samples[0].time_ms < now_ms - MINUTES * 60_000:
             self.samples.popleft()
 
@@ -156,7 +160,8 @@ class LagHistory:
                 visitor.set(viewer)
                 try:
                     async with self._access.cluster() as cluster:
-                        self._add(seen, await group_offsets(cluster, group))
+                        details = await group_details(cluster, group)
+                        self._add(seen, await all_offsets(cluster, details))
                 except (TidingsError, BrokerRefused, ExceptionGroup) as error:
                     # The page reports the error itself. Leave a gap in the samples.
                     logger.debug("cannot read the lag of %s: %s", group, error)

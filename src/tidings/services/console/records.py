@@ -115,7 +115,10 @@ def routes(pool: ConnectionPool) -> list[Route]:
         async with pool.cluster() as cluster:
             visible_schemas = await schemas.visible(cluster)
             origins = origins_of(topic, await formats_of(cluster, topic))
-        return JsonResponse({part: visible_schemas.latest(origins[part]) for part in origins})
+        in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
+        return JsonResponse(
+            {part: await in_thread(visible_schemas.latest, origins[part]) for part in origins}
+        )
 
     async def produce(request: Request) -> Response:
         """Append a record."""
@@ -333,7 +336,7 @@ async def _follow(
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     async for matches in follow(cluster, topic, leaders, positions, record_filter):
-        newest = sorted(matches, key=lambda match: match.timestamp_ms)[-LIVE_STEP_MAX:]
+        newest = matches[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept
         # Send this even without records, to detect when the page has been closed.

@@ -79,7 +79,9 @@ async def send(
 
 def _runs(records: Sequence[ConsumedRecord], outcomes: Sequence[SendOutcome]) -> Iterator[Line]:
     """Yield a line for each run of matches that share their source partition and their outcome."""
-    pairs = zip(records, map(_word_for, outcomes), strict=True)
+    pairs = sorted(
+        zip(records, map(_word_for, outcomes), strict=True), key=lambda pair: pair[0].partition
+    )
     for (partition, outcome), run in groupby(pairs, lambda pair: (pair[0].partition, pair[1])):
         offsets = [record.offset for record, _ in run]
         yield {

@@ -1,16 +1,17 @@
 """Decodes keys and values with the schemas in the cluster's registry."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
 from tidings.client.schemas import RegisteredSchemas
+from tidings.data.schemas.avro_example import example_payload
 from tidings.data.schemas.lookup import Origin, own_subject
-from tidings.data.schemas.parsed_schema import JsonDialect
+from tidings.data.schemas.parsed_schema import InvalidSchema, JsonDialect
 from tidings.data.schemas.topic_records import TOPIC, SchemaVersion
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.system import extras
 
 
@@ -73,7 +74,7 @@ class Schemas:
     def latest(self, origin: Origin) -> dict[str, object] | None:
         """Return the latest schema of a topic's keys or values, or None if there is none.
 
-        Also returns None if the `registry` extra is not installed.
+        Also returns None if the `registry` extra is not installed. Call it in a thread.
         """
         if origin.format is not None:
             return {"has_format": True, "schema": _name_of_format(origin)}
@@ -81,7 +82,20 @@ class Schemas:
         version = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if version is None:
             return None
-        return {"subject": subject, "version": version.version, "schema": _name_of(version)}
+        return {"subject": subject, "version": version.version, "schema": _name_of(version)} | (
+            {"example": example} if (example := self._example(version)) else {}
+        )
+
+    def _example(self, version: SchemaVersion) -> str | None:
+        """Return an example of an Avro schema's values as JSON, or None if there is none."""
+        from tidings.data.schemas.avro import AvroSchema  # noqa: PLC0415 -- slow to import
+
+        with suppress(ValueError, InvalidSchema, TidingsError):
+            parsed = self.registered.parsed(version) if version.schema_type == "AVRO" else None
+            if isinstance(parsed, AvroSchema):
+                payload = example_payload(parsed.schema)
+                return None if payload is None else parsed.to_json(payload)
+        return None
 
     def encode(self, subject: str, version: int, text: str, like: bytes | None) -> bytes:
         """Serialize JSON with a schema. Call it in a thread.

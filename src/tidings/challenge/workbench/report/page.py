@@ -342,11 +342,36 @@ def _kept(kept_count: int, total: int) -> str:
 def _settings(run: RunRecord) -> Markup:
     if run.settings is None:
         return Markup("")
-    rows = [[name, _setting(value)] for name, value in run.settings.items()]
+    rows = [[_label(name), _setting(name, value)] for name, value in run.settings.items()]
     return table(["setting", "value"], rows, class_="reasons")
 
 
-def _setting(value: object) -> str:
-    if isinstance(value, list | tuple):
-        return " ".join(str(part) for part in value)
-    return str(value)
+_LABELS = {
+    "txn": "transactions",
+    "max_txn_length": "operations per transaction, at most",
+    "max_writes_per_key": "writes per key, at most",
+    "rate": "operations per second",
+    "store": "folder",
+    "availability": "required availability",
+    "log_stderr": "show the nodes' standard error",
+    "log_net_send": "show sent messages",
+    "log_net_recv": "show received messages",
+}
+
+
+def _label(name: str) -> str:
+    return _LABELS.get(name) or name.removesuffix("_ms").removesuffix("_s").replace("_", " ")
+
+
+def _setting(name: str, value: object) -> str:
+    match value:
+        case bool():
+            return "yes" if value else "no"
+        case None | []:
+            return "none"
+        case list() | tuple():
+            return (" " if name == "command" else ", ").join(map(str, value))
+        case float() | int() if name.endswith(("_s", "_ms")):
+            return f"{value:g} {name.rpartition('_')[2]}"
+        case _:
+            return str(value)

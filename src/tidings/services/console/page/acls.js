@@ -3,7 +3,7 @@
 import { allow } from "./allow.js";
 import { get, send, topicPath } from "./api.js";
 import { ask } from "./dialogs.js";
-import { h, say } from "./dom.js";
+import { changing, h, say } from "./dom.js";
 import { showListing } from "./listing.js";
 import { onCluster, withRight } from "./rights.js";
 import { link, table } from "./table.js";
@@ -37,12 +37,12 @@ const COLUMNS = [
   {
     head: "",
     kind: "changes",
-    cell: (rule) => h("button", { class: "bad", onclick: () => remove(rule) }, "Remove…"),
+    cell: (rule) => changing(h("button", { class: "bad", onclick: () => remove(rule) }, "Remove…")),
   },
 ];
 
 export function showAcls(main, signal, links) {
-  const action = h("button", { class: "primary", onclick: () => allow({}) }, "Allow…");
+  const action = changing(h("button", { class: "primary", onclick: () => allow({}) }, "Allow…"));
   const nothing = h("p", {}, "There are no ACLs yet, so only super users have access.");
   return showListing(main, signal, {
     title: "ACLs",
@@ -65,7 +65,7 @@ export function showAcls(main, signal, links) {
 export async function showAclsOfTopic(place, signal, topic) {
   const list = table(COLUMNS);
   const note = h("p", { class: "dim" });
-  const more = h("button", { onclick: () => allow({ topic: topic.name }) }, "Allow…");
+  const more = changing(h("button", { onclick: () => allow({ topic: topic.name }) }, "Allow…"));
 
   async function load() {
     const found = await get(topicPath(topic.name, "/acls"), {}, signal);

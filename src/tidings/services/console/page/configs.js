@@ -2,7 +2,7 @@
 
 import { get, send, topicPath } from "./api.js";
 import { field, form } from "./dialogs.js";
-import { h, say } from "./dom.js";
+import { editable, h, say } from "./dom.js";
 import { duration, size } from "./format.js";
 import { table } from "./table.js";
 
@@ -93,7 +93,9 @@ export function configList(known, save) {
       return h("code", {}, config.value ?? (config.is_secret ? "hidden" : "none"));
     const label = `Change ${config.name}`;
     const onclick = () => change(config, known, save);
-    return h("button", { class: "value", "aria-label": label, onclick }, config.value || "empty");
+    return editable(
+      h("button", { class: "value", "aria-label": label, onclick }, config.value || "empty"),
+    );
   }
 
   return {

@@ -2,6 +2,21 @@
 
 import { resolve } from "./root.js";
 
+/** Whether the server refuses all changes. The page then offers none. */
+const IS_READ_ONLY = document.body.hasAttribute("data-read-only");
+
+/** Mark a control that leads to a change: a read-only console hides it. */
+export function changing(control) {
+  if (IS_READ_ONLY) control.hidden = true;
+  return control;
+}
+
+/** Mark a control that also shows a value: a read-only console disables it. */
+export function editable(control) {
+  if (IS_READ_ONLY) control.disabled = true;
+  return control;
+}
+
 export function h(name, properties = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(properties)) {

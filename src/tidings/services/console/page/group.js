@@ -3,7 +3,7 @@
 import { get, send } from "./api.js";
 import { chart } from "./chart.js";
 import { ask } from "./dialogs.js";
-import { h } from "./dom.js";
+import { changing, editable, h } from "./dom.js";
 import { count, duration, plural, rate } from "./format.js";
 import { lagOf, stateOf } from "./groups.js";
 import { go, keepFresh } from "./navigate.js";
@@ -26,7 +26,7 @@ async function show(main, signal, name) {
   const load = async () => {
     group = await get("group", { id: name }, signal);
     figures.replaceChildren(stateOf(group.state), ...factsOf(group).map((fact) => ` · ${fact}`));
-    line.replaceChildren(chart([["Lag", group.history]], "Lag", { isLive: true }));
+    line.replaceChildren(chart(seriesOf(group.history), "Lag", { isLive: true }));
     const byTopic = grouped(group.offsets);
     for (const [topic, offsets] of byTopic) {
       if (!lists.has(topic)) {
@@ -35,10 +35,12 @@ async function show(main, signal, name) {
           "h2",
           {},
           link("topics", topic),
-          h(
-            "button",
-            { class: "quiet", onclick: () => deleteOffsets(group, topic) },
-            "Delete offsets…",
+          changing(
+            h(
+              "button",
+              { class: "quiet", onclick: () => deleteOffsets(group, topic) },
+              "Delete offsets…",
+            ),
           ),
         );
         lists.set(topic, { list, element: h("div", {}, head, list.element) });
@@ -61,11 +63,13 @@ async function show(main, signal, name) {
       "div",
       { class: "title" },
       h("h1", {}, name || "(no name)"),
-      h(
-        "div",
-        { class: "actions" },
-        h("button", { class: "primary", onclick: () => resetOffsets(group) }, "Reset offsets…"),
-        h("button", { class: "bad", onclick: () => remove(group) }, "Delete…"),
+      changing(
+        h(
+          "div",
+          { class: "actions" },
+          h("button", { class: "primary", onclick: () => resetOffsets(group) }, "Reset offsets…"),
+          h("button", { class: "bad", onclick: () => remove(group) }, "Delete…"),
+        ),
       ),
     ),
     figures,
@@ -74,17 +78,25 @@ async function show(main, signal, name) {
   );
 }
 
-function factsOf({ members, offsets, lag, beyond_end, uncommitted, pace }) {
+/** The lag, and the backlog of the partitions without a commit if there was one. */
+function seriesOf(history) {
+  const backlog = history.map(([time, , , , uncommitted]) => [time, uncommitted]);
+  const hasBacklog = backlog.some(([, uncommitted]) => uncommitted > 0);
+  return [["Lag", history], ...(hasBacklog ? [["Records without a commit", backlog]] : [])];
+}
+
+function factsOf({ members, offsets, lag, markers, beyond_end, uncommitted, pace }) {
   const facts = [plural(members.length, "member"), `lag ${count(lag)}`];
+  if (lag && lag === markers) facts.push("only transaction markers are unread");
   if (uncommitted) {
     const partitions = plural(offsets.filter((offset) => offset.uncommitted).length, "partition");
     facts.push(`${plural(uncommitted, "more record")} in ${partitions} without a commit`);
   }
   if (beyond_end) facts.push(`${plural(beyond_end, "record")} beyond the end: reset its offsets`);
-  if (!pace || !members.length || (lag === 0 && pace.per_s === 0)) return facts;
+  if (!pace || !members.length || (lag === markers && pace.per_s === 0)) return facts;
   facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "not reading");
   // Whether the group will read the records without a commit depends on its auto.offset.reset.
-  if (lag === 0 || uncommitted) return facts;
+  if (lag === markers || uncommitted) return facts;
   if (pace.caught_up_s !== null) facts.push(`caught up in ${duration(pace.caught_up_s * 1000)}`);
   else if (pace.per_s > 0) facts.push("not catching up: records arrive at least as fast");
   return facts;
@@ -98,15 +110,17 @@ function readerOf({ members }, { topic, partition }) {
 
 function offsetList(reset) {
   const committedOf = ({ topic, partition, committed }) =>
-    h(
-      "button",
-      {
-        class: "value",
-        title: "Reset this offset…",
-        "aria-label": `Reset the offset of partition ${partition}`,
-        onclick: () => reset({ topic, partition }),
-      },
-      committed === null ? "none" : count(committed),
+    editable(
+      h(
+        "button",
+        {
+          class: "value",
+          title: "Reset this offset…",
+          "aria-label": `Reset the offset of partition ${partition}`,
+          onclick: () => reset({ topic, partition }),
+        },
+        committed === null ? "none" : count(committed),
+      ),
     );
   return table([
     {
@@ -129,8 +143,8 @@ function offsetList(reset) {
 
 /** A partition's lag, linked to the next record that the group would read. */
 function lagLink(position) {
-  const { topic, partition, committed, start, lag, uncommitted } = position;
-  if (!lag && !uncommitted) return lagOf(position);
+  const { topic, partition, committed, start, lag, markers, uncommitted } = position;
+  if (lag === markers && !uncommitted) return lagOf(position);
   const offset = Math.max(committed ?? start, start);
   const query = new URLSearchParams({ order: "offset", partition, offset });
   return h(

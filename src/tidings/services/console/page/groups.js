@@ -20,7 +20,7 @@ export const groupLink = (group) => link("groups", group, group || "(no name)");
 export const stateOf = (state) => h("span", { class: `state ${state.toLowerCase()}` }, state);
 
 /** The lag of a group or partition. A committed offset beyond the end is not a lag of 0. */
-export function lagOf({ lag, beyond_end, uncommitted }) {
+export function lagOf({ lag, markers, beyond_end, uncommitted }) {
   if (uncommitted) {
     const title = "Records in partitions without a committed offset are not part of the lag.";
     const extra = h(
@@ -28,7 +28,11 @@ export function lagOf({ lag, beyond_end, uncommitted }) {
       { class: "behind", title },
       ` + ${count(uncommitted)} without a commit`,
     );
-    return h("span", {}, lagOf({ lag, beyond_end }), extra);
+    return h("span", {}, lagOf({ lag, markers, beyond_end }), extra);
+  }
+  if (lag && lag === markers && !beyond_end) {
+    const title = "The group has read every record. Kafka also counts transaction markers as lag.";
+    return h("span", { title }, count(lag));
   }
   if (!beyond_end) return h("span", { class: lag > 0 && "behind" }, count(lag));
   const title = "The committed offset is beyond the end, so the group may skip new records.";

@@ -1,7 +1,7 @@
 // The topic as an Iceberg table: how far it is, and how to read it.
 
 import { about, get, send, topicPath } from "./api.js";
-import { copy, h, say } from "./dom.js";
+import { changing, copy, h, say } from "./dom.js";
 import { plural, since, size } from "./format.js";
 import { changed } from "./navigate.js";
 
@@ -20,7 +20,7 @@ export async function showTable(place, signal, topic) {
 
   function partsOf(table) {
     if (table.is_there) return howToRead(topic.name, table.catalog, user).flatMap(example);
-    return table.is_enabled ? [] : [h("button", { onclick: enable }, "Make it a table")];
+    return table.is_enabled ? [] : [changing(h("button", { onclick: enable }, "Make it a table"))];
   }
 
   async function enable() {

@@ -67,7 +67,7 @@ const FORMATS = [
 ];
 
 /** The format and the text in which an input shows a stored key or value without changing it. */
-function editable(old, stored, isKey) {
+function inputOf(old, stored, isKey) {
   if (stored === null) return ["null", ""];
   if (old.subject || old.has_format) return ["schema", isKey ? old.text : prettyText(old.text)];
   if (typeof stored !== "string") return ["base64", stored.base64];
@@ -82,7 +82,8 @@ function part(label, old, stored, known) {
   // With a schema the text is JSON, and the server writes it as a serializer does.
   const schema = old?.subject || old?.has_format ? old : known;
   let [format, text] = [schema ? "schema" : "text", ""];
-  if (old && !old.is_cut) [format, text] = editable(old, stored, isKey);
+  if (known?.example && !isKey) text = prettyText(known.example);
+  if (old && !old.is_cut) [format, text] = inputOf(old, stored, isKey);
   const input = isKey
     ? h("input", { name: "key", autocomplete: "off", spellcheck: "false", value: text })
     : h("textarea", { name: "value", rows: 8, spellcheck: "false", autofocus: true, value: text });
@@ -93,7 +94,9 @@ function part(label, old, stored, known) {
     input.disabled = format === "null";
   };
   use(format);
-  const formats = schema ? [["schema", `JSON, serialized as ${schema.schema}`], ...FORMATS] : FORMATS;
+  const formats = schema
+    ? [["schema", `JSON, serialized as ${schema.schema}`], ...FORMATS]
+    : FORMATS;
   return {
     field: [
       field(label, input, isKey && !old && "empty for none"),

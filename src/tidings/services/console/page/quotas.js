@@ -2,7 +2,7 @@
 
 import { get, send } from "./api.js";
 import { field, form } from "./dialogs.js";
-import { choice, h, say } from "./dom.js";
+import { changing, choice, h, say } from "./dom.js";
 import { count, size } from "./format.js";
 import { changed, keepFresh } from "./navigate.js";
 import { table } from "./table.js";
@@ -74,8 +74,8 @@ export async function showQuotas(main, signal, links) {
       head: "",
       kind: "changes",
       cell: (quota) => [
-        h("button", { onclick: () => change(quota) }, "Change…"),
-        h("button", { class: "bad", onclick: () => remove(quota) }, "Remove"),
+        changing(h("button", { onclick: () => change(quota) }, "Change…")),
+        changing(h("button", { class: "bad", onclick: () => remove(quota) }, "Remove")),
       ],
     },
   ]);
@@ -92,7 +92,7 @@ export async function showQuotas(main, signal, links) {
       "div",
       { class: "title" },
       h("h1", {}, "Quotas"),
-      h("button", { class: "primary", onclick: add }, "New quota"),
+      changing(h("button", { class: "primary", onclick: add }, "New quota")),
     ),
     links,
   );

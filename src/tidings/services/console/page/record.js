@@ -1,7 +1,7 @@
 // One record: its line in a list, and its details.
 
 import { get, rangesOf, recordLine, topicPath } from "./api.js";
-import { copy, h } from "./dom.js";
+import { changing, copy, h } from "./dom.js";
 import { count, day, moment, offsetName, size } from "./format.js";
 import { inBlocks, pretty } from "./json.js";
 import { around, firstLine, marked } from "./marks.js";
@@ -93,9 +93,11 @@ function footer(record, topic) {
       { class: "button", href: `/api/${address}?download=value`, download: true },
       `Download value, ${size(record.value.size)}`,
     ),
-    h("button", { onclick: again }, "Produce again…"),
+    changing(h("button", { onclick: again }, "Produce again…")),
     !record.transaction &&
-      h("button", { onclick: () => resend(topic, { rest: rangesOf([record]) }) }, "Send to…"),
+      changing(
+        h("button", { onclick: () => resend(topic, { rest: rangesOf([record]) }) }, "Send to…"),
+      ),
   );
 }
 

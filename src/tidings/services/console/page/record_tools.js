@@ -1,7 +1,7 @@
 // The tools above the records of a topic: what to find, where to begin, and downloads.
 
 import { rangesOf, topicPath, url } from "./api.js";
-import { choice, h, menu } from "./dom.js";
+import { changing, choice, h, menu } from "./dom.js";
 import { fieldList } from "./fields.js";
 import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "./format.js";
 import { settled } from "./navigate.js";
@@ -139,7 +139,7 @@ export function recordTools(topic, wanted, { change, live, shown }) {
 function downloads(topic, wanted, shown) {
   const link = (text) => h("a", { class: "button", download: true }, text);
   const [these, all, decoded] = ["These records", "", ""].map(link);
-  const send = h("button", { onclick: () => resend(topic, askedOf(wanted)) }, "");
+  const send = changing(h("button", { onclick: () => resend(topic, askedOf(wanted)) }, ""));
   return menu("Download or send", "↓", [these, all, decoded, send], () => {
     const isPart = ["time", "offset"].includes(wanted.order);
     let name = isPart ? "All from this position" : "All records";

@@ -1,7 +1,7 @@
 // All subjects of the schema registry.
 
 import { get } from "./api.js";
-import { h } from "./dom.js";
+import { changing, h } from "./dom.js";
 import { showListing } from "./listing.js";
 import { FORMATS, register } from "./register.js";
 import { link } from "./table.js";
@@ -39,5 +39,5 @@ export const showSchemas = (main, signal) =>
         "No schemas are registered yet. Serializers register one with their first record.",
       ),
     ],
-    action: h("button", { class: "primary", onclick: () => register() }, "New schema"),
+    action: changing(h("button", { class: "primary", onclick: () => register() }, "New schema")),
   });

@@ -3,7 +3,7 @@
 import { get, send } from "./api.js";
 import { ask } from "./dialogs.js";
 import { changed, nearChanges } from "./difference.js";
-import { choice, copy, h, menu, say } from "./dom.js";
+import { changing, choice, copy, editable, h, menu, say } from "./dom.js";
 import { plural } from "./format.js";
 import { pretty, prettyText } from "./json.js";
 import { go, remember } from "./navigate.js";
@@ -83,22 +83,24 @@ export async function showSubject(main, signal, subject) {
       "div",
       { class: "title" },
       h("h1", {}, subject),
-      h(
-        "div",
-        { class: "actions" },
+      changing(
         h(
-          "button",
-          { class: "primary", onclick: () => register({ ...shown, text: plain(shown) }) },
-          "New version",
-        ),
-        menu("More actions", "⋯", [
-          h("button", { class: "bad", onclick: versionOnly }, "Delete this version…"),
+          "div",
+          { class: "actions" },
           h(
             "button",
-            { class: "bad", onclick: () => remove(subject, versions) },
-            "Delete subject…",
+            { class: "primary", onclick: () => register({ ...shown, text: plain(shown) }) },
+            "New version",
           ),
-        ]),
+          menu("More actions", "⋯", [
+            h("button", { class: "bad", onclick: versionOnly }, "Delete this version…"),
+            h(
+              "button",
+              { class: "bad", onclick: () => remove(subject, versions) },
+              "Delete subject…",
+            ),
+          ]),
+        ),
       ),
     ),
     figures,
@@ -137,15 +139,17 @@ async function levelOf(subject, signal) {
     get(config, { defaultToGlobal: true }, signal),
   ]);
   const levels = [["", `${ofAll} (default)`], ...LEVELS.map((each) => [each, each])];
-  return choice("Compatibility", levels, own === ofAll ? "" : own, async (value) => {
-    try {
-      if (value) await send("PUT", config, {}, { compatibility: value });
-      else await send("DELETE", config);
-      say(`New versions are checked for ${value || ofAll}`);
-    } catch (error) {
-      say(error.message, true);
-    }
-  });
+  return editable(
+    choice("Compatibility", levels, own === ofAll ? "" : own, async (value) => {
+      try {
+        if (value) await send("PUT", config, {}, { compatibility: value });
+        else await send("DELETE", config);
+        say(`New versions are checked for ${value || ofAll}`);
+      } catch (error) {
+        say(error.message, true);
+      }
+    }),
+  );
 }
 
 function remove(subject, versions, version) {

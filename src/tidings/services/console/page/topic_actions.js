@@ -2,7 +2,7 @@
 
 import { send, topicPath } from "./api.js";
 import { ask, field, form } from "./dialogs.js";
-import { choice, h, menu, say } from "./dom.js";
+import { changing, choice, h, menu, say } from "./dom.js";
 import { hourAgo, localTime, plural, zoneName } from "./format.js";
 import { go } from "./navigate.js";
 import { produce } from "./produce.js";
@@ -11,20 +11,22 @@ import { upload } from "./upload.js";
 
 /** The buttons of a topic's page. */
 export function topicActions(topic) {
-  return h(
-    "div",
-    { class: "actions" },
+  return changing(
     h(
-      "button",
-      { class: "primary", onclick: () => produce(topic.name, topic.partitions.length) },
-      "Produce",
+      "div",
+      { class: "actions" },
+      h(
+        "button",
+        { class: "primary", onclick: () => produce(topic.name, topic.partitions.length) },
+        "Produce",
+      ),
+      menu("More actions", "⋯", [
+        h("button", { onclick: () => upload(topic.name) }, "Upload a file…"),
+        h("button", { onclick: () => addPartitions(topic) }, "Add partitions…"),
+        h("button", { onclick: () => deleteRecords(topic) }, "Delete records…"),
+        h("button", { class: "bad", onclick: () => remove(topic) }, "Delete topic…"),
+      ]),
     ),
-    menu("More actions", "⋯", [
-      h("button", { onclick: () => upload(topic.name) }, "Upload a file…"),
-      h("button", { onclick: () => addPartitions(topic) }, "Add partitions…"),
-      h("button", { onclick: () => deleteRecords(topic) }, "Delete records…"),
-      h("button", { class: "bad", onclick: () => remove(topic) }, "Delete topic…"),
-    ]),
   );
 }
 

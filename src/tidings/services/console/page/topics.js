@@ -1,7 +1,7 @@
 // All topics, and new ones.
 
 import { get } from "./api.js";
-import { h } from "./dom.js";
+import { changing, h } from "./dom.js";
 import { count, rate, size } from "./format.js";
 import { showListing } from "./listing.js";
 import { createTopic } from "./new_topic.js";
@@ -28,5 +28,5 @@ export const showTopics = (main, signal) =>
       h("p", {}, "There are no topics yet. Create one, or let a producer do it:"),
       h("pre", {}, "echo hello | tidings produce news"),
     ],
-    action: h("button", { class: "primary", onclick: createTopic }, "New topic"),
+    action: changing(h("button", { class: "primary", onclick: createTopic }, "New topic")),
   });

@@ -2,7 +2,7 @@
 
 import { get, send } from "./api.js";
 import { ask } from "./dialogs.js";
-import { h, say } from "./dom.js";
+import { changing, h, say } from "./dom.js";
 import { count, since } from "./format.js";
 import { some } from "./groups.js";
 import { keepFresh } from "./navigate.js";
@@ -24,7 +24,7 @@ export async function showTransactions(main, signal) {
     { head: "Partitions", kind: "text dim", cell: placesOf },
     {
       head: "",
-      cell: (each) => h("button", { class: "bad", onclick: () => abort(each) }, "Abort…"),
+      cell: (each) => changing(h("button", { class: "bad", onclick: () => abort(each) }, "Abort…")),
     },
   ]);
 

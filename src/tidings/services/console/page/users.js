@@ -3,7 +3,7 @@
 import { allow } from "./allow.js";
 import { get, send } from "./api.js";
 import { field, form } from "./dialogs.js";
-import { h, say } from "./dom.js";
+import { changing, h, say } from "./dom.js";
 import { showListing } from "./listing.js";
 
 export function showUsers(main, signal, links) {
@@ -18,8 +18,8 @@ export function showUsers(main, signal, links) {
       head: "",
       kind: "changes",
       cell: ({ name }) => [
-        h("button", { onclick: () => setPassword(name) }, "New password…"),
-        h("button", { class: "bad", onclick: () => remove(name) }, "Delete…"),
+        changing(h("button", { onclick: () => setPassword(name) }, "New password…")),
+        changing(h("button", { class: "bad", onclick: () => remove(name) }, "Delete…")),
       ],
     },
   ];
@@ -33,7 +33,7 @@ export function showUsers(main, signal, links) {
       return { items: found.users, count: found.count };
     },
     nothing: [h("p", {}, "There are no users with a password yet.")],
-    action: h("button", { class: "primary", onclick: add }, "New user"),
+    action: changing(h("button", { class: "primary", onclick: add }, "New user")),
   });
 }
 
