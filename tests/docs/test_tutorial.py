@@ -65,6 +65,8 @@ def follow_page(page, folder, environment, programs):
                 run(text)
             case "text":
                 pattern = re.escape(text).replace(re.escape("..."), ".*")
+                if "lost record" in text:  # Which order is lost depends on timing.
+                    pattern = re.sub(r"\d+|cleo", r"\\w+", pattern)
                 assert re.fullmatch(pattern, results[-1].stdout, re.DOTALL), results[-1]
             case "python":
                 program = folder / next(names)

@@ -199,9 +199,10 @@ def test_details_and_forms_fit_narrow_screen(browser: Browser, console: Console)
     page.wait_for("document.querySelector('.details dd').getBoundingClientRect().width > 150")
     page = Page(browser, console.url + "/topics/orders", width=390)
     page.click("Produce")
-    page.wait_for(
-        "document.querySelector('dialog select').selectedOptions[0].text.includes('Avro')"
-    )
+    chosen = "document.querySelectorAll('dialog select')[1].selectedOptions[0]"
+    page.wait_for(f"{chosen}.text.includes('Avro')")
+    example = browser.run("document.querySelector('textarea[name=value]').value")
+    assert json.loads(example) == {"id": 0, "note": 0, "more": 0}
     assert browser.run("document.querySelector('dialog').scrollWidth") <= 390
 
 

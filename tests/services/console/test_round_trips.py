@@ -210,8 +210,8 @@ def test_failure_halfway_says_exactly_what_was_sent(kafka, console):
 
 
 def test_resending_creates_no_topic(kafka, console):
-    (end,) = resend(console, "awkward", to="misspelled")
-    assert end["status"] == 404
+    status, _ = console.request("/api/topics/awkward/resend", {"to": "misspelled"}, method="POST")
+    assert status == 404
     assert "misspelled" not in run(kafka, "topics", "list").stdout
 
 

@@ -73,6 +73,9 @@ def routes(pool: ConnectionPool) -> list[Route]:
         """Send the matching records to the topic `to`, and stream the outcomes."""
         if not request.query_params.get("to"):
             raise HTTPException(400, "Name the topic to send the records to.")
+        async with pool.cluster() as cluster:  # Check both topics before the response starts.
+            await _leaders(cluster, request)
+            await cluster.leaders(request.query_params["to"])
         return _streamed(pool, partial(_resend, schemas, request))
 
     async def whole(request: Request) -> Response:

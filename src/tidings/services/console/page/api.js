@@ -16,13 +16,15 @@ async function answer(response) {
   if (response.ok) return response;
   const text = await response.text();
   let reason = text || response.statusText;
+  let isFromServer = false;
   try {
     const body = JSON.parse(text);
     reason = body.error ?? body.message;
+    isFromServer = body.error !== undefined;
   } catch {
     // Not from the console itself: a proxy, say.
   }
-  throw failure(reason, response.status);
+  throw Object.assign(failure(reason, response.status), { isFromServer });
 }
 
 async function ask(path, options) {
