@@ -57,14 +57,18 @@ class OwnServer:
         self.execute(f"drop database if exists {name}; create database {name};")
         self.execute("create table t (id int primary key); insert into t values (1);", name)
 
-    def dump(self) -> str:
-        """Return `shop` with its settings and grants, and the names of all logins."""
+    def databases(self) -> str:
+        query = "select datname from pg_database order by 1"
+        return self.execute(query if self.engine == "postgres" else "show databases")
+
+    def dump(self, name: str = "shop") -> str:
+        """Return a database with its settings and grants, and the names of all logins."""
         if self.engine == "postgres":
-            dump = shell(f"{postgres_bin_folder()}/pg_dump --create {self.url()} || true")
+            dump = shell(f"{postgres_bin_folder()}/pg_dump --create {self.url(name)} || true")
             logins = "select rolname from pg_roles order by 1"
         else:
             login = f"-h 127.0.0.1 -P {self.port} -u tidings -p{PASSWORD}"
-            dump = shell(f"mysqldump --no-defaults {login} --compact -R -B shop || true")
+            dump = shell(f"mysqldump --no-defaults {login} --compact -R -B {name} || true")
             logins = "select user, host from user order by 1, 2; select * from db"
         return re.sub(r"\\(un)?restrict .*", "", dump) + self.execute(logins)
 

@@ -346,8 +346,11 @@ def test_mysql_copy_has_views_and_triggers_that_stay_within_it(shop: str, tmp_pa
         assert changes(copy)["log"] == [{"n": 4, "twice": 8}]
     assert sql(shop, "select sum(balance) from accounts") == [(30,)]
     sql(shop, f"create trigger escaping {trigger.format(f'`{name}`.')}")
-    with pytest.raises(InvalidRequest, match="trigger escaping"), ExitStack() as stack:
-        copy_of(shop, stack, tmp_path)
+    with ExitStack() as stack:
+        copy = copy_of(shop, stack, tmp_path)
+        sql(copy.variables["URL"], "update a set balance = 4 where id = 1")
+        assert changes(copy)["log"] == [{"n": 4, "twice": 8}] * 2
+    assert sql(shop, "select n from log") == [(0,)]
     assert not scratch_databases(shop)
 
 

@@ -24,7 +24,7 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.certificate_authority import CertificateAuthority
 from tidings.trouble.databases import Database, RunDatabase, changes_of, engine
-from tidings.trouble.databases.mongodb.gate import _own_session
+from tidings.trouble.databases.mongodb.commands import Command
 
 pytestmark = pytest.mark.real
 
@@ -78,11 +78,11 @@ def changes(*copies: RunDatabase) -> dict[str, list[dict]]:
     }
 
 
-def search(url: str, script: str, folder: Path) -> str:
+def search(url: str, script: str, folder: Path, *more: str) -> str:
     (folder / "orders").write_text("1\n")
     options = f"--input=orders={folder}/orders", f"--database=URL={url}", f"--output={folder}"
     command = sys.executable, "-c", f"import os; url = os.environ['URL']; {script}; os._exit(7)"
-    return CliRunner().invoke(main, ["trouble", *options, *command]).output
+    return CliRunner().invoke(main, ["trouble", *options, *more, *command]).output
 
 
 @pytest.mark.extended
@@ -164,20 +164,71 @@ def test_only_copies_of_ended_searches_are_removed(mongodb_server, mongodb_url, 
         assert changes(copies[0]) == {"orders": []}
 
 
+PYMONGO = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
+
+
+@pytest.fixture
+def audit(mongodb_server, mongodb_url):
+    """A second database, which has to be the same after the test."""
+    client = mongodb_server[0]
+    client.audit.log.insert_one({"_id": 1})
+    yield mongodb_url.replace("/shop?", "/audit?authSource=shop&")
+    contents = {
+        name: list(client.audit[name].find()) for name in client.audit.list_collection_names()
+    }
+    client.drop_database("audit")
+    assert contents == {"log": [{"_id": 1}]}
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("statement", "is_denied"),
+    "statement",
     [
-        ("own.orders.insert_one({'db': 'shop'})", False),
-        ("client.shop.orders.delete_many({})", True),
-        ("own.empty.aggregate([{'$out': {'db': 'shop', 'coll': 'orders'}}])", True),
-        ("client.admin.command('renameCollection', 'shop.orders', to=own.name + '.a')", True),
+        "client.audit.log.delete_many({})",
+        "client.drop_database('audit')",
+        "own.orders.aggregate([{'$out': {'db': 'audit', 'coll': 'log'}}])",
+        "own.orders.aggregate([{'$merge': {'into': {'db': 'audit', 'coll': 'log'}}}])",
+        "client.audit.log.aggregate([{'$merge': 'more'}])",
+        "client.admin.command('renameCollection', 'audit.log', to=own.name + '.a')",
     ],
 )
-def test_service_reaches_only_its_copy_of_mongodb(mongodb_url, statement, is_denied, tmp_path):
-    start = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
-    output = search(mongodb_url, f"{start}; own = client.get_database(); {statement}", tmp_path)
-    assert ("That was denied" if is_denied else "exit status 7") in output
+@pytest.mark.usefixtures("audit")
+def test_write_to_another_database_of_mongodb_stops_the_search(
+    mongodb_url, statement, tmp_path
+):
+    output = search(mongodb_url, f"{PYMONGO}; own = client.get_database(); {statement}", tmp_path)
+    assert "That was denied" in output
+    assert "--database AUDIT_URL=mongodb://app:PASSWORD@127.0.0.1:" in output
+    assert "/audit?authSource=shop" in output
+
+
+@pytest.mark.extended
+@pytest.mark.usefixtures("audit")
+def test_name_in_the_code_leads_to_the_copy_and_others_can_be_read(mongodb_url, tmp_path):
+    statements = (
+        "own = client.get_database()",
+        "client.shop.orders.insert_many([{'number': n, 'db': 'shop'} for n in range(2, 300)])",
+        "assert len(list(client.shop.orders.find({'db': 'shop'}))) == 298",
+        "client.audit.log.aggregate([{'$out': {'db': 'shop', 'coll': 'a'}}])",
+        "client.admin.command('renameCollection', 'shop.a', to='shop.b')",
+        "assert list(own.b.find()) == list(client.audit.log.find()) == [{'_id': 1}]",
+    )
+    assert "exit status 7" in search(mongodb_url, "; ".join((PYMONGO, *statements)), tmp_path)
+
+
+@pytest.mark.extended
+def test_second_database_of_mongodb_is_copied_under_its_name(mongodb_url, audit, tmp_path):
+    script = f"{PYMONGO}; assert client.audit.log.delete_many({{}}).deleted_count == 1"
+    assert "exit status 7" in search(mongodb_url, script, tmp_path, f"--database=AUDIT={audit}")
+
+
+@pytest.mark.extended
+def test_functions_of_redis_are_copied(redis_url, tmp_path) -> None:
+    library = "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"
+    with ExitStack() as stack:
+        stack.enter_context(Redis.from_url(redis_url)).function_load(library)
+        url = copy_of(redis_url, stack, tmp_path).variables["URL"]
+        assert stack.enter_context(Redis.from_url(url)).fcall("answer", 0) == 42
 
 
 @pytest.mark.extended
@@ -188,13 +239,13 @@ def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
     root = f"tlsCAFile={authority.certificate}"
     script = (
         "import pymongo; client = pymongo.MongoClient(url); "
-        "client.get_database().orders.insert_one({}); client.shop.orders.insert_one({})"
+        "client.get_database().orders.insert_one({}); client.audit.log.insert_one({})"
     )
     with start_or_skip(lambda: document_stores.mongodb(*options, key, f"--{root}")) as server:
         url = f"mongodb://{server.address}/shop?tls=true&{root}"
         assert "That was denied" in search(url, script, tmp_path)
         with MongoClient(url) as client:
-            assert "shop" not in client.list_database_names()
+            assert "audit" not in client.list_database_names()
 
 
 @pytest.mark.extended
@@ -255,7 +306,7 @@ def test_session_id_in_a_document_is_not_taken_for_the_clients_own() -> None:
     def message(command: dict) -> bytes:
         documents = b"documents\0" + encode(fields(b"f" * 16))
         sequence = b"\1" + (4 + len(documents)).to_bytes(4, "little") + documents
-        return bytes(20) + sequence + b"\0" + encode({"insert": "a", **command})
+        return bytes(20) + sequence + b"\0" + encode({"insert": "a", "$db": "b", **command})
 
-    assert _own_session(message(fields(b"o" * 16))) == [b"o" * 16]
-    assert _own_session(message({"nested": fields(b"f" * 16)})) == []
+    assert Command(message(fields(b"o" * 16)), {}).session_ids == [b"o" * 16]
+    assert Command(message({"nested": fields(b"f" * 16)}), {}).session_ids == []

@@ -19,7 +19,6 @@ from tests.support.sweeps import combinations
 from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server, shell
 from tidings.cli import main
 from tidings.system import fence
-from tidings.trouble.databases.mysql import gate as mysql_gate
 from tidings.trouble.databases.mysql import server as mysql_server_module
 
 pytestmark = [
@@ -166,11 +165,102 @@ def test_no_command_changes_the_original(server: OwnServer, kind: str) -> None:
     assert len(Path("failures").read_text()) == len(attempts)
 
 
+PROGRAMS = {
+    "postgres": "create view own as select * from t",
+    "mysql": """
+        create view joined as select a.id, b.id other from shop.t a join reports.t b using (id);
+        create view own as select a.id from shop.t a where exists (select 1 from reports.t);
+        create table logged (id int);
+        create trigger mine after insert on logged for each row delete from shop.t where id = 0;
+    """,
+}
+"""Code in `shop` that refers to both databases, but writes `reports` only if a statement does."""
+
+TRIGGER = "create trigger theirs after insert on logged for each row delete from reports.t"
+
+LEAST_RIGHTS = {
+    "postgres": f"""
+        create user modest createdb password '{PASSWORD}'; grant pg_read_all_data to modest;
+        grant pg_write_all_data to modest""",
+    "mysql": f"""
+        create user modest identified by '{PASSWORD}'; grant all on shop.* to modest;
+        grant all on reports.* to modest; set global log_bin_trust_function_creators = 1;
+        grant all on `tidings\\_trouble\\_%`.* to modest""",
+}
+
+
+@pytest.fixture
+def user(request, server: OwnServer) -> Iterator[str]:
+    """A user of a server with `PROGRAMS`. All databases have to be the same after the test."""
+    server.reset("reports")
+    server.execute(PROGRAMS[server.engine], "shop")
+    server.execute(LEAST_RIGHTS[server.engine])
+    before = server.dump(), server.dump("reports"), server.databases()
+    yield request.param
+    after = server.dump(), server.dump("reports"), server.databases()
+    server.execute("drop user modest")
+    server.reset()
+    assert after == before
+
+
+def client_of(server: OwnServer, user: str) -> str:
+    return server.client("variables").replace(" tidings", f" {user}")
+
+
+@pytest.mark.parametrize(
+    ("server", "user", "setup", "database", "script"),
+    [
+        ("postgres", "tidings", "", "reports", "delete from t"),
+        ("postgres", "tidings", "", COPY, "drop database reports"),
+        ("postgres", "modest", "", "reports", "delete from t"),
+        ("mysql", "tidings", "", COPY, "insert into reports.t values (2)"),
+        ("mysql", "tidings", "", COPY, "update joined set other = 2"),
+        ("mysql", "tidings", TRIGGER, COPY, "insert into logged values (1)"),
+        ("mysql", "tidings", "create procedure p() delete from reports.t", COPY, "call p()"),
+        ("mysql", "modest", "", COPY, "insert into reports.t values (2)"),
+        ("mysql", "modest", "", "reports", "delete from t"),
+        ("mysql", "modest", "", COPY, "update joined set other = 2"),
+        ("mysql", "modest", TRIGGER, COPY, "insert into logged values (1)"),
+    ],
+    indirect=["server", "user"],
+)
+def test_write_to_another_database_stops_the_search(server, user, setup, database, script) -> None:
+    client = client_of(server, user)
+    Path("setup").write_text(piped(setup, client))
+    options = "--input=orders=orders", f"--database=URL={server.url(user=user)}"
+    output = trouble(*options, "--setup=sh setup $URL", "sh", "-c", piped(script, client, database))
+    assert "--database REPORTS_URL=" in output, output
+    assert f"://{user}:PASSWORD@127.0.0.1:{server.port}/reports" in output
+
+
+@BOTH
+@pytest.mark.parametrize("user", ["tidings", "modest"], indirect=True)
+def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, user: str) -> None:
+    client = client_of(server, user)
+    script = "create temporary table a (id int); update t set id = 2; select id from own"
+    lines = [f"{piped(script, client)} | grep 2", piped("select id from t", client, "reports")]
+    if server.engine == "mysql":
+        lines += [piped("insert into logged select id from reports.t", client)]
+    warnings = succeeds(server.url(user=user), service="\n".join(lines))
+    is_fallback = (server.engine, user) == ("mysql", "modest")
+    assert ["only reading its statements" in line for line in warnings] == [True] * is_fallback
+
+
 @MYSQL
-def test_server_alone_stops_statements(server: OwnServer, monkeypatch) -> None:
-    monkeypatch.setattr(mysql_gate, "reaches", lambda *_: False)
-    client = server.client("variables", has_tls=True)
-    succeeds(server.url(), service=piped("delete from shop.t", client) + " 2>&1 | grep denied")
+@pytest.mark.parametrize("user", ["tidings"], indirect=True)
+def test_view_of_two_databases_writes_the_copy(server: OwnServer, user: str) -> None:
+    script = "update joined set id = 5; select id from t"
+    assert not succeeds(server.url(), service=f"{piped(script, client_of(server, user))} | grep 5")
+
+
+@BOTH
+def test_service_may_write_the_database_of_a_relay(server: OwnServer) -> None:
+    server.reset("reports")
+    line = piped("update t set id = 2", server.client("variables"), "reports")
+    (warning,) = succeeds(server.url(), f"--relay=REPORTS={server.url('reports')}", service=line)
+    assert "--relay REPORTS leads to the server of URL" in warning
+    assert server.execute("select id from t", "reports") == "2"
+    server.reset("reports")
 
 
 @BOTH
@@ -231,7 +321,9 @@ def test_migration_that_needs_more_rights_gets_the_users_login(server: OwnServer
 def test_sessions_get_the_restricted_login_with_a_cold_cache(server: OwnServer, has_tls) -> None:
     flush = piped("flush privileges", server.client(), "")
     line = piped("select current_user()", server.client("variables", has_tls=has_tls))
-    assert not succeeds(server.url(), "--no-fence", setup=flush, service=f"{line} | grep trouble_")
+    service = f"{line} | grep trouble_"
+    (warning,) = succeeds(server.url(), "--no-fence", setup=flush, service=service)
+    assert "there is no fence (--no-fence)" in warning
 
 
 @BOTH
@@ -353,7 +445,7 @@ def test_command_may_read_the_original(server: OwnServer) -> None:
     indirect=["server"],
 )
 def test_command_on_the_original_stays_read_only(server: OwnServer, script, monkeypatch) -> None:
-    monkeypatch.setattr(mysql_server_module, "create_login", lambda *_: None)
+    monkeypatch.setattr(mysql_server_module, "create_logins", lambda *_: None)
     Path("setup").write_text(piped(script, server.client("variables")))
     options = "--input=orders=orders", f"--database=URL={server.url()}"
     assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")

@@ -7,15 +7,20 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import ExitStack, contextmanager
 from itertools import permutations, starmap
 from pathlib import Path
+from string import Template
+from urllib.parse import quote
 
 import msgspec
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.addresses import write_address
 from tidings.system.fence import Server, WriteLock
+from tidings.system.local_ports import is_same_host
 from tidings.trouble.databases.engine import (
     SEQUENCE_GAP,
     Column,
     Engine,
+    ForeignWrite,
     IsIgnored,
     Location,
     Table,
@@ -28,9 +33,16 @@ from tidings.trouble.history.events import Content
 from tidings.trouble.relays.addresses import (
     HOST,
     MONGODB,
+    MYSQL,
     REDIS,
+    Dependency,
 )
 from tidings.trouble.relays.gate import Gate
+
+_SYSTEM_DATABASES = {
+    MONGODB: ("admin", "config", "local"),
+    MYSQL: ("mysql", "sys", "information_schema", "performance_schema"),
+}
 
 DELETED = "(deleted)"
 """The column that marks a row which existed before the run, and no longer does."""
@@ -145,6 +157,7 @@ class RunDatabase:
     ) -> None:
         self.variable = database.variable
         self.relay_variable = database.relay_variable
+        self.name = location.name
         self._spellings = database.spellings
         self.has_sql = database.has_sql
         self.is_copy = not database.is_disposable
@@ -173,9 +186,60 @@ class RunDatabase:
         values = (spelling.values(self._location.name, port, adapt) for spelling in self._spellings)
         return dict(ChainMap(*values))
 
-    def gate(self) -> Gate | None:
-        """Return a new gate for a relay to it, if it needs one."""
-        return self._engine.gate()
+    def gate(self, databases: Sequence["RunDatabase"]) -> Gate | None:
+        """Return a new gate for a relay to it, if it needs one. `databases` are all of the run."""
+        if (gate := self._engine.gate()) is not None:
+            gate.copies = {
+                other._engine.original.name: other.name  # noqa: SLF001
+                for other in databases
+                if other.dependency and self.shares_server(other.dependency)
+            }
+        return gate
+
+    def shares_server(self, other: Dependency) -> bool:
+        """Whether it is a copy on the server of a dependency."""
+        own = self.dependency
+        return bool(own and own.port == other.port and is_same_host(own.host, other.host))
+
+    def confine(
+        self, gate: Gate, relayed: Iterable[Dependency], variables: Mapping[str, str]
+    ) -> None:
+        """Let the service behind a gate write only the run's copies and the `relayed` databases.
+
+        The names of those may use `variables`.
+
+        Raises:
+            InvalidRequest: Code in the copy could write another database.
+        """
+        names = [Template(other.database).safe_substitute(variables) for other in relayed]
+        names = [name for name in names if name and name not in gate.originals]
+        gate.writable = [*gate.copies.values(), *names]
+        try:
+            gate.gap = self._engine.confine(self._location, gate.writable)
+        except ForeignWrite as error:
+            raise InvalidRequest(f"{error}. {self.remedy(error.database)}") from error
+
+    def remedy(self, name: str) -> str:
+        """Say how a service can be tested that writes another database on this server."""
+        server = self.dependency
+        assert server is not None
+        if name in _SYSTEM_DATABASES.get(server.protocol, ()):
+            return f"{name} belongs to the server, so move that step to --setup."
+        login = quote(server.user) + (":PASSWORD" if server.password else "")
+        address = f"{server.protocol}://{login and login + '@'}"
+        address += f"{write_address(server.host, server.port)}/{quote(name)}"
+        if source := re.search(r"(?i)authSource=[^&]*", self._location.address):
+            address += f"?{source[0]}"
+        variable = re.sub(r"^(?=\d)|\W", "_", name.upper(), flags=re.ASCII) + "_URL"
+        if any(variable in spelling.names for spelling in self._spellings):
+            variable = f"OTHER_{variable}"
+        option = f"To copy that database too, add --database {variable}={address}"
+        if server.protocol == MONGODB:
+            return f"{option} (its name can stay in the service's code)."
+        return (
+            f"{option} and let the service take the name from that variable. If the service may "
+            "write the database itself, give that address to --relay instead."
+        )
 
     def relayed_variables(self, port: int, gate: Gate | None) -> dict[str, str]:
         """Return those of the `variables` that differ behind a relay at `port`."""

@@ -37,6 +37,14 @@ Column = tuple[str, str]
 """The names of a table and of one of its columns."""
 
 
+class ForeignWrite(InvalidRequest):
+    """Code in a copy could write a database of which the search has no copy."""
+
+    def __init__(self, message: str, database: str) -> None:
+        super().__init__(message)
+        self.database = database
+
+
 class Table(NamedTuple):
     """The contents of a table."""
 
@@ -99,6 +107,12 @@ class Engine(Protocol):
         """Make a copy skip generated ids by `shift_of`; return the columns that cannot.
 
         That includes the columns whose default is the number of a connection.
+        """
+
+    def confine(self, location: Location, writable: Collection[str]) -> str:
+        """Let the code in a copy write only these databases; return what remains possible.
+
+        Call it after the set-up command, which may add such code, and before the service starts.
         """
 
     def end_sessions(self, ids: Collection[bytes]) -> None:

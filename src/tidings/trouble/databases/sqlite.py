@@ -149,6 +149,10 @@ class Sqlite:
             counted = []
         return [(table, column) for table, column, _ in aliases if table not in counted]
 
+    def confine(self, location: Location, writable: Collection[str]) -> str:  # noqa: ARG002
+        """Do nothing: a trigger or a view cannot refer to another file."""
+        return ""
+
     def end_sessions(self, ids: Collection[bytes]) -> None:
         """Do nothing: a transaction ends with its process."""
 

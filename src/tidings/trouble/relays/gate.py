@@ -7,7 +7,7 @@ the way in which a client splits its writes makes no difference.
 import re
 import ssl
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import ClassVar, NoReturn
 
 from tidings.trouble.relays.channel import CHUNK_BYTES, Channel
@@ -38,6 +38,14 @@ class Gate:
         self.host = host
         self.tls = tls
         self.originals = originals
+        self.copies: Mapping[str, str] = {}
+        """The name of this run's copy, for each of the `originals`."""
+        self.writable: Collection[str] | None = None
+        """The only databases that a service may write. None allows all but the `originals`."""
+        self.used: set[str] = set()
+        """The copies that a client has reached by their originals' names."""
+        self.gap = ""
+        """What a session could write without being stopped."""
         self.passes_tls = False
         """Whether connections with TLS are forwarded unread."""
         self.allows_reading = False
@@ -45,7 +53,7 @@ class Gate:
         self.restricts_login = True
         """Whether sessions continue under the search's own login, if it has one."""
         self.refused = ""
-        """The original that a client has asked for."""
+        """The original that a client has asked for, or another database that it may not write."""
         self.missing_right = ""
         """The error for a harmless statement that the search's own login may not execute."""
         self.database_error = ""
@@ -55,6 +63,10 @@ class Gate:
         self.is_trusted = False
         self.is_distrusted = False
         """Whether any client has accepted, and any has rejected, the relay's certificate."""
+
+    def forbids(self, database: str) -> bool:
+        """Whether a database is outside the list of those that a service may write."""
+        return self.writable is not None and database not in self.writable
 
 
 class Session(ABC):
@@ -66,7 +78,7 @@ class Session(ABC):
         self._gate = gate
         self._client = client
         self._server = server
-        # The original for whose sake the session is read-only.
+        # The database for whose sake the session is read-only.
         self._visited = ""
         self.server_sessions: set[bytes] = set()
         """The ids of the client's sessions that have had a transaction, and outlive connections."""
@@ -125,8 +137,8 @@ class Session(ABC):
         if self._visited and _ENDS_READ_ONLY.search(statement):
             self._refuse(self._visited)
 
-    def _refuse(self, original: str) -> NoReturn:
-        self._gate.refused = original
+    def _refuse(self, database: str) -> NoReturn:
+        self._gate.refused = database
         raise ConnectionResetError
 
 

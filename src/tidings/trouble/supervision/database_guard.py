@@ -76,9 +76,13 @@ class DatabaseGuard:
         application, self._had_trouble = self._run.application, had_trouble
         for relay in self._relays:
             database = self._by_relay.get(relay.dependency.variable)
-            if database and (gate := self._protection.gate_of(database, _CLIENT)):
+            if database and (gate := self._protection.gate_of(database, self._databases, _CLIENT)):
                 relay.gate = gate
                 self._gates.append((database, gate))
+                if database.is_copy:
+                    self._confine(database, gate)
+        if self._databases and not application.is_fenced:
+            self._protection.warn_of_no_fence("--no-fence")
         if not self._databases or not application.is_fenced:
             for database in self._unused:
                 database.watch_original()
@@ -95,6 +99,20 @@ class DatabaseGuard:
             reason = self._why_unfenced or self._raise_fence(stack)
             if reason:
                 footprint.note_obstacle(f"nothing shows what the application shares ({reason})")
+
+    def _confine(self, database: RunDatabase, gate: Gate) -> None:
+        relayed = [
+            relay.dependency
+            for relay in self._relays
+            if relay.dependency.variable not in self._by_relay
+            and database.shares_server(relay.dependency)
+        ]
+        for other in relayed:
+            self._protection.warn(
+                f"--relay {other.variable} leads to the server of {database.variable}, and what "
+                "the application sends there is not checked"
+            )
+        database.confine(gate, relayed, self._run.application.environment)
 
     def _raise_fence(self, stack: ExitStack) -> str:
         """Return why there can be no fence; empty if there is one."""
@@ -161,6 +179,8 @@ class DatabaseGuard:
     @property
     def _unused(self) -> list[RunDatabase]:
         connected = {relay.dependency.variable for relay in self._relays if relay.connection_count}
+        used = {name for _, gate in self._gates for name in gate.used}
+        connected |= {database.variable for database in self._databases if database.name in used}
         return [
             database
             for database in (self._databases if self._needs_use else ())

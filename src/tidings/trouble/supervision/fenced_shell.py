@@ -96,7 +96,7 @@ class _FencedShell(Shell):
         self._is_outdated = False
         # The first database has the last word on the variables of its command-line client.
         for database in reversed(databases):
-            if database.dependency and (gate := self._protection.gate_of(database, _CLIENT)):
+            if database.dependency and (gate := protection.gate_of(database, databases, _CLIENT)):
                 gate.allows_reading = True
                 relay = self._relays[database] = Forwarder(database.dependency, gate)
                 stack.callback(thread.call, relay.close)

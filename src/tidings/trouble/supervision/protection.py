@@ -4,7 +4,7 @@ It begins with every measure. If a harmless program cannot work with one, the se
 that one, says what is no longer protected, and begins its run again on new copies.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NoReturn, TypeVar
 
@@ -28,7 +28,7 @@ class Protection:
         self._say = say
         self._said: set[str] = set()
         self._distrusting: set[tuple[str, str]] = set()
-        self._unrestricted: set[str] = set()
+        self._unrestricted: set[tuple[str, str]] = set()
         self.unfenced_commands: set[str] = set()
         self.remote_commands: set[str] = set()
         """The shell commands that run a client in a container, or on another machine."""
@@ -58,20 +58,30 @@ class Protection:
         """Abandon the current run; see `settle`."""
         raise _Outdated
 
-    def gate_of(self, database: RunDatabase, client: str) -> Gate | None:
+    def gate_of(
+        self, database: RunDatabase, databases: Sequence[RunDatabase], client: str
+    ) -> Gate | None:
         """Return the gate for a relay. `client` says who uses it, as in "the application"."""
-        if (gate := database.gate()) is not None:
+        if (gate := database.gate(databases)) is not None:
             gate.passes_tls = (database.variable, client) in self._distrusting
-            gate.restricts_login = database.variable not in self._unrestricted
+            gate.restricts_login = (database.variable, client) not in self._unrestricted
         return gate
 
     def review(self, gate: Gate, database: RunDatabase, client: str, *, had_kill: bool) -> None:
         """Act on what a gate has seen. A client that is killed may seem to reject a certificate.
 
         Raises:
-            InvalidRequest: The client has asked for an original.
+            InvalidRequest: The client has asked for an original, or has written another database.
         """
         variable = database.variable
+        if gate.gap:
+            self.warn(f"{gate.gap} (on the server of {variable})")
+        if gate.refused and gate.refused not in gate.originals:
+            raise InvalidRequest(
+                f"{client.capitalize()} tried to write the database {gate.refused}, of which the "
+                "search has no copy. That was denied, and the search was stopped. "
+                + database.remedy(gate.refused)
+            )
         if gate.refused:
             raise InvalidRequest(
                 f"{client.capitalize()} reached for your own database, {gate.refused}, in a login "
@@ -79,7 +89,7 @@ class Protection:
                 f"scratch copy, which is in {variable}."
             )
         if gate.missing_right:
-            self._unrestricted.add(variable)
+            self._unrestricted.add((variable, client))
             self.warn(
                 f"{client} needs your own login for {variable} ({gate.missing_right}), so a "
                 "statement that computes the name of your database can change it"

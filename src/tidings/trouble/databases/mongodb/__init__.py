@@ -1,1 +1,4 @@
-"""The engine for MongoDB. The `server` makes copies, and the `gate` protects the original."""
+"""The engine for MongoDB.
+
+The `server` makes copies. The `gate` leads `commands` to them, and refuses writes to anything else.
+"""

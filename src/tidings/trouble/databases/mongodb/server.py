@@ -173,6 +173,10 @@ class Mongodb:
     def create(self, name: str) -> None:
         """Do nothing: a database can be read before it exists."""
 
+    def confine(self, location: Location, writable: Collection[str]) -> str:  # noqa: ARG002
+        """Do nothing: the server runs no code that could write another database."""
+        return ""
+
     def end_sessions(self, ids: Collection[bytes]) -> None:
         """See `Engine`. The server would keep their locks for at least a minute."""
         uuids = [Binary(id_, UUID_SUBTYPE) for id_ in ids]

@@ -1,6 +1,6 @@
 """The engine for MySQL and MariaDB.
 
-The `server` makes copies in a `session` and shifts their `sequences`, and the `reader` finds their
-changes. The `gate` refuses `statements` that name the original, and gives clients a `login`
-without the right to change it.
+The `server` makes copies in a `session`, with their `programs`, and shifts their `sequences`. The
+`reader` finds their changes. The `gate` gives clients a `login` that can write only what they may,
+and the `catalog` explains the server's refusals. Without such a login, the gate reads `statements`.
 """

@@ -1,14 +1,16 @@
-"""Keeps the clients of a relay away from an original on MySQL.
+"""Confines the clients of a relay to the copies of their run on MySQL.
 
 A client logs in as itself. Before it learns of its success, the relay changes the session's user
 to the search's own login. That holds wherever the client has its user and password from.
+The server then refuses what the client may not write. Only without that login are statements read.
 """
 
 import asyncio
 import re
 
-from tidings.trouble.databases.mysql.login import CACHING_SHA2, NATIVE, Login
-from tidings.trouble.databases.mysql.statements import reaches
+from tidings.trouble.databases.mysql.catalog import Catalog
+from tidings.trouble.databases.mysql.login import CACHING_SHA2, NATIVE, Login, Logins
+from tidings.trouble.databases.mysql.statements import only_reads, reaches
 from tidings.trouble.relays.addresses import MYSQL
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import mysql_packet
@@ -29,6 +31,10 @@ _FULL_PACKET = b"\xff\xff\xff"
 
 _USE_QUERY = re.compile(rb"(?i)\x03(?:\0\x01)?use `?([\w$]+)`?")
 
+_CREATES_DATABASE = re.compile(
+    r"(?i)(?:^|;)\W*create\s+(?:database|schema)\s+(?:if\s+not\s+exists\s+)?`?([\w$-]+)"
+)
+
 _ERROR = re.compile(rb"(..)\0.\xff(..)#[0-9A-Z]{5}", re.DOTALL)
 
 _IS_WRITE = (1142, 1792)
@@ -43,9 +49,15 @@ class MysqlSession(Session):
 
     protocol = MYSQL
 
-    def __init__(self, login: Login | None, gate: Gate, client: Channel, server: Channel) -> None:
+    def __init__(
+        self, logins: Logins | None, catalog: Catalog, gate: Gate, client: Channel, server: Channel
+    ) -> None:
         super().__init__(gate, client, server)
-        self._login = login if gate.restricts_login else None
+        self._login: Login | None = None
+        if logins and gate.restricts_login:
+            self._login = logins.command if gate.writable is None else logins.service
+        self._catalog = catalog
+        self._database = self._statement = ""
         self._is_restricted = False
         self._flags = self._server_flags = self._charset = 0
         self._nonce = b""
@@ -100,6 +112,11 @@ class MysqlSession(Session):
         login = self._login
         if response[4:5] == _OK and login and user == login.replaced_user.encode():
             await self._change_user(login, database)
+        elif response[4:5] == _OK and self._gate.writable is not None:
+            self._gate.gap = (
+                "the application has no restricted login, so only reading its statements keeps it "
+                "from writing other databases"
+            )
         if response[4:5] == _OK and self._visited:
             await self._make_read_only()
         self._client.write(response)
@@ -144,8 +161,9 @@ class MysqlSession(Session):
         self._is_restricted = True
 
     def _check_name(self, database: bytes) -> None:
+        self._database, self._statement = database.decode(errors="replace"), ""
         for original in self._gate.originals:
-            if database.decode(errors="replace").lower() == original.lower():
+            if self._database.lower() == original.lower():
                 self._visit(original)
 
     async def _make_read_only(self) -> None:
@@ -181,10 +199,26 @@ class MysqlSession(Session):
             return b""
         elif command in (MYSQL_QUERY, MYSQL_PREPARE):
             self._keep_read_only(payload)
-            for original in self._gate.originals:
-                if reaches(payload[1:].decode(errors="replace"), original):
-                    self._refuse(original)
+            self._statement = payload[1:].decode(errors="replace")
+            self._check_statement()
         return b"".join(packets)
+
+    def _check_statement(self) -> None:
+        """Refuse a statement that could write a database which the server leaves open."""
+        gate, statement = self._gate, self._statement
+        if self._is_restricted:
+            names = self._catalog.exposed
+        else:
+            names = [*gate.originals, *self._catalog.databases]
+            for name in filter(gate.forbids, _CREATES_DATABASE.findall(statement)):
+                self._refuse(name)
+        for name in filter(self._is_protected, names):
+            is_default = name == self._database and not self._visited
+            if reaches(statement, name) or (is_default and not only_reads(statement)):
+                self._refuse(name)
+
+    def _is_protected(self, database: str) -> bool:
+        return database in self._gate.originals or self._gate.forbids(database)
 
     def note_response(self, data: bytes) -> bytes:
         """See `Session`."""
@@ -201,14 +235,16 @@ class MysqlSession(Session):
             return
         gate, code = self._gate, int.from_bytes(error[2], "little")
         message = gate.database_error = data[error.end() :].decode(errors="replace")
-        if self._visited and code in _IS_WRITE:
+        denied = self._catalog.denied_database(
+            code, message, self._statement, self._database, gate.originals
+        )
+        # Without a statement, the error is about a login or about USE.
+        if self._statement and denied and self._is_protected(denied):
+            gate.refused = denied
+        elif self._visited and code in _IS_WRITE:
             gate.refused = self._visited
         elif self._is_restricted and code in _NEEDS_SERVER_RIGHT:
-            named = [name for name in gate.originals if f"'{name.lower()}'" in message.lower()]
-            if named:
-                gate.refused = named[0]
-            else:
-                gate.missing_right = message
+            gate.missing_right = message
 
 
 def _user_and_database(fields: bytes) -> tuple[bytes, bytes]:

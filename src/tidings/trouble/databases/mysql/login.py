@@ -1,4 +1,4 @@
-"""A MySQL login that may read the originals, but not change them."""
+"""The MySQL logins of a search, which may read the user's databases, but write only some."""
 
 import hashlib
 import re
@@ -19,6 +19,11 @@ from tidings.trouble.relays.addresses import Dependency
 NATIVE, CACHING_SHA2 = b"mysql_native_password", b"caching_sha2_password"
 
 
+_SERVICE_SUFFIX = "_s"
+
+_READING = ("select, show view", "lock tables", "create temporary tables")
+
+
 class Login(NamedTuple):
     """An account that has the name of its search."""
 
@@ -26,6 +31,19 @@ class Login(NamedTuple):
     password: str
     replaced_user: str
     """The user whose sessions continue under it."""
+    hosts: tuple[str, ...]
+
+    @property
+    def definer(self) -> str:
+        """The account, for a DEFINER clause."""
+        return f"{self.name}@`%`"
+
+    def allow(self, session: Session, database: str) -> None:
+        """Let it write a database, if the session's user may grant that."""
+        for host in self.hosts:
+            with suppress(InvalidRequest):
+                pattern = quoted(_literal_pattern(database))
+                session.fetch(f"grant all on {pattern}.* to {self.name}@{quoted(host)}")
 
     def proof(self, plugin: bytes, nonce: bytes) -> bytes:
         """Return the response to a challenge of either default plug-in."""
@@ -43,50 +61,75 @@ class Login(NamedTuple):
         return key.encrypt(plain, padding.OAEP(padding.MGF1(digest), digest, None))
 
 
-def create_login(server: Dependency, search: str, originals: Collection[str]) -> Login | None:
-    """Create the login of a search whose snapshot exists; None if the user may not."""
-    password = f"{secrets.token_hex(12)}-aZ1"  # for servers with a password policy
+class Logins(NamedTuple):
+    """The logins of one search."""
+
+    command: Login
+    """May write all databases but the originals."""
+    service: Login
+    """May write only copies."""
+
+
+def create_logins(server: Dependency, search: str, originals: Collection[str]) -> Logins | None:
+    """Create the logins of a search whose snapshot exists; None if the user may not."""
     with closing(Session(server)) as session:
-        user, _, host = session.column("select user()")[0].rpartition("@")
-        spared = [name.lower() for name in (*originals, *SYSTEM_SCHEMAS)]
-        others = [
-            name
-            for name in session.column("show databases")
-            if name.lower() not in spared and not name.startswith(PREFIX)
-        ]
-        optional = [
-            *(
-                f"{right} on *.*"
-                for right in ("select, show view", "lock tables", "process", "replication client")
-            ),
-            *(f"all on {quoted(_literal_pattern(name))}.*" for name in others),
-        ]
+        names = [name for name in session.column("show databases") if not name.startswith(PREFIX)]
         try:
-            # An anonymous account for this host would take precedence over one for any host.
-            for name in dict.fromkeys((host, "localhost", "%")):
-                account = f"{search}@{quoted(name)}"
-                session.fetch(f"create user {account} identified by '{password}'")
-                session.fetch(f"grant all on `{_literal_pattern(PREFIX)}%`.* to {account}")
-                for right in optional:
-                    with suppress(InvalidRequest):
-                        session.fetch(f"grant {right} to {account}")
-            with closing(Session(server._replace(user=search, password=password), search)) as own:
-                own.fetch("create temporary table probe (id int primary key)")
+            logins = Logins(
+                _create_login(session, search, names),
+                _create_login(session, search + _SERVICE_SUFFIX, names),
+            )
+            for login in logins:
+                address = server._replace(user=login.name, password=login.password)
+                with closing(Session(address, search)) as own:
+                    own.fetch("create table probe (id int primary key)")
+                    own.fetch("drop table probe")
         except InvalidRequest:
-            drop_login(session, search)
+            drop_logins(session, search)
             return None
-    return Login(search, password, user)
+        spared = [name.lower() for name in (*originals, *SYSTEM_SCHEMAS)]
+        for name in names:
+            if name.lower() not in spared:
+                logins.command.allow(session, name)
+    return logins
 
 
-def drop_login(session: Session, search: str) -> None:
-    """Remove the login of a search, if it has one."""
-    assert COPY_NAME.fullmatch(search), "only the logins of searches are dropped"
-    hosts = [session.column("select user()")[0].rpartition("@")[2], "localhost", "%"]
-    with suppress(InvalidRequest):  # The search may have run on another machine.
-        hosts = session.column("select host from mysql.user where user = %s", search)
-    for host in hosts:
+def _create_login(session: Session, name: str, databases: Collection[str]) -> Login:
+    password = f"{secrets.token_hex(12)}-aZ1"  # for servers with a password policy
+    user, _, own_host = session.column("select user()")[0].rpartition("@")
+    # An anonymous account for this host would take precedence over one for any host.
+    hosts = tuple(dict.fromkeys((own_host, "localhost", "%")))
+    accounts = [f"{name}@{quoted(host)}" for host in hosts]
+    for account in accounts:
+        session.fetch(f"create user {account} identified by '{password}'")
+
+    def grant(right: str) -> bool:
         with suppress(InvalidRequest):
-            session.fetch(f"drop user if exists {search}@{quoted(host)}")
+            session.fetch(f"grant {right} to {', '.join(accounts)}")
+            return True
+        return False
+
+    session.fetch(f"grant all on `{_literal_pattern(PREFIX)}%`.* to {', '.join(accounts)}")
+    grant("process on *.*")
+    grant("replication client on *.*")
+    for right in _READING:
+        if not grant(f"{right} on *.*"):
+            for database in databases:
+                if not grant(f"{right} on {quoted(_literal_pattern(database))}.*"):
+                    grant(f"{right} on {quoted(database)}.*")
+    return Login(name, password, user, hosts)
+
+
+def drop_logins(session: Session, search: str) -> None:
+    """Remove the logins of a search, if it has any."""
+    assert COPY_NAME.fullmatch(search), "only the logins of searches are dropped"
+    for name in (search, search + _SERVICE_SUFFIX):
+        hosts = [session.column("select user()")[0].rpartition("@")[2], "localhost", "%"]
+        with suppress(InvalidRequest):  # The search may have run on another machine.
+            hosts = session.column("select host from mysql.user where user = %s", name)
+        for host in hosts:
+            with suppress(InvalidRequest):
+                session.fetch(f"drop user if exists {name}@{quoted(host)}")
 
 
 def _literal_pattern(name: str) -> str:

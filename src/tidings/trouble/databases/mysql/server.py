@@ -20,21 +20,25 @@ from tidings.trouble.databases.engine import (
     COPY_NAME,
     MARK,
     MARK_TABLE,
+    PREFIX,
     Column,
+    ForeignWrite,
     IsIgnored,
     Location,
     Tables,
     new_search_name,
 )
+from tidings.trouble.databases.mysql.catalog import Catalog
 from tidings.trouble.databases.mysql.gate import MysqlSession
-from tidings.trouble.databases.mysql.login import Login, create_login, drop_login
+from tidings.trouble.databases.mysql.login import Logins, create_logins, drop_logins
+from tidings.trouble.databases.mysql.programs import Program, read_programs, write_programs
 from tidings.trouble.databases.mysql.reader import LOG_SUFFIX, Reader
 from tidings.trouble.databases.mysql.sequences import advance_sequences
 from tidings.trouble.databases.mysql.session import SYSTEM_SCHEMAS, Session, quoted, tls_of
 from tidings.trouble.relays.addresses import Dependency
 from tidings.trouble.relays.gate import Gate
 
-_DEFINER = re.compile(r"DEFINER=(`[^`]*`|[^\s@]+)(@(`[^`]*`|\S+))? ")
+_REMOTE = re.compile(r"\) ENGINE=(FEDERATED|MRG_MyISAM|CONNECT|SPIDER)\b")
 
 _STORED_COLUMNS = """
 select column_name from information_schema.columns
@@ -52,15 +56,10 @@ show variables where value <> ''
     and variable_name in ('socket', 'mysqlx_socket', 'mysqlx_port', 'admin_port', 'extra_port')
 """
 
-_ROUTINES = """
-select routine_type, routine_name from information_schema.routines where routine_schema = database()
-"""
-
-_VIEWS = "select 'VIEW', table_name from information_schema.views where table_schema = database()"
-
-_TRIGGERS = """
-select 'TRIGGER', trigger_name from information_schema.triggers
-where trigger_schema = database() order by action_order
+_EXPOSED = """
+select distinct schema_name from information_schema.schemata join mysql.db
+    on cast(schema_name as binary) like cast(db as binary)
+where user in ('', 'PUBLIC') and 'Y' in (insert_priv, update_priv, delete_priv, drop_priv)
 """
 
 
@@ -74,7 +73,10 @@ class Mysql:
         self._ports = [server.port]
         self._tls = tls_of(server)
         self._originals: Collection[str] = ()
-        self._login: Login | None = None
+        self._logins: Logins | None = None
+        # The logins, if the user may make them the definers of programs.
+        self._definers: Logins | None = None
+        self._catalog = Catalog()
 
     @property
     def original(self) -> Location:
@@ -87,7 +89,7 @@ class Mysql:
 
     def gate(self) -> Gate:
         """See `Engine`."""
-        new_session = partial(MysqlSession, self._login)
+        new_session = partial(MysqlSession, self._logins, self._catalog)
         return Gate(new_session, self._server.host, self._tls, self._originals)
 
     @contextmanager
@@ -112,10 +114,67 @@ class Mysql:
             try:
                 self._copy(self._server.database, self._name)
                 self._originals = originals
-                self._login = create_login(self._server, self._name, originals)
+                self._logins = create_logins(self._server, self._name, originals)
+                self._read_catalog(session)
+                if self._logins:
+                    with suppress(InvalidRequest):
+                        definer, view = self._logins.service.definer, f"{self._name}.tidings_probe"
+                        session.fetch(f"create definer = {definer} view {view} as select 1")
+                        session.fetch(f"drop view {view}")
+                        self._definers = self._logins
                 yield
             finally:
                 self._drop_search(self._name)
+
+    def _read_catalog(self, session: Session) -> None:
+        catalog, names = self._catalog, session.column("show databases")
+        catalog.databases = [name for name in names if not name.startswith(PREFIX)]
+        query = "select table_schema, table_name from information_schema.tables"
+        for database, table in session.fetch(query):
+            catalog.tables.setdefault(table, []).append(database)
+        with suppress(InvalidRequest):  # The user may lack the right to read the grants.
+            catalog.exposed = session.column(_EXPOSED)
+
+    def confine(self, location: Location, writable: Collection[str]) -> str:
+        """See `Engine`. All programs get the service's login as their definer, if possible."""
+        catalog = self._catalog
+        forbidden = [name for name in catalog.databases if name not in writable]
+        unenforced = [name for name in forbidden if not self._definers or name in catalog.exposed]
+        with closing(Session(self._server, location.name)) as session:
+            for name in writable:
+                if self._logins and not name.startswith(PREFIX):
+                    self._logins.service.allow(session, name)
+            session.fetch("set sql_mode = ''")
+            programs = read_programs(session, location.name, location.name)
+            for view in (program for program in programs if program.kind == "VIEW"):
+                for name in view.reached(forbidden):
+                    catalog.views[view.name] = name
+            checked = [self._checked(program, unenforced) for program in programs]
+            if self._definers:
+                write_programs(session, checked, self._definers.service.definer)
+            else:
+                write_programs(session, [new for new in checked if new not in programs], "")
+        if programs and self._logins and not self._definers:
+            return (
+                "you may not choose the definers of views, triggers and routines, so only their "
+                "text shows which databases they write"
+            )
+        if self._logins and (exposed := ", ".join(set(forbidden).intersection(catalog.exposed))):
+            return f"every login may write {exposed}, so only reading statements guards that"
+        return ""
+
+    def _checked(self, program: Program, databases: Collection[str]) -> Program:
+        """Return a program whose text cannot write some databases that the server leaves open."""
+        for name in program.reached(databases):
+            if program.kind == "VIEW":
+                return program.read_only()
+            problem = f"the {program} could write {name}, and the server cannot prevent that"
+            if name in self._originals:
+                raise InvalidRequest(
+                    f"{problem}. Log in as root, or remove the qualifier '{name}.'"
+                )
+            raise ForeignWrite(f"The search was stopped, because {problem}", name)
+        return program
 
     def _drop_search(self, search: str) -> None:
         """Drop the copies of a search, and its mark last. What stays is left to the next one."""
@@ -123,7 +182,7 @@ class Mysql:
             for name in sorted(session.column("show databases"), reverse=True):
                 if (match := COPY_NAME.fullmatch(name)) and match["search"] == search:
                     if name == search:
-                        drop_login(session, search)
+                        drop_logins(session, search)
                     self._drop(name)
 
     def _drop(self, name: str) -> None:
@@ -170,56 +229,23 @@ class Mysql:
                     definition = reader.fetch(f"show create table {table}")[0][1]
                     # MariaDB qualifies the sequence in a column's default.
                     definition = definition.replace(f"val({quoted(source)}.", "val(")
-                    writer.fetch(self._isolated(f"table {name}", definition))
+                    if _REMOTE.search(definition):
+                        raise InvalidRequest(
+                            f"the table {name} refers to data outside itself by name, so a copy "
+                            "of it could write your own data. Use a database without it."
+                        )
+                    writer.fetch(definition)
                     columns = ", ".join(map(quoted, reader.column(_STORED_COLUMNS, name)))
                     writer.fetch(
                         f"insert into {table} ({columns}) "
                         f"select {columns} from {quoted(source)}.{table}"
                     )
-            for query in (_ROUTINES, _VIEWS, _TRIGGERS):
-                self._copy_programs(reader, writer, reader.fetch(query))
-
-    def _copy_programs(
-        self, reader: Session, writer: Session, programs: list[tuple[str, str]]
-    ) -> None:
-        """Copy routines, views or triggers. A view may need one that comes later in the list."""
-        while programs:
-            errors = {}
-            for kind, name in programs:
-                (row,) = reader.fetch(f"show create {kind} {quoted(name)}")
-                mode, definition = ("", row[1]) if kind == "VIEW" else row[1:3]
-                if definition is None:
-                    raise InvalidRequest(f"MySQL does not show you the {kind.lower()} {name}")
-                definition = _DEFINER.sub("", definition, count=1)
-                definition = self._isolated(f"{kind.lower()} {name}", definition)
-                try:
-                    writer.fetch("set sql_mode = %s", mode)
-                    writer.fetch(definition)
-                except InvalidRequest as error:
-                    if "log_bin_trust_function_creators" in str(error):
-                        raise InvalidRequest(
-                            f"the server has a binary log, so copying the {kind.lower()} {name} "
-                            "needs the right SUPER. Log in as root, or let root run: "
-                            "SET GLOBAL log_bin_trust_function_creators = 1"
-                        ) from error
-                    errors[kind, name] = error
-            if len(errors) == len(programs):
-                raise errors[programs[0]]
-            programs = list(errors)
-
-    def _isolated(self, subject: str, definition: str) -> str:
-        """Return a definition, unless its copy could write the original."""
-        original = self._server.database
-        qualifier = rf"(?i)(?<![\w.`\"])[`\"]?{re.escape(original)}[`\"]?\s*\.\s*[`\"\w]"
-        is_remote = re.search(r"\) ENGINE=(FEDERATED|MRG_MyISAM|CONNECT|SPIDER)\b", definition)
-        # The server itself removes the qualifiers of tables and views.
-        is_program = not subject.startswith(("table", "view"))
-        if is_remote or (is_program and re.search(qualifier, definition)):
-            raise InvalidRequest(
-                f"the {subject} refers to data outside itself by name, so a copy of it could write "
-                f"{original}. Use a database without it, or remove the qualifier '{original}.'"
-            )
-        return definition
+            programs = read_programs(reader, source, target)
+            if self._definers:
+                write_programs(writer, programs, self._definers.command.definer)
+            else:
+                checked = [self._checked(program, self._originals) for program in programs]
+                write_programs(writer, checked, "")
 
     @contextmanager
     def reader(self, location: Location) -> Iterator[Callable[[IsIgnored], Tables]]:

@@ -5,14 +5,14 @@
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
 _TOKEN = re.compile(
     r"""(?P<comment>/\*M?!\d* | \*/ | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*)
     | `(?P<name>(?:[^`]|``)*+)` | "(?P<quoted>(?:[^"\\]|\\.|"")*+)"
-    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[.,;()@*])""",
+    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[^\s\x00-\x1f])""",
     re.DOTALL | re.VERBOSE,
 )
 """The content of a comment that begins with `!` is executed."""
@@ -24,6 +24,7 @@ _BEFORE_TABLES = (
 _BEFORE_EXPRESSIONS = ("select", "set", "where", "on", "by", "having", "returning", "values")
 _BEFORE_SOURCES = ("from", "join", "like")
 _READING = ("select", "show", "describe", "desc")
+_FOR_SESSION = ("set", "use", "begin", "start", "commit", "rollback", "savepoint", "release")
 _COPYING = ("insert", "replace")
 _OBJECT_KINDS = ("database", "schema")
 
@@ -55,6 +56,29 @@ def reaches(text: str, database: str) -> bool:
     return any(_reaches(list(statement), database) for _, statement in statements)
 
 
+def requalified(text: str, source: str, target: str, objects: Collection[str]) -> str:
+    """Return a text in which `source.NAME` is `target.NAME`, for the names of some `objects`."""
+    tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "comment"]
+    names = [(match["name"] or match["word"] or "").replace("``", "`") for match in tokens]
+    for index in reversed(range(len(tokens) - 2)):
+        is_qualifier = names[index : index + 2] == [source, "."] and names[index - 1] != "."
+        if is_qualifier and names[index + 2] in objects:
+            text = f"{text[: tokens[index].start()]}`{target}`{text[tokens[index].end() :]}"
+    return text
+
+
+def only_reads(text: str) -> bool:
+    """Whether some statements evidently leave the session's default database unchanged."""
+    tokens = [match for match in _TOKEN.finditer(text.lower()) if match.lastgroup != "comment"]
+    groups = groupby((match["word"] or "" for match in tokens), lambda word: word == ";")
+    statements = [list(words) for is_end, words in groups if not is_end]
+    return all(
+        words[0] in (*_READING, *_FOR_SESSION)
+        or (words[0] in ("with", "(") and not {"update", "delete"}.intersection(words))
+        for words in statements
+    )
+
+
 def _reaches(tokens: Sequence[_Token], database: str) -> bool:
     words = [token.word for token in tokens]
     if {"prepare", "immediate"}.intersection(words) or ("set", "@") in pairwise(words):
@@ -81,11 +105,26 @@ def _reaches(tokens: Sequence[_Token], database: str) -> bool:
         is_source = words[0] in _READING or (
             only_reads_sources and words[index - 1] in _BEFORE_SOURCES
         )
+        if words[0] not in ("create", "alter"):  # A view could be written later.
+            is_source = is_source or _is_in_query(words, index)
         is_column = has_table and (
             in_expression[index] or (words[0], words[index + 2]) == ("delete", "*")
         )
         if is_sequence or words[index + 3] == "(" or not (is_source or is_column):
             return True
+    return False
+
+
+def _is_in_query(words: Sequence[str], index: int) -> bool:
+    """Whether a word belongs to a SELECT, such as a subquery of an UPDATE."""
+    depth = 0
+    for word in reversed(words[:index]):
+        if word == ")":
+            depth += 1
+        elif word == "(":
+            depth = max(depth - 1, 0)
+        elif not depth and word in ("select", "update", "delete", *_COPYING):
+            return word == "select"
     return False
 
 

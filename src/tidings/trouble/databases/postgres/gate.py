@@ -1,7 +1,8 @@
-"""Keeps the clients of a relay away from an original on PostgreSQL.
+"""Confines the clients of a relay to the copies of their run on PostgreSQL.
 
-The server confines a session to the database of its login. What remains are the few statements
-that act on the whole server, and those that make it connect to itself.
+The server confines a session to the database of its login, and a service's session on any other
+database is read-only. What remains are the few statements that act on the whole server, and those
+that make it connect to itself.
 """
 
 import re
@@ -75,7 +76,9 @@ class PostgresSession(Session):
         self, originals: Sequence[Original], gate: Gate, client: Channel, server: Channel
     ) -> None:
         super().__init__(gate, client, server)
-        self._originals = originals
+        self._originals = [
+            entry for entry in originals if entry.name in gate.originals or gate.forbids(entry.name)
+        ]
 
     async def log_in(self, *, passes_tls: bool) -> bool:
         """See `Session`."""
@@ -88,9 +91,13 @@ class PostgresSession(Session):
         for original in self._gate.originals:
             if database[:NAME_BYTES_MAX] == original.encode()[:NAME_BYTES_MAX]:
                 self._visit(original)
-                # The last setting wins, and RESET returns to it.
-                body = startup[4:-1] + b"default_transaction_read_only\0on\0\0"
-                startup = postgres_message(b"", body)
+        name = database[:NAME_BYTES_MAX].decode(errors="replace")
+        if not self._visited and startup[4:8] != _CANCEL and self._gate.forbids(name):
+            self._visited = name
+        if self._visited:
+            # The last setting wins, and RESET returns to it.
+            body = startup[4:-1] + b"default_transaction_read_only\0on\0\0"
+            startup = postgres_message(b"", body)
         self._server.write(startup)
         if startup[4:8] != _CANCEL:
             await self._authenticate()

@@ -85,6 +85,11 @@ where datname = $1 and setrole in (0, (select oid from pg_roles where rolname = 
 order by setrole
 """
 
+_ROUTES = """
+select 'the foreign server ' || srvname from pg_foreign_server
+union select 'dblink' from pg_extension where extname = 'dblink' order by 1
+"""
+
 _ABANDONED = """
 select datname from pg_database
 where shobj_description(oid, 'pg_database') = $1 and pg_has_role(datdba, 'usage')
@@ -106,7 +111,8 @@ class Postgres:
         self._tls = Tls(server.value(None, {}), _tls_defaults())
         if self._tls.is_required or self._tls.has_root_file:
             extras.DATABASE_TLS.require("A database with TLS")
-        self._originals: list[Original] = []
+        self._originals: Collection[str] = ()
+        self._databases: list[Original] = []
         self._addresses = [(server.host, server.port)]
 
     @property
@@ -120,8 +126,14 @@ class Postgres:
 
     def gate(self) -> Gate:
         """See `Engine`."""
-        names = [original.name for original in self._originals]
-        return Gate(partial(PostgresSession, self._originals), self._server.host, self._tls, names)
+        new_session = partial(PostgresSession, self._databases)
+        return Gate(new_session, self._server.host, self._tls, self._originals)
+
+    def confine(self, location: Location, writable: Collection[str]) -> str:  # noqa: ARG002
+        """See `Engine`. Only code that opens a connection of its own can leave the copy."""
+        with self._connect(location.name) as session:
+            routes = ", ".join(session.column(_ROUTES))
+        return routes and f"code in the copy can write other databases through {routes}"
 
     def _location_of(self, server: Dependency) -> Location:
         variables = {
@@ -204,13 +216,17 @@ class Postgres:
             ((host, port),) = session.fetch("select host(inet_server_addr()), inet_server_port()")
             if host and (is_same_host(host, self._server.host) or not is_local(host)):
                 self._addresses.append((host, port))
-            for name in originals:
+            self._originals = originals
+            names = session.column("select datname from pg_database")
+            others = [name for name in names if not COPY_NAME.fullmatch(name)]
+            for name in dict.fromkeys((*originals, *others)):
                 rows = session.fetch(_ROLES, name)
                 roles = {
                     key: [role for verb, role in rows if verb == key]
                     for key in ("drop", "reassign")
                 }
-                self._originals.append(Original(name, roles))
+                self._databases.append(Original(name, roles))
+            for name in originals:
                 for server in session.column(_FOREIGN_SERVERS, name):
                     raise InvalidRequest(
                         f"the foreign server {server} leads to {name}, so a copy could write your "

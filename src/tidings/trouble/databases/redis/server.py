@@ -51,6 +51,7 @@ class Redis:
         self._server = server
         self._socket: Path | None = None
         self._program = next(filter(None, map(shutil.which, _PROGRAMS)), "")
+        self._functions = b""
         # The commands that fill each database of a copy.
         self._snapshot: dict[int, list[tuple[object, ...]]] = {}
 
@@ -81,6 +82,9 @@ class Redis:
             with suppress(redis.ResponseError):  # Hosted servers do not show their settings.
                 if path := client_of(0).config_get("unixsocket").get("unixsocket"):
                     self._socket = Path(path).resolve()
+            with suppress(redis.ResponseError):  # Functions exist since Redis 7.
+                if client_of(0).function_list():
+                    self._functions = client_of(0).function_dump()
             for number in _numbers(client_of(0)):
                 keys = keys_of(client_of(number))
                 commands = ((verb, key) for key in keys for verb in ("PTTL", "DUMP"))
@@ -99,12 +103,14 @@ class Redis:
             location = self._start(Path(stack.enter_context(tempfile.TemporaryDirectory())), stack)
             with _clients(location) as client_of, _translated_errors():
                 try:
+                    if self._functions:
+                        pipelined(client_of(0), [("FUNCTION", "RESTORE", self._functions)])
                     for database, commands in self._snapshot.items():
                         pipelined(client_of(database), commands)
                 except redis.ResponseError as error:  # Its text has the user's data.
                     raise InvalidRequest(
-                        f"{self._program} cannot load its keys. Put a server first in PATH that "
-                        "is as new as yours, and has the same modules."
+                        f"{self._program} cannot load its keys or functions. Put a server first in "
+                        "PATH that is as new as yours, and has the same modules."
                     ) from error
             yield location
 
@@ -162,6 +168,10 @@ class Redis:
 
     def create(self, name: str) -> None:
         """Do nothing: all databases exist."""
+
+    def confine(self, location: Location, writable: Collection[str]) -> str:  # noqa: ARG002
+        """Do nothing: a copy has a server of its own."""
+        return ""
 
     def end_sessions(self, ids: Collection[bytes]) -> None:
         """Do nothing: a transaction ends with its connection."""
