@@ -57,9 +57,11 @@ class OwnServer:
         self.execute(f"drop database if exists {name}; create database {name};")
         self.execute("create table t (id int primary key); insert into t values (1);", name)
 
-    def databases(self) -> str:
+    def whole_dump(self) -> list[str]:
+        """Return the lines of both databases, of all logins, and the names of all databases."""
         query = "select datname from pg_database order by 1"
-        return self.execute(query if self.engine == "postgres" else "show databases")
+        names = self.execute(query if self.engine == "postgres" else "show databases")
+        return "\n".join((self.dump(), self.dump("reports"), names)).splitlines()
 
     def dump(self, name: str = "shop") -> str:
         """Return a database with its settings and grants, and the names of all logins."""

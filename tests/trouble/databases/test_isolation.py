@@ -7,7 +7,9 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from pathlib import Path
 
@@ -195,9 +197,9 @@ def user(request, server: OwnServer) -> Iterator[str]:
     server.reset("reports")
     server.execute(PROGRAMS[server.engine], "shop")
     server.execute(LEAST_RIGHTS[server.engine])
-    before = server.dump(), server.dump("reports"), server.databases()
+    before = server.whole_dump()
     yield request.param
-    after = server.dump(), server.dump("reports"), server.databases()
+    after = server.whole_dump()
     server.execute("drop user modest")
     server.reset()
     assert after == before
@@ -212,6 +214,7 @@ def client_of(server: OwnServer, user: str) -> str:
     [
         ("postgres", "tidings", "", "reports", "delete from t"),
         ("postgres", "tidings", "", COPY, "drop database reports"),
+        ("postgres", "tidings", "", COPY, "create database reports"),
         ("postgres", "modest", "", "reports", "delete from t"),
         ("mysql", "tidings", "", COPY, "insert into reports.t values (2)"),
         ("mysql", "tidings", "", COPY, "update joined set other = 2"),
@@ -241,7 +244,25 @@ def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, us
     lines = [f"{piped(script, client)} | grep 2", piped("select id from t", client, "reports")]
     if server.engine == "mysql":
         lines += [piped("insert into logged select id from reports.t", client)]
-    warnings = succeeds(server.url(user=user), service="\n".join(lines))
+    lines += ["touch written; until test -e dumped; do sleep 0.1; done"]
+
+    def dump_meanwhile() -> list[str]:
+        while not Path("written").exists():
+            time.sleep(0.1)
+        try:
+            return [line for line in server.whole_dump() if "_trouble" not in line]
+        finally:
+            Path("dumped").touch()
+
+    before = [line for line in server.whole_dump() if "_trouble" not in line]
+    with ThreadPoolExecutor(1) as thread:
+        meanwhile = thread.submit(dump_meanwhile)
+        try:
+            options = ("--idle-timeout=300",)
+            warnings = succeeds(server.url(user=user), *options, service="\n".join(lines))
+        finally:
+            Path("written").touch()
+    assert meanwhile.result() == before
     is_fallback = (server.engine, user) == ("mysql", "modest")
     assert ["only reading its statements" in line for line in warnings] == [True] * is_fallback
 
@@ -249,7 +270,7 @@ def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, us
 @MYSQL
 @pytest.mark.parametrize("user", ["tidings"], indirect=True)
 def test_view_of_two_databases_writes_the_copy(server: OwnServer, user: str) -> None:
-    script = "update joined set id = 5; select id from t"
+    script = "update own set id = 5; select id from t"
     assert not succeeds(server.url(), service=f"{piped(script, client_of(server, user))} | grep 5")
 
 

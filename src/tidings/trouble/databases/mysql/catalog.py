@@ -31,7 +31,8 @@ class Catalog:
         `current` is the session's default database.
         """
         if code in _VIEW_DENIED:
-            return next(filter(None, map(self.views.get, _NAME.findall(message))), "")
+            words = _NAME.findall(f"{message} {statement}")  # The message may name an alias.
+            return next(filter(None, map(self.views.get, words)), "")
         names = re.findall(r"['`]([^'`]*)['`]", message)
         if not names or message.startswith(("SELECT command", "SHOW")):
             return ""

@@ -82,8 +82,8 @@ def create_logins(server: Dependency, search: str, originals: Collection[str]) -
             for login in logins:
                 address = server._replace(user=login.name, password=login.password)
                 with closing(Session(address, search)) as own:
-                    own.fetch("create table probe (id int primary key)")
-                    own.fetch("drop table probe")
+                    own.fetch("create table tidings_probe (id int primary key)")
+                    own.fetch("drop table tidings_probe")
         except InvalidRequest:
             drop_logins(session, search)
             return None

@@ -25,6 +25,7 @@ _LISTINGS = (
 _OBJECTS = """
 select table_name from information_schema.tables where table_schema = database()
 union select routine_name from information_schema.routines where routine_schema = database()
+union select trigger_name from information_schema.triggers where trigger_schema = database()
 """
 
 
@@ -55,7 +56,7 @@ class Program(NamedTuple):
 def read_programs(session: Session, source: str, target: str) -> list[Program]:
     """Return the programs of `source`, the session's database, as they have to be in `target`."""
     listed = [row for query in _LISTINGS for row in session.fetch(query)]
-    objects = session.column(_OBJECTS) if listed else []
+    objects = {name.lower() for name in session.column(_OBJECTS)} if listed else set()
     programs = []
     # Seen from another database, every table in a view has its qualifier.
     session.fetch("use information_schema")
@@ -66,7 +67,7 @@ def read_programs(session: Session, source: str, target: str) -> list[Program]:
             raise InvalidRequest(f"MySQL does not show you the {kind.lower()} {name}")
         program = Program(kind, name, mode, definition, body or "")
         # In the user's own text, the qualifier may be a table that is named like its database.
-        if kind == "VIEW" or source not in objects:
+        if kind == "VIEW" or source.lower() not in objects:
             program = program._replace(
                 definition=requalified(definition, source, target, objects),
                 body=requalified(program.body, source, target, objects),

@@ -57,11 +57,11 @@ def reaches(text: str, database: str) -> bool:
 
 
 def requalified(text: str, source: str, target: str, objects: Collection[str]) -> str:
-    """Return a text in which `source.NAME` is `target.NAME`, for the names of some `objects`."""
+    """Return a text in which `source.NAME` is `target.NAME`, for lowercase names in `objects`."""
     tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "comment"]
-    names = [(match["name"] or match["word"] or "").replace("``", "`") for match in tokens]
+    names = [(match["name"] or match["word"] or "").replace("``", "`").lower() for match in tokens]
     for index in reversed(range(len(tokens) - 2)):
-        is_qualifier = names[index : index + 2] == [source, "."] and names[index - 1] != "."
+        is_qualifier = names[index : index + 2] == [source.lower(), "."] and names[index - 1] != "."
         if is_qualifier and names[index + 2] in objects:
             text = f"{text[: tokens[index].start()]}`{target}`{text[tokens[index].end() :]}"
     return text

@@ -37,6 +37,7 @@ _RUNS_STRINGS = re.compile(r"(?i)(?:^|;)\s*do\b|\b(?:execute|function|procedure|
 _CONNECTS = re.compile(r"(?i)\b(?:dblink\w*\s*\(|(?:create|alter)\s+(?:server|subscription)\b)")
 _ON_DATABASE = r"(?i)\b(?:drop|alter|on|in)\s+database\b\s*(?:if\s+exists\b\s*)?"
 _OWNED = re.compile(r"(?is)\b(drop|reassign)\s+owned\s+by\b(.*?)(?:\bto\b|[;']|$)")
+_CREATES_DATABASE = re.compile(rb'(?i)\s*create\s+database\s+"?([\w$-]+)')
 _KEYWORDS = (b"database", b"owned", b"dblink", b"server", b"subscription")
 
 
@@ -171,6 +172,9 @@ class PostgresSession(Session):
             # A Parse message begins with the statement's name.
             statement = fields[1] if message.startswith(b"P") else fields[0]
             self._keep_read_only(statement)
+            created = _CREATES_DATABASE.match(statement)
+            if created and self._gate.forbids(created[1].decode()):
+                self._refuse(created[1].decode())
             lowered = statement.lower()
             if any(keyword in lowered for keyword in _KEYWORDS):
                 for original in self._originals:
