@@ -3,7 +3,7 @@
 import errno
 import os
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -31,18 +31,48 @@ def is_taken(port: int) -> bool:
 
 def is_served_by(port: int, process_groups: Collection[int]) -> bool | None:
     """Whether some process groups, and only they, listen on a port; None where that is unknown."""
-    tables = [path.read_text() for path in Path("/proc/net").glob("tcp*")]
-    rows = (line.split() for table in tables for line in table.splitlines()[1:])
-    sockets = {
-        f"socket:[{row[9]}]" for row in rows if (row[1][-4:], row[3]) == (f"{port:04X}", _LISTENING)
-    }
-    own = set()
+    sockets = _listeners(port)
+    own: set[str] = set()
     for process in members_of(process_groups) if sockets else ():
         with suppress(OSError):  # The process has ended.
-            for descriptor in (process / "fd").iterdir():
-                with suppress(OSError):
-                    own.add(str(descriptor.readlink()))
-    return bool(sockets) and sockets <= own if tables else None
+            own.update(_open_files(process))
+    return None if sockets is None else bool(sockets) and sockets.keys() <= own
+
+
+def serving_programs(port: int, names: Collection[str]) -> set[str]:
+    """Return those of some programs that listen on a port, as far as Linux shows that.
+
+    The sockets of another user's process are hidden, so it counts if that user has the port.
+    """
+    sockets, found = _listeners(port) or {}, set()
+    for process in Path("/proc").glob("[0-9]*") if sockets else ():
+        with suppress(OSError):  # The process has ended.
+            if (name := (process / "comm").read_text().strip()) not in names:
+                continue
+            try:
+                if not sockets.keys().isdisjoint(_open_files(process)):
+                    found.add(name)
+            except PermissionError:
+                status = (process / "status").read_text()
+                if (
+                    user_id := int(status.partition("Uid:")[2].split()[0])
+                ) and user_id in sockets.values():
+                    found.add(name)
+    return found
+
+
+def _listeners(port: int) -> dict[str, int] | None:
+    """Return the user of each socket that listens on a port; None where that is unknown."""
+    tables = [path.read_text() for path in Path("/proc/net").glob("tcp*")]
+    rows = (line.split() for table in tables for line in table.splitlines()[1:])
+    listening = (row for row in rows if (row[1][-4:], row[3]) == (f"{port:04X}", _LISTENING))
+    return {f"socket:[{row[9]}]": int(row[7]) for row in listening} if tables else None
+
+
+def _open_files(process: Path) -> Iterator[str]:
+    for descriptor in (process / "fd").iterdir():
+        with suppress(FileNotFoundError):
+            yield str(descriptor.readlink())
 
 
 def is_local(ip_address: str) -> bool:

@@ -11,7 +11,13 @@ from tidings.cli import main
 from tidings.cli.applications import search_launcher
 from tidings.cli.applications.trouble.command import trouble
 
-_VALUES = {"--role": "db=off", "--database": "URL=a.db", "--relay": "URL=1", "--variable": "URL"}
+_VALUES = {
+    "--compose": "compose.json",
+    "--role": "db=off",
+    "--database": "URL=a.db",
+    "--relay": "URL=1",
+    "--variable": "URL",
+}
 """For the options that do not take a number, or any word."""
 
 

@@ -6,14 +6,18 @@ from functools import partial
 
 import pytest
 
+from tests.support.servers import document_stores
+from tests.support.servers.skipping import start_or_skip
 from tidings.errors import InvalidRequest
 from tidings.system import fence
 from tidings.system.process import Process
 from tidings.trouble.compose.published_ports import PublishedPorts
+from tidings.trouble.supervision.protection import Protection
 
 
-def connect(ports: PublishedPorts, server: socket.socket) -> int | None:
-    script = f"import socket; socket.create_connection(('localhost', {server.getsockname()[1]}))"
+def connect(ports: PublishedPorts, server: socket.socket | int) -> int | None:
+    port = server if isinstance(server, int) else server.getsockname()[1]
+    script = f"import socket; socket.create_connection(('localhost', {port}))"
     process = ports.launch(partial(Process, [sys.executable, "-c", script], {}, None))
     try:
         return process.wait(120)
@@ -34,6 +38,18 @@ def test_suite_is_denied_only_the_ports_of_the_running_stack(own_database, capfd
     with socket.create_server(("127.0.0.1", 0)) as other:
         assert (connect(ports, own_database), connect(ports, other)) == (1, 0)
     assert "let the command read $DB_5432" in capfd.readouterr().out
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(sys.platform != "linux", reason="the fence needs Linux")
+def test_service_is_denied_a_database_that_the_file_lacks():
+    ports = PublishedPorts(print)
+    protection = ports.protection = Protection()
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        assert (connect(ports, other), protection.denial) == (0, "")
+    with start_or_skip(document_stores.redis) as server:
+        assert connect(ports, int(server.address.rpartition(":")[2])) == 1
+    assert "second --compose file" in protection.denial
 
 
 def test_suite_is_refused_beside_the_running_stack_without_a_fence(own_database, monkeypatch):

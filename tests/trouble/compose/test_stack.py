@@ -13,8 +13,10 @@ from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
+from redis import Redis
 
 from tests import ROOT
+from tests.support.servers import document_stores
 from tests.support.servers.databases import postgres_bin_folder
 from tests.support.servers.document_stores import redis_program
 from tests.support.servers.ports import free_port
@@ -149,6 +151,15 @@ def test_service_on_the_host_is_told_of_its_migration_and_gets_faults(search, mo
     setup = "--setup=psql -X $STORE -c 'create table orders (name text primary key)'"
     result = search(services, "--input=orders=orders", setup, "--only=dependency-outage", *SERVICE)
     assert (result.exit_code, "to DB_5432" in result.output) == (1, True), result.output
+
+
+def test_service_on_the_host_is_stopped_at_a_database_outside_the_file(search, monkeypatch) -> None:
+    with skip_if_missing(), document_stores.redis() as server:
+        monkeypatch.setenv("STORE", url := f"redis://{server.address}")
+        output = search({}, "--input=orders=orders", "--runs=1", *SERVICE).output
+        assert f"a database server at {server.address}" in output, output
+        with Redis.from_url(url) as client:
+            assert not client.dbsize()
 
 
 def test_set_up_serves_a_service_and_connect_and_a_database_file_is_a_doubt(search) -> None:

@@ -10,5 +10,6 @@
   `survey`, which observes the roles that the file does not show.
 - `system` puts this together for both commands. For trouble, `stack` gives every run the same
   state, `databases` names the tables to compare, and `connectors` asks Kafka Connect.
-- `published_ports` leads a suite to the test's services, and away from the user's own.
+- `published_ports` leads a suite to the test's services, and away from the user's own. It also
+  keeps a service on the host away from `outside_databases`.
 """

@@ -4,6 +4,7 @@ import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address
@@ -19,6 +20,8 @@ from tidings.system.fence import (
 from tidings.system.local_ports import is_local, is_taken
 from tidings.system.process import Process
 from tidings.trouble.compose.gateway import HOST, Gateway
+from tidings.trouble.compose.outside_databases import outside_database
+from tidings.trouble.supervision.protection import Protection
 
 
 class PublishedPorts:
@@ -31,6 +34,9 @@ class PublishedPorts:
         self._reported: set[int] = set()
         self.has_service = False
         """Whether the command is a service, through whose relays the ports then lead."""
+        self.protection: Protection | None = None
+        """If it is set, a connection to a database outside the file stops the search."""
+        self._harmless_ports: set[int] = set()
         self._bypasses: dict[int, Interceptor] = {}
         self._relays: Mapping[str, str] = {}
         self._process: Process | None = None
@@ -48,6 +54,7 @@ class PublishedPorts:
             relay.close()
             gateway.adopt(client, direct_port)
 
+        self._harmless_ports.add(direct_port)
         self.claim(port, variable, partial(gateway.redirect, target))
         if self.has_service and port not in self._foreign:
             self._bypasses[port] = bypass
@@ -73,6 +80,7 @@ class PublishedPorts:
             return
         try:
             listen(port)
+            self._harmless_ports.add(port)
         except OSError as error:
             self._say(f"Cannot listen on port {port}: {error.strerror}. Use ${variable}.")
 
@@ -89,18 +97,37 @@ class PublishedPorts:
         return self._process
 
     def _start_fenced(self, start: Callable[[], Process]) -> Process:
-        if not self._foreign:
+        if not (self._foreign or self.protection):
             return start()
         with ExitStack() as stack:
             try:
-                thread = stack.enter_context(fence(self._is_allowed, watches_files=False))
+                thread = stack.enter_context(fence(self._decide, watches_files=False))
             except OSError as error:
+                if self.protection and not self._foreign:
+                    self.protection.warn_of_no_fence(str(error.strerror))
+                    return start()
                 raise InvalidRequest(
                     f"no fence can keep the command away from port {min(self._foreign)} "
                     f"({error.strerror}). Stop the program that listens there, or publish another "
                     "port in a second --compose file."
                 ) from error
             return thread.submit(start).result()
+
+    def _decide(self, target: Target) -> bool:
+        if not self._is_allowed(target):
+            return False
+        if self.protection is None or not isinstance(target, Path | Server):
+            return True
+        port = target.port if isinstance(target, Server) and is_local(target.ip_address) else None
+        if port in self._harmless_ports:
+            return True
+        if address := outside_database(target, [self._process.pid] if self._process else []):
+            self.protection.denial = (
+                f"The application connected to a database server at {address}, which the compose "
+                "file lacks. That was denied, and the search was stopped. Add that database in a "
+                "second --compose file. If the application may write your own, add --no-fence."
+            )
+        return not address
 
     def _is_allowed(self, target: Target) -> bool:
         """Whether a command may connect to a target. Say why if it may not."""

@@ -175,6 +175,8 @@ class ComposeSystem:
         resources.protection.guard_ports = self._ports.decide_for_shell
         # A suite uses the published ports to prepare and check, and gets no faults there.
         self._ports.has_service = bool(application.command) and task.rules is not None
+        if self._ports.has_service and application.is_fenced:
+            self._ports.protection = resources.protection
         services: list[Service] = []
 
         def broker_for_commands() -> tuple[str, int]:

@@ -81,7 +81,7 @@ class DatabaseGuard:
                 self._gates.append((database, gate))
                 if database.is_copy:
                     self._confine(database, gate)
-        if self._databases and not application.is_fenced:
+        if not application.is_fenced:
             self._protection.warn_of_no_fence("--no-fence")
         if not self._databases or not application.is_fenced:
             for database in self._unused:
@@ -167,6 +167,8 @@ class DatabaseGuard:
                     else " Name any other database on that server with --database too."
                 )
             )
+        if self._protection.denial:
+            raise InvalidRequest(self._protection.denial)
         self._run.shell.check()
         for database, gate in self._gates:
             if gate.server_wide and self._run.footprint is not None:

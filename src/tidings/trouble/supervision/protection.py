@@ -32,6 +32,8 @@ class Protection:
         self.unfenced_commands: set[str] = set()
         self.remote_commands: set[str] = set()
         """The shell commands that run a client in a container, or on another machine."""
+        self.denial = ""
+        """With a compose file: why the fence of a service on the host has stopped the search."""
         self.guard_ports: Callable[[Target], Decision] | None = None
         """With a compose file: decides on a command's targets, which may be the user's stack."""
 

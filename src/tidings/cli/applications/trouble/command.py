@@ -362,7 +362,10 @@ def task_of(
     sink_count = len(promise.destinations) if promise else 0
     for is_invalid, message in (
         (results.ignore and not promise, "--ignore needs --input or --source."),
-        (results.no_fence and not results.database, "--no-fence needs --database."),
+        (
+            results.no_fence and not (results.database or has_compose_file()),
+            "--no-fence needs --database or --compose.",
+        ),
         (idle_timeout and not promise, "--idle-timeout needs --source and --sink."),
         (any_sink and promised.each_sink, "Use either --any-sink or --each-sink, not both."),
         (any_sink and sink_count < 2, "--any-sink needs several sinks."),
