@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 import tidings
+from tests.support.archives import extract_all
 from tidings.core.checkpoint import (
     decode_checkpoint,
     encode_checkpoint,
@@ -51,7 +52,7 @@ CHECKPOINT = (
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     with tarfile.open(ARCHIVE) as archive:
-        archive.extractall(tmp_path, filter="data")
+        extract_all(archive, tmp_path)
     return tmp_path
 
 

@@ -116,7 +116,8 @@ def test_recording_covers_every_json_command_and_registry_route():
         p for p in json_commands if any(name.startswith(f"tidings {p} ") for name in RECORDED)
     }
     # `produce --json` is an input format, and test_cluster_command.py covers `cluster --json`.
-    assert json_commands - covered == {"produce", "cluster"}
+    # No released version has `copy --json`.
+    assert json_commands - covered == {"produce", "cluster", "copy"}
     for route, methods in ROUTES.items():
         pattern = re.compile("/" + re.sub(r"\{\w+\}", "[^/]+", route) + r"(\?.*)?")
         requested = {method for method, path, *_ in REGISTRY if pattern.fullmatch(path)}

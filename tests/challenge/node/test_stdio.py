@@ -157,7 +157,14 @@ def test_slow_reader_receives_every_line() -> None:
     count = 20_000
     unknown = b'{"src":"c0","dest":"n0","body":{"type":"?","msg_id":%d}}\n'
     read_end, write_end = os.pipe()
-    with subprocess.Popen(command(), stdin=subprocess.PIPE, stdout=write_end) as node:
+    # A node drops the replies for which its clients no longer wait, so these clients wait longer.
+    program = (
+        "from tidings.challenge.node import launch, node\n"
+        "node.REPLY_TIMEOUT_S = node.INIT_TIMEOUT_S = 3600\n"
+        "launch.naive()\n"
+    )
+    patient = [sys.executable, "-c", program]
+    with subprocess.Popen(patient, stdin=subprocess.PIPE, stdout=write_end) as node:
         os.close(write_end)
         assert node.stdin is not None
         # Send far more than a pipe holds before reading anything.

@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import sys
+import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -169,3 +170,27 @@ def test_ctrl_c_in_shell_cancels_only_current_query(capsys: pytest.CaptureFixtur
 
     asyncio.run(main())
     assert capsys.readouterr().err == "Stopped.\n"
+
+
+def test_second_ctrl_c_still_waits_for_the_thread_of_the_query() -> None:
+    started, may_end = threading.Event(), threading.Event()
+
+    def take(_rows) -> None:
+        started.set()
+        may_end.wait()
+
+    async def main() -> None:
+        async with tidings.open("memory:") as log:
+            session = await open_session(LogSource(log._log, log._lifetime))
+            query = asyncio.create_task(session.execute_async("select 1", take))
+            await asyncio.to_thread(started.wait)
+            for _ in range(2):
+                query.cancel()
+                await asyncio.wait([query], timeout=0.01)
+            has_left_its_thread = query.done()
+            may_end.set()
+            await asyncio.wait([query])
+            session.close()
+            assert (has_left_its_thread, query.cancelled()) == (False, True)
+
+    asyncio.run(main())

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.support.servers.browser import Browser
+from tests.support.servers.browser import Browser, PageFailed
 
 WAIT_TIMEOUT_MS = 60_000
 
@@ -42,6 +42,13 @@ class Page:
 
     def wait_for(self, expression: str) -> object:
         """Wait until a JavaScript expression is truthy, and return its value."""
+        try:
+            return self._poll(expression)
+        except PageFailed as error:
+            error.add_note(f"The page logged: {self.browser.logged_errors()}")
+            raise
+
+    def _poll(self, expression: str) -> object:
         return self.browser.run(f"""new Promise((resolve, reject) => {{
           const deadline = performance.now() + {WAIT_TIMEOUT_MS};
           const poll = () => {{

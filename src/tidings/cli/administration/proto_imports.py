@@ -13,7 +13,7 @@ DEPTH_MAX = 100
 
 _IMPORT = re.compile(
     r"""//[^\n]*|/\*.*?\*/|"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'"""
-    r"""|\bimport(?:\s|public|weak|//[^\n]*\n|/\*.*?\*/)*+["']([^"']+)["']""",
+    r"""|\bimport(?>(?:\s|public|weak|//[^\n]*\n|/\*.*?\*/)*)["']([^"']+)["']""",
     re.DOTALL,
 )
 """Matches comments and strings too, so that an import inside them does not count."""

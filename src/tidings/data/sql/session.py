@@ -228,7 +228,8 @@ class QuerySession:
             # query that has not started yet would miss it.
             while not running.done():
                 self.stop()
-                with suppress(Exception):
+                # A second Ctrl-C must not let the next query share the connection with this one.
+                with suppress(Exception, asyncio.CancelledError):
                     async with asyncio.timeout(STOP_PAUSE_S):
                         await asyncio.shield(running)
             raise

@@ -16,11 +16,13 @@ from tidings.services.rest_proxy.messages import Failure, PartitionNumber, decod
 SLICE_BYTES = 64 * 1024
 """The target slice size. A slice ends at the first record boundary at or after this size."""
 
-_STRING_PART = re.compile(rb'(?:[^"\\]{1,256}+|\\.){0,64}+', re.DOTALL)
+# These are atomic groups, because possessive repeats of a group mismatch before Python 3.11.5.
+_STRING_PART = re.compile(rb'(?>(?:[^"\\]{1,256}+|\\.){0,64})', re.DOTALL)
 """Matches a bounded amount of a string's content."""
 
 _TOKEN = re.compile(
-    rb'(?:[^"\[\]{}]{1,4096}+|"%b"){0,64}+(?:([\[{])|([\]}])(\s*+,)?|("))?' % _STRING_PART.pattern,
+    rb'(?>(?:[^"\[\]{}]{1,4096}+|"%b"){0,64})(?:([\[{])|([\]}])(\s*+,)?|("))?'
+    % _STRING_PART.pattern,
     re.DOTALL,
 )
 """Matches a bounded amount of JSON through the next bracket, plus a comma after a closing one.

@@ -16,7 +16,7 @@ from tidings.trouble.relays.request_shapes import (
     postgres_messages,
 )
 
-_COMMENTS = rb"(?:\s|/\*.*?\*/|--[^\n]*\n)*+"
+_COMMENTS = rb"(?>(?:\s|/\*.*?\*/|--[^\n]*\n)*)"
 _WRITE = re.compile(
     _COMMENTS + rb"(?:insert|update|delete|merge|replace)\b", re.IGNORECASE | re.DOTALL
 )
