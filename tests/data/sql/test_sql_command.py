@@ -182,14 +182,14 @@ def test_second_ctrl_c_still_waits_for_the_thread_of_the_query() -> None:
     async def main() -> None:
         async with tidings.open("memory:") as log:
             session = await open_session(LogSource(log._log, log._lifetime))
-            query = asyncio.create_task(session.execute_async("select 1", take))
-            await asyncio.to_thread(started.wait)
-            for _ in range(2):
-                query.cancel()
-                await asyncio.wait([query], timeout=0.01)
-            has_left_its_thread = query.done()
-            may_end.set()
-            await asyncio.wait([query])
+            async with asyncio.TaskGroup() as tasks:
+                query = tasks.create_task(session.execute_async("select 1", take))
+                await asyncio.get_running_loop().run_in_executor(None, started.wait)
+                for _ in range(2):
+                    query.cancel()
+                    await asyncio.sleep(0.01)
+                has_left_its_thread = query.done()
+                may_end.set()
             session.close()
             assert (has_left_its_thread, query.cancelled()) == (False, True)
 

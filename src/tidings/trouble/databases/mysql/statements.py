@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 _TOKEN = re.compile(
     r"""(?P<comment>/\*M?!\d* | \*/ | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*)
-    | `(?P<name>(?:[^`]|``)*+)` | "(?P<quoted>(?:[^"\\]|\\.|"")*+)"
-    | '(?P<string>(?:[^'\\]|\\.|'')*+)' | (?P<word>[\w$]+|[^\s\x00-\x1f])""",
+    | `(?P<name>(?>(?:[^`]|``)*))` | "(?P<quoted>(?>(?:[^"\\]|\\.|"")*))"
+    | '(?P<string>(?>(?:[^'\\]|\\.|'')*))' | (?P<word>[\w$]+|[^\s\x00-\x1f])""",
     re.DOTALL | re.VERBOSE,
 )
 """The content of a comment that begins with `!` is executed."""

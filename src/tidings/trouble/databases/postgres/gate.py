@@ -30,7 +30,7 @@ _ERROR = re.compile(rb"E\0\0..S[^\0]+\0(?:V\w+\0)?C\w{5}\0M([^\0]*)", re.DOTALL)
 
 _TOKEN = re.compile(
     r"""(?P<comment>/\*.*?\*/|--[^\n]*) | "[^"]*"
-    | (?P<string>\b[eE]'(?:[^'\\]|\\.|'')*+'|'[^']*')""",
+    | (?P<string>\b[eE]'(?>(?:[^'\\]|\\.|'')*)'|'[^']*')""",
     re.DOTALL | re.VERBOSE,
 )
 _RUNS_STRINGS = re.compile(r"(?i)(?:^|;)\s*do\b|\b(?:execute|function|procedure|dblink\w*)\b")
