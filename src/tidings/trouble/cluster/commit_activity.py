@@ -9,7 +9,7 @@ from tidings.trouble.history.commit_checks import COMMIT_APIS
 from tidings.trouble.wire.messages import ClientRequest
 
 RECENT_MAX = 64
-"""The number of commits that are kept, to recognize automatic ones that repeat their offsets."""
+"""The number of commits that are kept, to recognize automatic commits of the same offsets."""
 
 
 class CommitActivity:

@@ -80,7 +80,7 @@ class Instances:
         return {name.topic for name, readers in self._readers.copy().items() if instance in readers}
 
     def may_own(self, instance: int, id_: str) -> bool:
-        """Whether a member id or transactional id belongs to an instance, or to no known one."""
+        """Whether a member id or transactional id is this instance's, or has no known owner."""
         return self._owners.get(id_, instance) == instance
 
     def start_alone(self) -> None:
@@ -88,7 +88,7 @@ class Instances:
         self._all_joining.set()
 
     def expect_no_join(self, instance: int) -> None:
-        """Let the others join their groups without waiting for an instance."""
+        """Let the other instances join their groups without waiting for this instance."""
         self._joining.add(instance)
 
     async def start_together(self, instance: int, request: ClientRequest) -> None:

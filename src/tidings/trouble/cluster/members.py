@@ -53,7 +53,7 @@ class Members:
         self._disturbed: dict[tuple[str, str], Claim] = {}
 
     def note_request(self, request: ClientRequest) -> None:
-        """Remember the subscription in a request, if it has one and the member owns nothing."""
+        """Remember the subscription in a request, if the member owns no partitions."""
         subscriber = _subscriber(request)
         if subscriber is None or len(self.subscribers) >= GROUPS_MAX:
             return

@@ -39,7 +39,7 @@ class RequestShape(NamedTuple):
     key: str
     """Equal for requests that differ only in their values. Empty if the request has no effect."""
     text: str = ""
-    """What a report may show."""
+    """The text that a report may show for the request."""
 
 
 class At(Enum):
@@ -111,9 +111,9 @@ class Moment(NamedTuple):
     is_startup: bool = False
     """Whether that request comes from a process that has neither received nor written records."""
     is_http: bool = False
-    """Whether it is a whole HTTP request, which trouble can answer."""
+    """Whether the moment is a complete HTTP request, to which trouble can respond."""
     database_error: str = ""
-    """The error with which another transaction could make it fail, if there is one."""
+    """The error with which another transaction could make the request fail, if any."""
 
     @property
     def records(self) -> str:
@@ -135,7 +135,7 @@ class Moment(NamedTuple):
 
     @property
     def is_single(self) -> bool:
-        """Whether only one record is concerned."""
+        """Whether the moment covers a single record."""
         return self.end - self.offset <= 1
 
     @property
@@ -222,7 +222,7 @@ class Moments:
         return at, group_of(request)
 
     def _step(self, at: At, subject: str, count: int) -> tuple[int, int]:
-        """Advance a subject by `count` positions; return the first and the last of them."""
+        """Advance a subject by `count` positions; return the first and the last position."""
         first = self._positions.get((at, subject), 0) + 1
         last = self._positions[at, subject] = first + min(count, STEP_MAX) - 1
         return first, last
@@ -306,14 +306,14 @@ def batches(state: State, request: ClientRequest) -> Iterator[tuple[TopicPartiti
 
 
 def coordinator_key(request: ClientRequest) -> str:
-    """Return the key of a FindCoordinator request; empty unless there is exactly one."""
+    """Return the key of a FindCoordinator request; empty unless it has exactly one key."""
     body = request.body
     keys: tuple[str, ...] = body.coordinator_keys if not hasattr(body, "key") else (body.key,)
     return keys[0] if len(keys) == 1 else ""
 
 
 def group_of(request: ClientRequest) -> str:
-    """Return the consumer group of a request; empty unless it has exactly one."""
+    """Return the consumer group of a request; empty unless it has exactly one group."""
     body = request.body
     if request.module == "find_coordinator":
         return "" if field(body, "key_type", 0) else coordinator_key(request)

@@ -29,13 +29,13 @@ Target = TopicPartition | str | RequestsOf | HttpRequestsOf
 
 
 class Outages:
-    """The outages of one run. Any thread may ask whether one is in progress."""
+    """The outages of one run. Any thread may ask whether an outage is in progress."""
 
     def __init__(self) -> None:
         self._errors: dict[Target, tuple[ErrorCode, float]] = {}
         self._last_end_s = 0.0
         self.kinds: set[str] = set()
-        """The kinds of outage that the run has had. Each is slow, so it happens only once."""
+        """The kinds of outage that the run has had. Outages are slow, so no kind is repeated."""
 
     def begin(self, kind: str, target: Target, code: ErrorCode, duration_s: float) -> None:
         """Make a target fail with an error for some time."""

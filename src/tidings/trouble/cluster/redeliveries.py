@@ -1,7 +1,8 @@
-"""Delivers records again in other portions than the first time.
+"""Delivers records again, in different portions than the first time.
 
 A consumer that fetches a backlog forms the same batches after a restart, which hides any reliance
-on their bounds. In production the bounds depend on what has arrived when the consumer polls.
+on the bounds of those batches. In production, the bounds depend on which records have arrived when
+the consumer polls.
 """
 
 import asyncio

@@ -82,9 +82,9 @@ class SecondMember:
                 await asyncio.sleep(_POLL_S)
 
     async def run(self, note: Note, *, stays: bool) -> None:
-        """Join, stay and leave; return when the group has recovered.
+        """Join the group, stay and leave; return when the group has recovered.
 
-        Unless it `stays`, the member is gone before the others rejoin, and takes no partition.
+        Without `stays`, the member is gone before the other members rejoin, and takes no partition.
         """
         is_classic = bool(self._subscriber.protocols)
         note(What.JOINED, self._group_id, self._member_id)
@@ -107,7 +107,10 @@ class SecondMember:
         return description is None or description.state in (GroupState.STABLE, GroupState.EMPTY)
 
     async def _stay_in_classic_group(self) -> None:
-        """Follow rebalances until one generation has lasted. A cooperative one takes two rounds."""
+        """Follow rebalances until a generation has lasted.
+
+        A cooperative rebalance takes two rounds.
+        """
         coordinator, group_id, claim = self._coordinator, self._group_id, Claim(self._member_id)
         join = JoinRequest(
             new_member_id=self._member_id,

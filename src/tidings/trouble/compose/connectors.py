@@ -21,14 +21,14 @@ _TOPIC_VARIABLE = re.compile("(?:CONNECT_)?(?:CONFIG|OFFSET|STATUS)_STORAGE_TOPI
 
 
 class State(msgspec.Struct):
-    """That of a connector or a task."""
+    """The state of a connector or a task."""
 
     state: str = "UNASSIGNED"
     trace: str = ""
 
     @property
     def is_starting(self) -> bool:
-        """Whether it has yet to run or fail."""
+        """Whether the connector or task has neither run nor failed yet."""
         return self.state in ("UNASSIGNED", "RESTARTING")
 
 

@@ -31,7 +31,7 @@ EPHEMERAL_PORT_MIN = 32768
 _RETRY_S = 0.05
 
 _KILLED_STATUS = 137
-"""The status of a container after SIGKILL. Any other may be an error of the attached client."""
+"""The exit status after SIGKILL. Any other status may be an error of the attached client."""
 
 _POSTGRES_CHECK = ("sh", "-c", "pg_isready; [ $? != 1 ]")
 """PostgreSQL listens a moment before it accepts logins. The status is 1 during that time."""
@@ -62,7 +62,7 @@ class Container:
         command = " ".join((*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())))
         self.runs_java = bool(_JAVA.search(command))
         self.ignores_stop = False
-        """Whether it would not react to its stop signal, so that it is killed instead."""
+        """Whether the container would ignore its stop signal, and so is killed instead."""
         self.start_count = 0
         self.started_s = 0.0
         self._stop_signal: str = config.get("StopSignal") or "SIGTERM"
@@ -80,7 +80,7 @@ class Container:
         self._is_terminated = self._is_killed = self._is_paused = False
 
     def start(self, output: IO[bytes]) -> Self:
-        """Start it, with its output in a file. Call `stop` or `release` in the end."""
+        """Start the container, with its output in a file. Call `stop` or `release` in the end."""
         self._is_terminated = self._is_killed = self._is_paused = False
         self.start_count += 1
         self.started_s = time.perf_counter()
@@ -151,17 +151,17 @@ class Container:
         return is_graceful
 
     def release(self) -> None:
-        """Stop following the container. If it still runs, it continues."""
+        """Stop following the container, which keeps running if it has not exited."""
         if self._client is not None:
             self._client.kill()
             self._client.stop(0)
 
     def is_running(self) -> bool:
-        """Ask the engine whether it runs."""
+        """Ask the engine whether the container is running."""
         return bool(inspect("container", self.name)[0]["State"]["Running"])
 
     def is_healthy(self) -> bool:
-        """Run its health check now, instead of waiting for the engine's next interval."""
+        """Run the container's health check now, instead of waiting for the engine to run it."""
         if not self._health_check:
             return self.is_running()
         return succeeds("exec", self.name, *self._health_check, timeout_s=HEALTH_TIMEOUT_S)
@@ -173,7 +173,7 @@ class Container:
         return self._environment.get(name, "")
 
     def database_files(self) -> list[str]:
-        """Return the files of SQLite or H2 that it has created, or has near the top of a mount."""
+        """Return the container's SQLite and H2 files: new files, and files near a mount's top."""
         changes = docker("diff", self.name).splitlines()
         paths = [line[2:] for line in changes if not line.startswith("D")]
         if self._writable_mounts:
@@ -186,7 +186,7 @@ class Container:
         return [path for path in paths if path.endswith(_DATABASE_SUFFIXES) and "/." not in path]
 
     def listening_ports(self) -> list[int] | None:
-        """Return the TCP ports that it offers to others; None if its image cannot tell."""
+        """Return the TCP ports that the container offers; None if its image cannot tell."""
         script = "cat /proc/net/tcp && { cat /proc/net/tcp6 || true; }"
         with suppress(EngineError):
             table = docker("exec", self.name, "sh", "-c", script)

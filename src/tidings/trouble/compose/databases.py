@@ -19,11 +19,11 @@ from tidings.trouble.relays.addresses import (
 )
 
 _SECOND_PORTS = (33060, 8001)
-"""Those of MySQL's X protocol, and of the dashboard in Redis Stack."""
+"""The ports of MySQL's X protocol, and of the dashboard in Redis Stack."""
 
 
 class _Kind(NamedTuple):
-    """What shows that a service is a server of some protocol."""
+    """The signs that a service is a server of some protocol."""
 
     port: int
     images: str
@@ -70,7 +70,7 @@ def served_protocol(server: Definition) -> str:
 
 
 def is_store(server: Definition, others: Sequence[Definition], ports: Sequence[int] = ()) -> bool:
-    """Whether a service is a database or the like, by the file and the `ports` that it serves."""
+    """Whether a service is a data store, judging by the compose file and its `ports`."""
     named = [port for other in others for port in other.ports_named(server)]
     return bool(served_protocol(server)) or any(
         port in (*_STORING_PORTS, *_OTHER_STORE_PORTS)
@@ -117,7 +117,7 @@ class DatabaseServer(NamedTuple):
         return f"{self.protocol}://{login}{HOST}:{self.port}/{quote(database, safe='')}"
 
     def databases(self) -> list[str]:
-        """Return those that services may use. Their names need not be in the compose file."""
+        """Return the databases that services may use, even if the compose file names none."""
         return self._engine().databases()
 
     def create_missing(self, names: Sequence[str]) -> None:

@@ -59,7 +59,7 @@ class Compose:
     """The Compose program: Docker's plug-in, or `docker-compose`."""
 
     def __init__(self) -> None:
-        """Find it.
+        """Find the Compose command.
 
         Raises:
             InvalidRequest: Docker or Compose is not installed.

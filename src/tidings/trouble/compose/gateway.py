@@ -42,7 +42,7 @@ class StandIn:
             raise EngineError(f"the container {self.name} cannot listen: {problem}")
 
     def address_in(self, networks: Iterable[str]) -> str:
-        """Return its IP address in the first of some networks that it has; empty if none."""
+        """Return the stand-in's IP address in the first of these networks that it has joined."""
         own = inspect("container", self.name)[0]["NetworkSettings"]["Networks"]
         return next((own[name]["IPAddress"] for name in networks if name in own), "")
 

@@ -41,7 +41,7 @@ _HOST_NAMES = re.compile(r"host\.(?:docker|containers)\.internal|host-gateway|\b
 _GATEWAY = re.compile(r"host-gateway|\b172\.17\.0\.1\b")
 
 _COLLECTOR_PORTS = (4317, 4318, 9411, 6831, 6832, 14268, 8125, 8126)
-"""Those of OTLP, Zipkin, Jaeger, StatsD and Datadog. A service works if they lead nowhere."""
+"""The ports of OTLP, Zipkin, Jaeger, StatsD and Datadog. A service works without them."""
 
 _SYSTEM_FOLDERS = ("/dev", "/proc", "/sys", "/run", "/var/run", "/var/lib/docker")
 

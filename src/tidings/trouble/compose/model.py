@@ -27,11 +27,11 @@ class Definition:
     name: str
     spec: Spec
     link_names: Sequence[str] = ()
-    """The names that the `links` of other services give it."""
+    """The names that the `links` of other services give this service."""
 
     @cached_property
     def image_name(self) -> str:
-        """The name of its image without registry, namespace and tag; empty if it has none."""
+        """The image's name without registry, namespace and tag; empty if there is no image."""
         return re.split("[:@]", self.spec.get("image", "").partition("@")[0].rpartition("/")[2])[0]
 
     @cached_property
@@ -42,29 +42,29 @@ class Definition:
 
     @cached_property
     def command(self) -> str:
-        """Its own entry point and command as one string; empty if the image's are used."""
+        """The service's entry point and command as one string; empty if it uses the image's."""
         return " ".join((*(self.spec.get("entrypoint") or ()), *(self.spec.get("command") or ())))
 
     @cached_property
     def text(self) -> str:
-        """Its variables and its command, in which it may name other services."""
+        """The service's variables and command, which may name other services."""
         return "\n".join((*map("=".join, self.environment.items()), self.command))
 
     @cached_property
     def networks(self) -> dict[str, Spec]:
-        """Its settings in each of its networks."""
+        """The service's settings in each of its networks."""
         return {name: value or {} for name, value in (self.spec.get("networks") or {}).items()}
 
     @cached_property
     def host_names(self) -> list[str]:
-        """The names under which other services reach it, beginning with its own."""
+        """The names under which other services reach this service. Its own name is the first."""
         aliases = [name for value in self.networks.values() for name in value.get("aliases", ())]
         own = (self.name, self.spec.get("container_name"), self.spec.get("hostname"))
         return list(dict.fromkeys(filter(None, (*own, *aliases, *self.link_names))))
 
     @cached_property
     def needs(self) -> dict[str, bool]:
-        """The services that it depends on, each with whether that must have completed."""
+        """The services that this service depends on, and whether each must have completed."""
         return {
             name: value.get("condition") == "service_completed_successfully"
             for name, value in (self.spec.get("depends_on") or {}).items()
@@ -86,12 +86,12 @@ class Definition:
 
     @property
     def has_restart_policy(self) -> bool:
-        """Whether the file expects it to be restarted after a failure."""
+        """Whether the compose file expects the service to be restarted after a failure."""
         policy = (self.spec.get("deploy") or {}).get("restart_policy") or {"condition": "none"}
         return self.spec.get("restart", "no") != "no" or policy.get("condition") != "none"
 
     def ports_named(self, other: "Definition") -> list[int]:
-        """Return the ports in the addresses of another service that this one has."""
+        """Return the ports with which this service's addresses name another service."""
         pattern = rf"(?<![\w.-])(?:{other.host_pattern}):([0-9]{{1,5}})\b"
         ports = [port for port in map(int, re.findall(pattern, self.text)) if 0 < port < 2**16]
         return ports + [
@@ -100,18 +100,18 @@ class Definition:
 
     @cached_property
     def machine_ports(self) -> list[int]:
-        """The ports of the user's machine in its addresses."""
+        """The ports of the user's machine that appear in the service's addresses."""
         names = "|".join(map(re.escape, MACHINE_NAMES))
         return list(map(int, re.findall(rf"(?:{names}):([0-9]{{1,5}})\b", self.text)))
 
     def names(self, other: "Definition") -> bool:
-        """Whether its variables or its command have the address of another service."""
+        """Whether this service's variables or command have the address of another service."""
         pattern = rf"(?://|@|(?i:host\w{{0,4}})[= ]|\s-h ?)(?:{other.host_pattern})(?![\w.-])"
         return other is not self and bool(self.ports_named(other) or re.search(pattern, self.text))
 
     @cached_property
     def host_pattern(self) -> str:
-        """A regular expression for any of its host names."""
+        """A regular expression that matches any of the service's host names."""
         return "|".join(map(re.escape, self.host_names))
 
 

@@ -25,7 +25,7 @@ from tidings.trouble.supervision.protection import Protection
 
 
 class PublishedPorts:
-    """Serves those that are free, and keeps a suite away from the others."""
+    """Serves the published ports that are free, and keeps a test suite away from the others."""
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
@@ -87,7 +87,7 @@ class PublishedPorts:
     def launch(self, start: Callable[[], Process], variables: Mapping[str, str] = {}) -> Process:
         """Start a process that cannot connect to the ports of other programs.
 
-        `variables` are those that it gets, with the addresses of its relays.
+        `variables` are the process's environment variables, with the addresses of its relays.
 
         Raises:
             InvalidRequest: There are such ports, and this system cannot deny them.

@@ -24,7 +24,7 @@ _REDPANDA_KAFKA = re.compile(r"--(?:advertise-)?kafka-addr[= ](\S+)")
 
 
 class Replaced(NamedTuple):
-    """What the other services expect of the replaced ones."""
+    """What the remaining services expect of the services that Tidings replaces."""
 
     host: str
     """The name that the broker advertises to containers."""
@@ -91,7 +91,7 @@ def _own_ports(definition: Definition, role: Role, named: list[int]) -> dict[int
 
 
 def _listeners(broker: Definition) -> tuple[list[int], list[int]]:
-    """Return the ports for clients without security, and those with it."""
+    """Return the ports for clients without security, and the ports for clients with security."""
     variables = {name.replace("_CFG_", "_"): value for name, value in broker.environment.items()}
     mapping = variables.get("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", "").upper()
     protocols = dict(re.findall(r"([\w-]+):\s*(\w+)", mapping))

@@ -14,7 +14,7 @@ class Role(StrEnum):
     """The values of `--role`."""
 
     SERVICE = "service"
-    """Under test: trouble kills, stops, pauses and restarts it."""
+    """A service under test, which trouble kills, stops, pauses and restarts."""
     DEPENDENCY = "dependency"
     """A server that starts each run in the same state, and that services reach through a relay."""
     JOB = "job"
@@ -30,7 +30,7 @@ REPLACED = (Role.KAFKA, Role.ZOOKEEPER, Role.REGISTRY)
 STARTED = (None, Role.SERVICE, Role.DEPENDENCY, Role.JOB)
 
 Roles = dict[str, Role | None]
-"""The role of each service; None if only its behavior can tell."""
+"""The role of each service; None if only the service's behavior can show its role."""
 
 _KAFKA_IMAGES = (
     *("kafka", "kafka-native", "cp-kafka", "cp-server", "cp-enterprise-kafka", "confluent-local"),

@@ -50,7 +50,7 @@ class Mirror:
     """A running container of the helper `mirror`."""
 
     def __init__(self, container: str) -> None:
-        """Start it.
+        """Start the lease container.
 
         Raises:
             EngineError: It cannot run.
@@ -173,7 +173,7 @@ class Sandbox:
             docker("volume", "create", self._label, name)
 
     def close(self) -> None:
-        """Remove everything. What the engine refuses to remove is left for the next command."""
+        """Remove everything. The next command removes whatever the engine refuses to remove."""
         try:
             if self._is_open:
                 self._remove(self.project)

@@ -32,7 +32,7 @@ SILENCE_S = 20.0
 """A container counts as ready after this time, even if it neither listens nor connects."""
 
 SERVER_SILENCE_S = 120.0
-"""The same for one that publishes a port or runs a JVM, and so is probably only slow."""
+"""`SILENCE_S` for a container that publishes a port or runs a JVM, and is probably only slow."""
 
 STARTS_MAX = 3
 STARTS_WITH_POLICY_MAX = 20
@@ -43,7 +43,7 @@ POLL_S = 0.03
 CHECK_INTERVAL_S = 0.1
 
 Needs = Mapping[str, Mapping[str, bool]]
-"""For each service, those that it waits for, each with whether that must have finished."""
+"""For each service, the services that it waits for, and whether each must have finished."""
 
 
 def needs_of(
@@ -83,7 +83,7 @@ def needs_of(
 
 
 def reached_from(name: str, needs: Needs) -> Collection[str]:
-    """Return all services that one waits for, directly or not."""
+    """Return the direct and indirect dependencies of a service."""
     reached = list(needs[name])
     for other in reached:
         reached += [further for further in needs[other] if further not in reached]
@@ -91,7 +91,7 @@ def reached_from(name: str, needs: Needs) -> Collection[str]:
 
 
 class Startup:
-    """The start of some containers. What they need besides each other is taken as done."""
+    """The start of some containers. Their dependencies on other containers count as fulfilled."""
 
     def __init__(
         self,
@@ -127,7 +127,7 @@ class Startup:
         )
 
     def advance(self, containers: Sequence[Container]) -> bool:
-        """Start those of the containers whose turn has come; return whether all are ready.
+        """Start the containers whose turn has come; return whether all containers are ready.
 
         Raises:
             InvalidRequest: One keeps failing, or has not become ready in time.

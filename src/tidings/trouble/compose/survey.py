@@ -1,7 +1,7 @@
-"""Starts a whole project once, to see what the file does not say about its services.
+"""Starts a whole project once, to observe what the compose file does not say.
 
-A service that exits is a job. One that connects to Kafka, or has its address, is under test, unless
-it only generates records or is a database. Any other is a dependency.
+A service that exits is a job. A service that connects to Kafka, or has Kafka's address, is under
+test, unless it only generates records or is a database. Any other service is a dependency.
 """
 
 import time
@@ -45,14 +45,14 @@ class Behavior(NamedTuple):
     """What a service has done without any input."""
 
     ports: Sequence[int] = ()
-    """The ports at which it has listened."""
+    """The ports on which the service has listened."""
     start_s: float = 0.0
-    """How long it took to become ready."""
+    """How long the service took to become ready."""
     has_exited: bool = False
     has_connected: bool = False
     has_fetched: bool = False
     has_records: bool = False
-    """Whether it has written or received any."""
+    """Whether the service has written or received any records."""
 
 
 class Compared(NamedTuple):
@@ -65,7 +65,7 @@ class Compared(NamedTuple):
 
 
 class Survey(NamedTuple):
-    """What the services have shown, each by its name."""
+    """The observed behavior of the services, by service name."""
 
     declared: Roles
     roles: Roles
@@ -175,7 +175,7 @@ def _observe(
 
 
 def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavior]) -> Roles:
-    """Return the roles, with those filled in that only behavior can tell."""
+    """Return the roles of the services, including the roles that only behavior can show."""
 
     def role_of(name: str) -> Role:
         if behaviors[name].has_exited:

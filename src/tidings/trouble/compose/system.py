@@ -56,7 +56,7 @@ class ComposeSystem:
     def __init__(
         self, files: Sequence[Path], roles: Mapping[str, str], say: Callable[[str], None]
     ) -> None:
-        """Read the files. `roles` are those that the user has chosen; `say` shows a line.
+        """Read the compose files. `roles` are the user's choices, and `say` prints a line.
 
         Raises:
             InvalidRequest: A file is invalid, or needs what Tidings does not support.

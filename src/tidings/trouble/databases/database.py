@@ -61,7 +61,7 @@ class Database:
             InvalidRequest: The address is invalid, or its driver is not installed.
         """
         self.spellings = [Variables(names, address)]
-        """One for each option that names it."""
+        """The variables of each option that names the database."""
         self.variable = self.spellings[0].names[0]
         self.relay_variable = relay_variable or self.variable
         self.is_disposable = bool(relay_variable)
@@ -73,7 +73,7 @@ class Database:
         if protocol == REDIS:
             self.note = f"Keys with an expiry in {self.variable} count as caches, and are ignored."
         self.originals = [self._engine.original.name]
-        """The databases on its server of which the search has copies."""
+        """The databases on the same server of which the search has copies."""
         self.server = None if self.is_disposable else self._engine.original.dependency
         """The original's server, if each run gets a relay to it."""
 
@@ -187,7 +187,10 @@ class RunDatabase:
         return dict(ChainMap(*values))
 
     def gate(self, databases: Sequence["RunDatabase"]) -> Gate | None:
-        """Return a new gate for a relay to it, if it needs one. `databases` are all of the run."""
+        """Return a new gate for a relay to this database, or None if it needs no gate.
+
+        `databases` are all databases of the run.
+        """
         if (gate := self._engine.gate()) is not None:
             gate.copies = {
                 other._engine.original.name: other.name  # noqa: SLF001
@@ -197,7 +200,7 @@ class RunDatabase:
         return gate
 
     def shares_server(self, other: Dependency) -> bool:
-        """Whether it is a copy on the server of a dependency."""
+        """Whether this database is a copy on the server of a dependency."""
         own = self.dependency
         return bool(own and own.port == other.port and is_same_host(own.host, other.host))
 
@@ -242,7 +245,7 @@ class RunDatabase:
         )
 
     def relayed_variables(self, port: int, gate: Gate | None) -> dict[str, str]:
-        """Return those of the `variables` that differ behind a relay at `port`."""
+        """Return the `variables` that have other values behind a relay at `port`."""
         if gate is None or gate.passes_tls:
             # A client that has the original's name must not find an unchecked route in PGPORT.
             return self._values(port, str)
@@ -268,7 +271,7 @@ class RunDatabase:
         return self._engine.is_at(target)
 
     def begin(self) -> None:
-        """Take the present rows for those that the application starts with."""
+        """Record the present rows as the rows with which the application starts."""
         self._initial = self._read(self._is_ignored)
         check_size(self._initial)
 
@@ -355,7 +358,7 @@ def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Co
 
 
 def _prefix_of(database: RunDatabase, databases: Sequence[RunDatabase]) -> str:
-    """The tables of the only SQL database keep their plain names beside other stores."""
+    """Return the prefix of table names. The tables of the only SQL database have none."""
     rivals = [other for other in databases if other.has_sql or not database.has_sql]
     return f"{database.variable}." if len(rivals) > 1 else ""
 

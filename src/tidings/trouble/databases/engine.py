@@ -16,7 +16,7 @@ from tidings.trouble.relays.gate import Gate
 PREFIX = "tidings_trouble_"
 
 COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+(_log)?)?")
-"""Matches a search's own copy of the original, and the copies of that one for its runs."""
+"""Matches the name of a search's snapshot, and the names of its runs' copies."""
 
 MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
 
@@ -68,11 +68,11 @@ class Location(NamedTuple):
     address: str
     """In the syntax that the user chose."""
     name: str
-    """Its name on the server, or its file."""
+    """The database's name on the server, or its file."""
     dependency: Dependency | None = None
-    """For a relay; None if it has no server."""
+    """The server, for a relay; None if the database has no server."""
     variables: Mapping[str, str] = {}
-    """What leads the engine's own command-line client to it."""
+    """The variables that lead the engine's own command-line client to the database."""
 
 
 class Engine(Protocol):
@@ -129,10 +129,10 @@ class ServerEngine(Engine, Protocol):
     """An engine whose server has several databases."""
 
     def databases(self) -> list[str]:
-        """Return those that services may use."""
+        """Return the databases that services may use."""
 
     def create(self, name: str) -> None:
-        """Create a database, so that it can be read, unless it exists."""
+        """Create a database unless it exists, so that it can be read."""
 
 
 def new_search_name() -> str:

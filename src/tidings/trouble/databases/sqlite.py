@@ -61,7 +61,7 @@ def is_sqlite(address: str) -> bool:
 
 
 def begins_transaction(lock: WriteLock, database: Path) -> bool:
-    """Whether a lock is the one that precedes a transaction's first write to a database."""
+    """Whether this is the lock that precedes a transaction's first write to a database."""
     return any(
         lock.offset == offset and str(lock.path) == f"{database.resolve()}{suffix}"
         for suffix, offset in _WRITE_LOCKS

@@ -66,7 +66,7 @@ class Variables:
         )
 
     def is_same(self, other: "Variables") -> bool:
-        """Whether both lead to one database."""
+        """Whether both options lead to the same database."""
         ours, theirs = self.engine.original, other.engine.original
         if ours.dependency or theirs.dependency:
             return self.is_beside(other) and ours.name == theirs.name

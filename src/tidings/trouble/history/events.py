@@ -132,11 +132,11 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """A human-readable detail."""
     promise: dict[str, Json] = {}
     is_unnamed: bool = False
-    """Whether it comes from a client without an id, such as a writer of kafka-go."""
+    """Whether the event comes from a client without an id, such as a writer of kafka-go."""
 
 
 def of_client(event: Event) -> Event:
-    """Return a client's event so that it cannot be taken for one of the test itself."""
+    """Return a client's event, marked so that it cannot be mistaken for an event of the test."""
     return event if event.client else msgspec.structs.replace(event, is_unnamed=True)
 
 

@@ -106,7 +106,7 @@ class Recorder:
             self._changed.notify_all()
 
     def _mark_duplicate(self, event: Event) -> Event:
-        """Recognize a write that the broker acknowledged with the offsets of an earlier one."""
+        """Recognize a write that the broker acknowledged with the offsets of an earlier write."""
         if event.what is not What.PRODUCED:
             return event
         key = event.topic, event.partition, event.first

@@ -57,7 +57,7 @@ def second_half(requests: Sequence[Request]) -> set[int]:
 
 
 def _kind_of(request: Request, named: set[str]) -> Hashable:
-    """Return what requests of one kind share: the method, the route, and the first field."""
+    """Return the method, the route and the first field, which requests of one kind share."""
     route = tuple(
         "*" if segment in named or re.search(r"\d", segment) else segment
         for segment in _segments(request)

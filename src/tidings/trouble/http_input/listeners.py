@@ -89,7 +89,7 @@ class Listeners:
         return port in self._free_ports and is_taken(own) if is_ours is None else is_ours
 
     def connect(self, endpoint: Endpoint) -> socket.socket | None:
-        """Connect to one of our services; None if none accepts connections at this address."""
+        """Connect to a service of the run; return None if no service accepts at this address."""
         forwarding = self._forwardings.get(endpoint)
         addresses = (
             [(_LOOPBACK[0], forwarding.port)]

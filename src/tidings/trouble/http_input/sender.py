@@ -1,7 +1,7 @@
-"""Sends the requests of one run, one after the other, and records the outcome of each.
+"""Sends the requests of one run in order, and records the outcome of each request.
 
-In the history they form a listing, which a request leaves with its response. One that has failed
-also appears in a second listing, and may then have all of its results or none.
+In the history, the requests form a listing, which a request leaves when its response arrives. A
+failed request also appears in a second listing, and may then have all of its results or none.
 """
 
 import base64
@@ -70,9 +70,9 @@ class Sender:
         recorder: Recorder,
         essential: Collection[int] = (),
     ) -> None:
-        """Prepare to send some of the requests, before the services start.
+        """Prepare to send some of the requests. Call this before the services start.
 
-        If one of the `essential` ones fails, the rest is left out.
+        If an `essential` request fails, the remaining requests are not sent.
 
         Raises:
             InvalidRequest: One of them would go to a server that this search does not start.
@@ -109,7 +109,7 @@ class Sender:
         return [f"{e[0]}:{e[1]}" for e in self._endpoints if not self._listeners.is_up(e)]
 
     def send_next(self) -> Future[None]:
-        """Begin the next request. It stays the next one if it certainly has not arrived."""
+        """Begin the next request. If it certainly has not arrived, it is sent again later."""
         return self._thread.submit(self._send, self._left[0])
 
     def close(self) -> None:

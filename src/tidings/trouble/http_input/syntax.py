@@ -47,17 +47,17 @@ class Request(NamedTuple):
     """One request of a file."""
 
     place: str
-    """Its file and line."""
+    """The request's file and line."""
     method: str
     url: str
     headers: list[tuple[str, str]]
     body: str
     tags: dict[str, str]
-    """From comments such as `# @name login`."""
+    """The values of comments such as `# @name login`."""
     variables: dict[str, str]
-    """Those that the file has defined so far."""
+    """The variables that the file has defined before the request."""
     captures: dict[str, str]
-    """The variables that its script sets, each with the selector of a part of the response."""
+    """The variables that the request's script sets, each with its selector in the response."""
 
 
 def read_text(path: Path) -> str:

@@ -79,7 +79,7 @@ def read_requests(paths: Sequence[Path], say: Callable[[str], None]) -> list[Req
 
 
 def endpoints(requests: Sequence[Request]) -> Iterator[tuple[Request, tuple[str, int]]]:
-    """Yield the requests whose host and port are known before they are sent, with these."""
+    """Yield each request whose host and port are known before it is sent, and its endpoint."""
     for request in requests:
         if not re.match(r"(\w+://)?[^/?]*\{\{#", request.url):
             try:
@@ -89,7 +89,7 @@ def endpoints(requests: Sequence[Request]) -> Iterator[tuple[Request, tuple[str,
 
 
 def needs_of(request: Request) -> list[tuple[int, str]]:
-    """Return the index of each earlier request from which one takes a value, with the selector."""
+    """Return the index and selector of each earlier request from which a request takes a value."""
     text = "\n".join((request.url, request.body, *(value for _, value in request.headers)))
     return [(int(index), selector) for index, selector in _PENDING.findall(text)]
 

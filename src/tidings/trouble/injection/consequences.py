@@ -60,7 +60,7 @@ class _Write(NamedTuple):
     topic: str
     effect: Effect
     record: tuple[bytes | None, bytes | None]
-    """Key and value of its first record. Some producers form new batches when they retry."""
+    """The first record's key and value. Some producers form new batches when they retry."""
     producer: tuple[int, int, int]
     """Producer id, epoch and sequence number."""
 

@@ -109,7 +109,7 @@ class TroubleEvent(NamedTuple):
     advice: str = ""
     """A remedy for the client behavior that was observed, if any."""
     pair: tuple[MomentClass, str, str] | None = None
-    """The class of its moment, its kind and that kind's aspect."""
+    """The class of the event's moment, the event's kind, and the aspect of that kind."""
     step: str = ""
     """That class, in words; empty for a layout of the input."""
 
@@ -280,7 +280,7 @@ class _Run:
                 await broker.log.create_topic(name, broker.configs.num_partitions)
 
     async def _position(self, request: ClientRequest) -> None:
-        """Give a group offsets at the start of the partitions it asks for, unless it has any."""
+        """Give a group offsets at the start of the requested partitions, unless it has offsets."""
         group_id, log = group_of(request), self.cluster.broker.log
         if not group_id or self.is_positioned is None:
             return

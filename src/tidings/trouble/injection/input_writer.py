@@ -68,11 +68,11 @@ class Input(NamedTuple):
     partition_count: int = 1
     may_add_partitions: bool = False
     may_repeat: bool = False
-    """Whether the user has said that its producer may send a record twice."""
+    """Whether the user has said that the input's producer may send a record twice."""
     may_restart: bool = False
-    """Whether the application that reads it may be killed."""
+    """Whether the application that reads the input may be killed."""
     may_scale: bool = False
-    """Whether several instances read it, which may be started and stopped."""
+    """Whether several instances read the input, and may be started and stopped."""
 
     def suits(self, kind: Kind) -> bool:
         """Whether the input can have a layout."""
@@ -115,7 +115,7 @@ def partition_count_of(source: Input, layout: Sequence[Kind]) -> int:
 
 
 def partitions_of(source: Input, partition_count: int) -> list[int]:
-    """Return the partition of each record. Those without a key take turns."""
+    """Return the partition of each record. Records without a key use the partitions in turn."""
     turns = count()
     return [
         next(turns) % partition_count if key is None else partition_of(key, partition_count)
@@ -126,7 +126,7 @@ def partitions_of(source: Input, partition_count: int) -> list[int]:
 async def write_input(
     broker: Broker, source: Input, layout: Sequence[Kind], *, triggers_known_bugs: bool
 ) -> PendingInput:
-    """Append the records to their topic, which must exist; return those that are held back."""
+    """Append the records to their topic, which must exist; return the held-back records."""
     now_ms, kinds = broker.clock.now_ms(), set(map(type, layout))
     numbers = partitions_of(source, partition_count_of(source, layout))
     last_indexes = {number: index for index, number in enumerate(numbers)}

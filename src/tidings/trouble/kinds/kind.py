@@ -29,11 +29,11 @@ class KindRole(Enum):
     MINOR = auto()
     """The client library usually handles it."""
     REPEATS = auto()
-    """Records may be delivered again, which would hide the loss of one."""
+    """Records may be delivered again, which would hide the loss of a record."""
     MAY_LOSE = auto()
     """A request fails or waits, and the application may drop its record."""
     ALONE = auto()
-    """It needs a run without the two above, which would hide its bugs or be hidden by it."""
+    """The kind needs a run without `REPEATS` and `MAY_LOSE`, because they could hide each other."""
 
 
 class Kind(ABC):
@@ -48,19 +48,24 @@ class Kind(ABC):
     aspect = ""
     """Variants with different aspects reveal different bugs, so each aspect has to be tried."""
     combines: ClassVar[bool] = True
-    """For a layout of the input: whether any run may have it, since it hides no loss."""
+    """For a layout of the input: whether any run may have the layout, as it hides no loss."""
     weight: ClassVar[float] = 1.0
-    """How often it is drawn, relative to the other kinds that fit a moment."""
+    """How often the kind is drawn, relative to the other kinds that fit a moment."""
     is_optional: ClassVar[bool] = False
-    """Whether the user has to ask for it, since it may fail a command line that has passed."""
+    """Whether the user has to ask for the kind, since it may fail a search that used to pass."""
     is_drawn_last: ClassVar[bool] = False
-    """Whether a random seed draws it only if nothing else fits. Every new kind that is not optional
-    needs this, so that existing seeds keep their events. Targets are not affected."""
+    """Whether a random seed draws the kind only if no other kind fits.
+
+    Every new kind that is not optional needs this, so that existing seeds keep their events.
+    Targets are not affected.
+    """
     needs_backlog: ClassVar[bool] = False
-    """Whether it matters only while the application holds many records that it has yet to process.
-    All such pairs share one run, which has no other trouble."""
+    """Whether the kind matters only while the application holds many unprocessed records.
+
+    All pairs with this property share one run, which has no other trouble.
+    """
     is_tried_once: ClassVar[bool] = False
-    """Whether one step of each dependency stands for all, because the trouble takes long."""
+    """Whether the trouble takes so long that it is tried at only one step of each dependency."""
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """Whether a Kafka cluster could cause this trouble at a moment."""

@@ -37,7 +37,7 @@ class MomentClass(NamedTuple):
     shape: str = ""
     """The key of a relayed request's shape."""
     is_startup: bool = False
-    """Whether the process has yet to receive or write its first record."""
+    """Whether the process has neither received nor written its first record."""
 
 
 class Occurrence(NamedTuple):
@@ -45,7 +45,7 @@ class Occurrence(NamedTuple):
 
     first: int
     last: int
-    """Its positions within its class."""
+    """The positions of the moment within its class."""
     kinds: Sequence[Kind]
     """The kinds that fit."""
 
@@ -55,10 +55,10 @@ class ObservedClass(NamedTuple):
 
     identity: MomentClass
     text: str
-    """What a report may show of a relayed request."""
+    """The text that a report may show for a relayed request."""
     occurrences: list[Occurrence]
     is_foreseen: bool = False
-    """Whether the baseline did not have it, but a failed request may lead to it."""
+    """Whether the baseline lacked the class, but a failed request may lead to the class."""
 
 
 def class_of(moment: Moment) -> MomentClass:
@@ -98,7 +98,7 @@ class MomentClasses:
     """The classes of one run. Pass each moment to either `record` or `draw`."""
 
     def __init__(self, names: Iterable[str], kinds: Sequence[Kind]) -> None:
-        """`names` are those of a plan's events, of which only the targets matter."""
+        """`names` are the names of a plan's events. Only the targets among them matter."""
         self._targets = sorted(name for name in names if len(name) == TARGET_NAME_CHARS)
         self._kinds = kinds
         self._positions: dict[MomentClass, int] = {}
@@ -117,7 +117,7 @@ class MomentClasses:
             occurrences.append(Occurrence(first, min(last, POSITION_MAX), kinds))
 
     def draw(self, moment: Moment, fits: Callable[[Kind], bool]) -> DrawnEvent | None:
-        """Return a target that is due. One that does not fit waits for the class's next moment."""
+        """Return a target that is due. A target that does not fit waits for the next moment."""
         if not self._targets:
             return None
         identity, _, last = self._advance(moment)

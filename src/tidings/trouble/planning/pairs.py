@@ -24,7 +24,7 @@ class Pair(NamedTuple):
 
     observed: ObservedClass
     variants: Sequence[Kind]
-    """The variants of the kind that are so alike that one stands for all."""
+    """The variants of the kind, which are so alike that any variant stands for all."""
 
     @property
     def kind(self) -> Kind:

@@ -65,7 +65,7 @@ _RANDOM_PART = re.compile(r"(?=[0-9a-fA-F-]*[0-9])[0-9a-fA-F-]{6,}")
 
 
 def without_random_parts(name: str) -> str:
-    """Return what stays the same of a name that is new in every run."""
+    """Return the stable part of a name that is different in every run."""
     return _RANDOM_PART.sub("", name)
 
 

@@ -89,7 +89,7 @@ Targets = frozenset[str]
 class _EarlyFailure(NamedTuple):
     third: int
     has_small_fetches: bool = False
-    """They interleave the partitions, so that even small polls have records of several."""
+    """Small fetches interleave the partitions, so even small polls span several partitions."""
 
 
 _EARLY_FAILURES = (
@@ -105,15 +105,15 @@ class _Draft:
 
     pairs: list[Pair] = field(default_factory=list)
     early_failure: _EarlyFailure | None = None
-    """Set if its first pair is a failed request that has to come early."""
+    """Set if the run's first pair is a failed request that has to come early."""
     has_backlog: bool = False
-    """Whether its pairs need the whole input at once, and no restart after them."""
+    """Whether the run's pairs need the whole input at once, and no restart afterwards."""
 
     def has(self, kind: type) -> bool:
         return any(isinstance(pair.kind, kind) for pair in self.pairs)
 
     def add(self, pairs: Iterable[Pair]) -> None:
-        """Add layouts, except those whose only moment is taken."""
+        """Add layouts, except a layout whose only moment is taken."""
         for pair in pairs:
             if all(other.observed.identity != pair.observed.identity for other in self.pairs):
                 self.pairs.append(pair)

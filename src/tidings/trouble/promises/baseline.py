@@ -47,13 +47,13 @@ class Link(msgspec.Struct, frozen=True):
 
 
 class Reference(msgspec.Struct, frozen=True):
-    """A column with generated ids, which lead to the rows that have them in a target."""
+    """A column with generated ids, which refer to the rows that have these ids in a target."""
 
     column: str
     targets: tuple[Column, ...]
     """Several if the baselines cannot tell which; the column itself if the ids originate there."""
     is_exact: bool
-    """Whether they lead to the same rows in all baselines. The id of a batch only has to exist."""
+    """Whether the ids lead to the same rows in all baselines. A batch id only has to exist."""
 
 
 class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -63,7 +63,7 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     rows: list[Row] = []
     """The expected rows, in the order of writing."""
     columns: list[str] = []
-    """Those that are not always null."""
+    """The columns that are not always null."""
     link: Link | None = None
     generated: dict[str, list[str]] = {}
     """The columns with new values in each run, each with the values that all baselines share."""
@@ -75,7 +75,7 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     running: list[str] = []
     """The columns of a stream that depend on earlier records too, as running totals do."""
     has_updates: bool = False
-    """Whether a record replaces earlier ones that differ only in the `running` columns."""
+    """Whether a record replaces earlier records that differ only in the `running` columns."""
     keeps_latest: bool = False
     """Whether a repeat must not put an older record of a linked value behind the latest."""
     summed: list[str] = []
@@ -87,9 +87,9 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     counts_repeats: bool = False
     """Whether a row that occurs more often than in a baseline is a repeated effect."""
     precedes_input: bool = False
-    """Whether the application writes it while it starts, as a history of migrations."""
+    """Whether the application writes the output while it starts, such as a migration log."""
     is_ordered: bool = False
-    """Whether its records must be in the order of their inputs."""
+    """Whether the output's records must be in the order of their inputs."""
 
     @property
     def is_per_record(self) -> bool:
@@ -98,16 +98,16 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 
 class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The results of an application without trouble. An empty one requires nothing."""
+    """The results of an application without trouble. An empty baseline requires nothing."""
 
     rules: Rules = Rules()
     outputs: tuple[Output, ...] = ()
     names: tuple[str, ...] = ()
-    """Those of all outputs, including the ones that `only` has left out."""
+    """The names of all outputs, including the outputs that `only` has left out."""
     uncertain: dict[str, str] = {}
     """The subjects in which a difference is only a doubt, each with the reason."""
     unawaited: tuple[tuple[str, ...], ...] = ()
-    """The options that would ignore what is known to differ. No run waits for that to match."""
+    """The options that would ignore known differences. No run waits for those to disappear."""
     once: bool = False
     """Whether a repeated effect is a violation, rather than a warning."""
     key: str = ""

@@ -90,7 +90,7 @@ def _counts_up(output: Output, sample: Results, column: str, without: Sequence[s
 
 
 def with_batching(output: Output, samples: Sequence[Results]) -> Output:
-    """Explain by their batches why baselines disagree. Other such columns become `unstable`."""
+    """Explain disagreements of baselines by their batches. Unexplained columns are `unstable`."""
     if agree(output, samples):
         return output
     varying = _spoilers(output, samples, lambda first, *others: all(o == first for o in others))

@@ -26,7 +26,7 @@ class ProcessedRecord(NamedTuple):
     matched: Matched
     record: LoggedRecord
     outputs: Sequence[LoggedRecord]
-    """Including its `Flow.handovers`; the earliest first."""
+    """The record's outputs, including its `Flow.handovers`. The earliest is first."""
 
 
 def processed_by_partition(flow: Flow, source: str) -> list[list[ProcessedRecord]]:

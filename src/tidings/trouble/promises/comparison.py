@@ -17,17 +17,17 @@ SUM_DIGITS = 10
 """The significant digits of a sum, whose terms have been rounded."""
 
 PAIRING_CANDIDATES_MAX = 200
-"""Among how many expected rows the most similar one is sought."""
+"""The number of expected rows among which the most similar row is sought."""
 
 
 class Mismatch(NamedTuple):
-    """A row that is missing, has other values, or is one too many."""
+    """A row that is missing, has different values, or is unexpected."""
 
     kind: Breach
     sentence: str
     row: Row
     columns: Sequence[str] = ()
-    """Those in which it differs from an expected row about the same input, if there is one."""
+    """The columns in which the row differs from an expected row about the same input."""
     is_additional: bool = False
 
 
@@ -57,7 +57,10 @@ def total_of(rows: Sequence[Row], column: str) -> str:
 
 
 def compare(output: Output, expected: Sequence[Row], actual: Sequence[Row]) -> list[Mismatch]:
-    """Return the mismatches. A missing row and an unexpected one about the same input are one."""
+    """Return the mismatches.
+
+    A missing row and an unexpected row about the same input count as one mismatch.
+    """
     mismatches = list(_mismatches(output, reduced(output, expected), reduced(output, actual)))
     if output.keeps_latest and not mismatches:
         old, new = ({_linked(output, row): row for row in rows} for rows in (expected, actual))
@@ -117,7 +120,7 @@ def _mismatches(
 
 
 def describe(output: Output, row: Row, first: Sequence[str] = ()) -> str:
-    """Format a row. A long one is cut off, but not before its link and the columns `first`."""
+    """Format a row. A long row is truncated, but keeps its link and the columns `first`."""
     link = [output.link.column] if output.link else []
     plain = [c for c in row if c not in output.generated and c not in output.unstable]
     return describe_row({column: row.get(column) for column in (*link, *first, *plain) or row})

@@ -21,13 +21,16 @@ class DeadLetter(NamedTuple):
     input: LoggedRecord
     letter: LoggedRecord
     identity: str
-    """The same in each run that has it."""
+    """Identifies the dead letter across runs."""
     is_evident: bool
-    """Whether it is a copy in a topic that nobody reads, and that only trouble fills."""
+    """Whether the dead letter is a copy in a topic that nobody reads, and only trouble fills."""
 
 
 def find_dead_letters(results: Results, baseline: Baseline) -> Iterator[DeadLetter]:
-    """Yield those that the baselines lack: in alternative sinks, new topics, or by a name."""
+    """Yield the dead letters that the baselines lack.
+
+    They are found in alternative sinks, in new topics, and by their names.
+    """
     promise, topics = results.flow.promise, results.flow.topics
     usual = {*(output.name for output in baseline.outputs), *results.read}
     new = [name for name in topics.names if medium_of(name) is Medium.TOPIC and name not in usual]
@@ -59,7 +62,7 @@ def find_dead_letters(results: Results, baseline: Baseline) -> Iterator[DeadLett
 
 
 class _Index:
-    """Finds the records whose facts are all among those of a dead letter."""
+    """Finds the records whose facts all appear in a dead letter."""
 
     def __init__(self, entries: Sequence[tuple[LoggedRecord, set[Fact]]]) -> None:
         counts = Counter(fact for _, facts in entries for fact in facts)

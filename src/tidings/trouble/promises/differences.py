@@ -43,7 +43,7 @@ class Difference(NamedTuple):
     sentence: str
     subjects: Sequence[str]
     doubt: str = ""
-    """Why only the user can judge it; empty if it is certainly wrong."""
+    """Why only the user can judge the difference; empty if it is certainly wrong."""
     inputs: Sequence[LoggedRecord] = ()
     """The records that the row is about, if that is known."""
     record: LoggedRecord | None = None
@@ -177,7 +177,7 @@ class Differences:
         )
 
     def _doubt(self, output: Output, column: str, mismatch: Mismatch) -> str:
-        """Return why a difference in a column, or without one in a whole row, may be harmless."""
+        """Return why a difference may be harmless. Without a column, it concerns a whole row."""
         if reason := self._baseline.uncertain.get(subject_of(output.name, column)):
             return reason
         is_traced = output.is_per_record and mismatch.kind is not Breach.DIFFERENT

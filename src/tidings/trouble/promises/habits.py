@@ -1,4 +1,4 @@
-"""Learns from its baselines when an application commits, and which order its outputs keep."""
+"""Learns from the baselines when an application commits, and which order its outputs keep."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence

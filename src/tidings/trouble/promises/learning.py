@@ -22,10 +22,10 @@ from tidings.trouble.promises.verdict import Breach, and_more, ignoring
 
 
 class Evidence(NamedTuple):
-    """What the runs without trouble have left."""
+    """The histories that the runs without trouble have left."""
 
     histories: Sequence[Sequence[Event]]
-    """With one order of records. The first had them at once, and the others one at a time."""
+    """Runs with the same order of records: first all at once, and then one record at a time."""
     partial: Sequence[Event] = ()
     """A run that lacks the first records, if there is one."""
     unshifted: Collection[Column] = ()
@@ -81,7 +81,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
 
 
 def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
-    """Return a promise that requires the rows of another baseline, such as one in another order."""
+    """Return a promise that requires the rows of another baseline, such as a reordered one."""
     assert promise.baseline is not None
     results = Results(Flow(promise, history), promise.baseline.rules)
     known = {output.name: output for output in promise.baseline.outputs}
@@ -198,7 +198,7 @@ def _note_disagreement(
 
 
 def _note_dead_letters(lesson: Lesson, history: Sequence[Event]) -> None:
-    """Keep the dead letters that exist without trouble. If they are all there is, add a doubt."""
+    """Keep the dead letters that exist without trouble. Add a doubt if there is no other output."""
     promise, baseline = lesson.promise, lesson.promise.baseline
     assert baseline is not None
     letters = list(find_dead_letters(Results(Flow(promise, history), baseline.rules), baseline))

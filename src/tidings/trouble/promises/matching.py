@@ -32,13 +32,13 @@ class Matched(msgspec.Struct, kw_only=True):
 
     key: Key
     inputs: list[LoggedRecord]
-    """By partition and offset, including uncommitted ones, but not `aborted_copies`."""
+    """The inputs by partition and offset. Includes uncommitted inputs, but no `aborted_copies`."""
     outputs: list[list[LoggedRecord]]
     """The outputs of each input, in the order in which they were produced."""
     surplus: list[LoggedRecord] = []
     """Outputs beyond the number of inputs, if the match is not exact."""
     aborted_copies: list[LoggedRecord] = []
-    """Aborted inputs that equal a committed one. Their outputs count as outputs of that one."""
+    """Aborted inputs that equal a committed input. Their outputs count for the committed input."""
     is_exact: bool = True
     """Whether outputs were attributed to their inputs, rather than only counted."""
 
@@ -93,7 +93,7 @@ def key_of_output(promise: Promise, content: Content) -> Key:
 
 
 def _distinct(records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
-    """Return the records without the committed ones that repeat an earlier committed one."""
+    """Return the records, leaving out each committed record that repeats an earlier one."""
     first = {record.content: record for record in reversed(records) if not record.is_withdrawn}
     return [record for record in records if record.is_withdrawn or first[record.content] is record]
 
@@ -101,7 +101,7 @@ def _distinct(records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
 def _match(
     key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord], updated: Collection[str]
 ) -> Matched:
-    """`updated` are the listings in which a later record of a key may replace an earlier one."""
+    """`updated` are the listings in which a record may replace an earlier record of its key."""
     committed = {record.content for record in records if not record.is_withdrawn}
     inputs: list[LoggedRecord] = []
     copies: list[LoggedRecord] = []

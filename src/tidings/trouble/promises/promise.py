@@ -15,9 +15,9 @@ class Commits(Enum):
     """What a group's commit means for a record that needs no output in a sink."""
 
     REQUIRED = "required"
-    """Without it, the record is unprocessed."""
+    """Without the commit, the record is unprocessed."""
     AWAITED = "awaited"
-    """Its results may come until then, as those of Kafka Streams do."""
+    """The record's results may arrive until the commit, as they do with Kafka Streams."""
     OPTIONAL = "optional"
     """The application leaves records uncommitted even without trouble."""
 
@@ -47,7 +47,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     listed_in_order: bool = False
     """Whether sinks outside Kafka list their records in the order in which they were written."""
     required_sinks: tuple[str, ...] = ()
-    """Sinks that each need an output, unless the record has one in a sink that is not required."""
+    """The sinks that each need an output, unless the record has an output in an optional sink."""
     parallel_sinks: tuple[str, ...] = ()
     """In one of the `parts` of a promise: the required sinks that the other parts judge."""
     duplicate_inputs: bool = False
@@ -69,7 +69,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def parts(self) -> "list[Promise]":
-        """One promise for each required sink; without any, the promise itself. Judge them all."""
+        """One promise for each required sink, or else this promise. All parts must be judged."""
         alternatives = tuple(name for name in self.sinks if name not in self.required_sinks)
         parts: list[Promise] = []
         for name in self.required_sinks:
@@ -112,7 +112,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def alternative_sinks(self) -> tuple[str, ...]:
-        """The sinks in which an output replaces those in the others."""
+        """Mutually exclusive sinks: an output in any one of them is enough."""
         return self.sinks if self.other_sinks and not self.parallel_sinks else self.other_sinks
 
     @property

@@ -23,14 +23,14 @@ class LoggedRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     event: int
     """The index of the event that produced the record."""
     visible: int
-    """The index of the event that made it readable: the end of its transaction, if it has one."""
+    """The index of the event that made the record readable, such as its transaction's end."""
     absent: int
-    """The index of the last event at which it is known not to have been readable."""
+    """The index of the last event at which the record is known to have been unreadable."""
     is_withdrawn: bool = False
-    """Whether its transaction was aborted, or never ended."""
+    """Whether the record's transaction was aborted, or never ended."""
     is_listed: bool = False
     removed: int | None = None
-    """The index of the event since which its listing has not shown it."""
+    """The index of the event since which the record has been missing from its listing."""
 
     @property
     def location(self) -> Location:

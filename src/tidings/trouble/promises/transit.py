@@ -27,13 +27,13 @@ class Transit:
     def __init__(
         self, promise: Promise, events: Sequence[Event], topics: Topics, keys: Collection[Key]
     ) -> None:
-        """`keys` are those of the inputs."""
+        """`keys` are the keys of the inputs."""
         self.topics = list(promise.retry_topics)
         """The topics that hold records in transit."""
         self.copies: dict[Key, list[LoggedRecord]] = defaultdict(list)
-        """The records in those topics, by key, in the order of their writing."""
+        """The records in the transit topics, by key, in the order in which they were written."""
         self.opaque: list[LoggedRecord] = []
-        """The records in those topics that hide the key."""
+        """The records in the transit topics whose key cannot be extracted."""
         self.unread: dict[Key, list[LoggedRecord]] = defaultdict(list)
         """Copies in topics that no client has read, such as a sink that was not named."""
         for name in promise.retry_topics:

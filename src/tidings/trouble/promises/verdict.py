@@ -14,7 +14,7 @@ SHOWN_MAX = 5
 """The number of violations of each kind in a verdict's text."""
 
 Doubts = dict[tuple[str, ...], str]
-"""What only the user can judge, by the words of the option that accepts it, if there is one."""
+"""The differences that only the user can judge, by the option that would accept them."""
 
 
 def ignoring(subject: str) -> tuple[str, ...]:

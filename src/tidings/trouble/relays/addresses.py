@@ -106,7 +106,7 @@ class Dependency(NamedTuple):
     is_copy: bool = False
     """Whether `database` is a scratch copy, which provides its own variables."""
     is_store: bool = False
-    """Whether it is a database, so that HTTP requests do not show what it ends with."""
+    """Whether the server is a database, whose final state its HTTP requests do not show."""
 
     def __repr__(self) -> str:
         return f"Dependency({self.variable}, {write_address(self.host, self.port)})"
@@ -244,7 +244,7 @@ class _Setting(NamedTuple):
 def _settings(
     pattern: re.Pattern[str], text: str, position: int, unquoted: Callable[[str], str]
 ) -> list[_Setting]:
-    """Return the settings from a position on; none if there is any other text."""
+    """Return the settings from a position on; empty if there is any other text."""
     settings = []
     while match := pattern.match(text, position):
         key = match[1].lower().replace(" ", "")

@@ -27,7 +27,7 @@ class Channel:
 
     @property
     def is_private(self) -> bool:
-        """Whether it has TLS or is a Unix socket, so that a password may be sent as it is."""
+        """Whether the channel has TLS or is a Unix socket, and so may carry a plain password."""
         return self._tls is not None or isinstance(self._writer.get_extra_info("peername"), str)
 
     @property

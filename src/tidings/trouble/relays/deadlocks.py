@@ -45,11 +45,11 @@ _MYSQL_DEADLOCK = (
 )
 
 RoundTrip = Callable[[bytes], Awaitable[bytes]]
-"""Sends a request to the server, and returns its response, which the client does not get."""
+"""Sends a request to the server and returns the response, which the client does not get."""
 
 
 class PostgresDeadlocks:
-    """Replaces a write with one that the server rejects, and that error with a deadlock's."""
+    """Replaces a write with a request that the server rejects, and its error with a deadlock."""
 
     def __init__(self) -> None:
         self._locking_statements: set[bytes] = set()
@@ -65,7 +65,7 @@ class PostgresDeadlocks:
         return "a serialization failure" if self._is_isolated else "a deadlock"
 
     def note_request(self, data: bytes) -> None:
-        """Find the first write in what the client has sent next."""
+        """Find the first write in the client's next chunk."""
         self._victim, is_bound, start = None, False, 0
         for kind, body in postgres_messages(data):
             end = start + 5 + len(body)
@@ -99,7 +99,7 @@ class PostgresDeadlocks:
         return data[:start] + replacement + data[end:]
 
     def response(self, data: bytes) -> bytes:
-        """Return what the client gets of a chunk from the server."""
+        """Return the part of a chunk from the server that the client gets."""
         position = data.find(_MISSING_NAME) if self._is_failing else -1
         starts = [match.start() for match in _ERROR_RESPONSE.finditer(data, 0, max(0, position))]
         if not starts:
@@ -138,7 +138,7 @@ class MySqlDeadlocks:
         return "a deadlock" if self._is_write else ""
 
     def note_request(self, data: bytes) -> None:
-        """Note what the client has sent next."""
+        """Note the client's next chunk."""
         self._is_write = False
         # A statement is closed without a response, so the next command may share its chunk.
         is_alone = data[4:5] != bytes([_MYSQL_CLOSE])

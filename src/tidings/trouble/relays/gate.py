@@ -45,13 +45,13 @@ class Gate:
         self.used: set[str] = set()
         """The copies that a client has reached by their originals' names."""
         self.gap = ""
-        """What a session could write without being stopped."""
+        """Describes the writes that a session could make without being stopped."""
         self.passes_tls = False
         """Whether connections with TLS are forwarded unread."""
         self.allows_reading = False
         """Whether a login to an SQL original becomes a read-only session, instead of failing."""
         self.restricts_login = True
-        """Whether sessions continue under the search's own login, if it has one."""
+        """Whether sessions continue under the search's own login, if the search has a login."""
         self.refused = ""
         """The original that a client has asked for, or another database that it may not write."""
         self.missing_right = ""
@@ -65,7 +65,7 @@ class Gate:
         """Whether any client has accepted, and any has rejected, the relay's certificate."""
 
     def forbids(self, database: str) -> bool:
-        """Whether a database is outside the list of those that a service may write."""
+        """Whether a database is missing from the databases that a service may write."""
         return self.writable is not None and database not in self.writable
 
 
@@ -93,7 +93,7 @@ class Session(ABC):
 
     @abstractmethod
     def note_response(self, data: bytes) -> bytes:
-        """Look for an error in a chunk from the server; return what the client gets of it."""
+        """Look for an error in a chunk from the server; return the bytes for the client."""
 
     async def read(self) -> bytes:
         """Return the messages that the client has sent together; nothing if it sends no more."""

@@ -33,7 +33,7 @@ class HttpRequest:
     headers: list[tuple[str, bytes]]
     """With lowercase names."""
     body: bytearray = field(default_factory=bytearray)
-    """Without chunked encoding; once it is complete, also without gzip or deflate."""
+    """The body without chunked encoding. A complete body is also decompressed."""
     is_complete: bool = False
     status: int = 0
 
@@ -43,7 +43,7 @@ class _Unreadable(Exception):
 
 
 class HttpTraffic:
-    """Parses both directions of one connection. It ignores those of other protocols."""
+    """Parses both directions of one connection. Connections of other protocols are ignored."""
 
     def __init__(self, on_answered: Callable[[HttpRequest], None]) -> None:
         """`on_answered` gets each request as soon as it is complete and has a status."""
@@ -61,7 +61,7 @@ class HttpTraffic:
 
     @property
     def is_between_requests(self) -> bool:
-        """Whether the client has sent one whole request, and awaits the response to only that."""
+        """Whether the client has sent one complete request, and awaits only its response."""
         return not self.error and self._requests is None and len(self._unanswered) == 1
 
     @property
@@ -73,13 +73,13 @@ class HttpTraffic:
         )
 
     def note_request_data(self, data: bytes) -> None:
-        """Parse what the client has sent next."""
+        """Parse the client's next chunk."""
         if self.is_http is None:
             self.is_http = bool(_REQUEST_LINE.match(data))
         self._parse(self._parse_request, data)
 
     def note_response_data(self, data: bytes) -> None:
-        """Parse what the server has sent next."""
+        """Parse the server's next chunk."""
         self._parse(self._parse_response, data)
 
     def _parse(self, parse_message: Callable[[bytes], bytes], data: bytes) -> None:

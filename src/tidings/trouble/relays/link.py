@@ -38,7 +38,7 @@ class Link:
         self._deadlocks: PostgresDeadlocks | MySqlDeadlocks | None = None
         self.http = HttpTraffic(on_answered)
         self.request = b""
-        """What the client has sent last, until it is forwarded."""
+        """The client's latest request, until it is forwarded."""
         self.shape = RequestShape("")
         self.first_chunk = b""
         self.may_have_written = False

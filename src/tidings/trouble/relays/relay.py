@@ -184,7 +184,7 @@ class Relay(Forwarder):
         return False
 
     def _moment_of(self, instance: int, link: Link) -> Moment | None:
-        """Return a moment if a request is new, or closely follows a new one, as a COMMIT does."""
+        """Return a moment if a request is new, or closely follows a new request, like a COMMIT."""
         command, request = mongodb_command(link.request)[0], link.http.latest
         is_heartbeat = command.lower() in MONGODB_GREETINGS
         if is_heartbeat or self._is_collector or (request and is_telemetry(request)):

@@ -91,15 +91,15 @@ class ShapeReader:
     """Finds the shapes of the requests on one connection."""
 
     def __init__(self, protocol: str = "") -> None:
-        """`protocol` is that of a connection whose login a gate has read."""
+        """`protocol` is given for a connection whose login a gate has already read."""
         self.protocol = protocol
-        """That of a database, once the connection has shown that."""
+        """The database's protocol, once the connection has revealed it."""
         readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql, MONGODB: _read_other}
         self._read = readers.get(protocol, self._read_first)
         self._statements: dict[bytes, str] = {}
 
     def read(self, chunk: bytes) -> RequestShape:
-        """Return the shape of what the client has sent next."""
+        """Return the shape of the client's next request."""
         if _TLS_RECORD.match(chunk):
             # Only its size tells one encrypted request from another.
             size = len(chunk) // _TLS_SIZE_STEP_BYTES
@@ -107,7 +107,7 @@ class ShapeReader:
         return self._read(chunk)
 
     def may_write(self, chunk: bytes, shape: RequestShape) -> bool:
-        """Whether the latest request may store something, as one of an unknown protocol may."""
+        """Whether the latest request may store data. This is assumed for unknown protocols."""
         if commands := list(_REDIS.finditer(chunk, 0, SCANNED_BYTES_MAX)):
             write_count = sum(not _REDIS_READ.fullmatch(command[1]) for command in commands)
             return write_count > len(_REDIS_EXPIRY.findall(chunk))

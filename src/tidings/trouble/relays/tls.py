@@ -49,7 +49,7 @@ class Tls:
 
         mode = setting(_MODE) or setting(_SWITCH, "mode")
         self.mode = _MODES.get(re.sub("[-_]", "", mode.lower()), "")
-        """As libpq names it; empty if TLS is used wherever the server offers it."""
+        """The mode as libpq names it; empty if TLS is used wherever the server offers TLS."""
         self.is_required = self.mode.startswith(("require", "verify"))
         self.root, self.key = setting(_ROOT, "root"), setting(_KEY, "key")
         self.certificate = setting(_CERTIFICATE, "certificate")
@@ -79,7 +79,7 @@ class Tls:
 
     @cached_property
     def relay_root(self) -> str:
-        """A file with the certificates in `root`, and that of the relay's authority."""
+        """A file with the certificates in `root`, and the certificate of the relay's authority."""
         authority = _identity()[0]
         descriptor, name = tempfile.mkstemp(".pem", dir=authority.parent)
         with os.fdopen(descriptor, "wb") as file:

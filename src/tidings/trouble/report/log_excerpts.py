@@ -26,7 +26,7 @@ class Excerpt(NamedTuple):
 
     lines: list[str]
     is_around_trouble: bool = False
-    """Otherwise they are its last lines before the shutdown."""
+    """If false, the excerpt has the last lines before the shutdown."""
 
 
 def mark_trouble(log: IO[bytes], words: str) -> None:
@@ -42,7 +42,7 @@ def mark_end(log: IO[bytes]) -> None:
 
 
 def read_excerpt(path: Path, line_count: int, *, includes_end: bool) -> Excerpt:
-    """Return about `line_count` lines. With `includes_end`, some of them are the last ones."""
+    """Return about `line_count` lines. With `includes_end`, they include the log's last lines."""
     if not path.stat().st_size:
         return Excerpt([])
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as log:

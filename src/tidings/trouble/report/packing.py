@@ -11,7 +11,7 @@ from tidings.trouble.history.outputs import Medium, medium_of, output_of
 from tidings.trouble.report.sentences import action_of, actor_of, label_of
 
 EVENTS_MAX = 200_000
-"""The most events in a page. Later ones are omitted, unless a story needs them."""
+"""The most events in a page. Later events are omitted, unless a story needs them."""
 
 _COMPRESSION = 6
 

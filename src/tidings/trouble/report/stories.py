@@ -133,7 +133,7 @@ def _related(violation: Violation, events: Sequence[Event]) -> list[int]:
 
 
 def highlights_of(violation: Violation, events: Sequence[Event], story: Sequence[int]) -> list[int]:
-    """Return the events of a story that matter most: the faults, and what has made them final."""
+    """Return a story's key events: the faults, and the events that made their effect final."""
     is_missing = violation.kind in (Breach.LOST, Breach.UNPROCESSED)
     has_input = is_missing or len(violation.locations) > 1
     first = dict.fromkeys(violation.locations[:1] if has_input else ())
@@ -172,7 +172,7 @@ def origin_of(violation: Violation, events: Sequence[Event]) -> int | None:
 
 
 def steps_of(violation: Violation, events: Sequence[Event], story: list[int]) -> dict[int, Event]:
-    """Return the events of a story by index. Of the batch of a lost record, only it is shown."""
+    """Return a story's events by index. The batch of a lost record shows only that record."""
     steps = {index: events[index] for index in story}
     if (origin := origin_of(violation, events)) is not None:
         steps[origin] = _narrowed(events[origin], violation.locations[0][2])
@@ -211,7 +211,7 @@ def _losses(verdicts: Sequence[Verdict], events: Sequence[Event]) -> list[Violat
 
 
 def _narrowed(event: Event, offset: int) -> Event:
-    """Return the write of a batch as the write of its record at an offset."""
+    """Narrow the write of a batch to the write of the record at an offset."""
     records = event.records[offset - event.first :][:1]
     return msgspec.structs.replace(event, first=offset, last=offset, records=records)
 

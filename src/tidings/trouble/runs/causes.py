@@ -1,7 +1,8 @@
-"""Groups failed runs by cause, so that one bug does not hide the others.
+"""Groups failed runs by cause, so that one bug does not hide the other bugs.
 
 The first failure is shrunk, and the kinds of its remaining events are a cause. A later failure has
-that cause if its run passes without these kinds. Otherwise what is left of it is shrunk in turn.
+that cause if its run passes without these kinds. Otherwise, the rest of its events are shrunk in
+turn.
 """
 
 from collections.abc import Callable, Sequence

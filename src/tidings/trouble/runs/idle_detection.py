@@ -44,7 +44,7 @@ RESTLESS_S = 20.0
 _WRITES = (What.PRODUCED, What.APPEARED, What.REQUESTED)
 
 _CHECK_COST_S = 20e-6
-"""Roughly what a check costs per event. Checks are spaced so that the application gets as much."""
+"""Roughly what a check costs per event. Between checks, the application gets as much time."""
 
 
 def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> float:
@@ -86,7 +86,7 @@ def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) ->
 
 
 def _last_result_s(flow: Flow) -> float:
-    """Return when an output last got values of the input that it had not had, as from an outbox."""
+    """Return when an output last received new values of the input, for example from an outbox."""
     inputs = set(chain.from_iterable(map(facts_of, flow.inputs)))
     first_times_s: dict[object, float] = {}
     for name in flow.topics.names:

@@ -44,7 +44,7 @@ _KNOWN_BUGS = "--kafka-trouble-known-bugs"
 
 _RUNNER: "pytest.StashKey[TroubleRunner]" = pytest.StashKey()
 _SHARE = pytest.StashKey[tuple[str, int, int]]()
-"""The test's original node id, the number of this share of its runs, and the number of shares."""
+"""The test's original node id, the shard index, and the shard count."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -203,7 +203,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def _share_of(item: pytest.Item, number: int, count: int) -> pytest.Item:
-    """Return a copy of a test that performs a share of its runs."""
+    """Return a copy of a test that performs one shard of the test's runs."""
     if count == 1:
         return item
     node_id = f"{item.nodeid}[trouble {number + 1} of {count}]"

@@ -46,7 +46,7 @@ class Run(NamedTuple, Generic[T]):
     """The classes of moments of a baseline run, if the runner collects them."""
 
     def fails_like(self, other: "Run[T]") -> bool:
-        """Whether this run failed, and in one of the ways in which another one did."""
+        """Whether this run failed, and shares a symptom with another run."""
         return self.has_failed and (not other.symptoms or bool(self.symptoms & other.symptoms))
 
     @property
@@ -162,7 +162,7 @@ class Search(Generic[T]):
         return Finding(first, smallest, tally, control_tally, not self._is_cut_short)
 
     def _run(self, plan: Plan) -> Run[T]:
-        """Run a plan. Another failure than the one that is being shrunk does not count."""
+        """Run a plan. Only the failure that is being shrunk counts as a failure."""
         assert self._first is not None
         run = self._run_plan(plan)
         return run._replace(has_failed=run.fails_like(self._first))

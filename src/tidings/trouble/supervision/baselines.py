@@ -34,7 +34,7 @@ from tidings.trouble.supervision.task import Task
 from tidings.trouble.supervision.variations import PACED, PLAIN, Order, Role, Variation
 
 IDS_PER_RECORD_MAX = 50
-"""How many generated ids a record may use before those of two baselines overlap."""
+"""How many generated ids a record may use before the ids of two baselines overlap."""
 
 JOBS_MAX = 5
 """The most baselines that run or wait in other threads: two in advance, and three at once."""
@@ -110,7 +110,7 @@ class Baselines:
 
     @property
     def evidence(self) -> Evidence:
-        """What the baselines so far have left."""
+        """The histories of the baselines so far."""
         histories, last = [run.details.history for run in self.samples], self.samples[-1].details
         return Evidence(histories, self._partial or (), last.unshifted, list(self.learned.restless))
 
@@ -281,7 +281,7 @@ class Baselines:
         return run
 
     def _note(self, result: Result) -> None:
-        """Keep what a run without trouble shows about the application's pace and its sinks."""
+        """Note what a run without trouble shows about the application's pace and its sinks."""
         learned = self.learned
         if self.task.is_short_form and not learned.stages:
             self._learn(stages=sources.stages_of(result.history))
@@ -331,9 +331,9 @@ class Baselines:
                 self.samples.pop()  # It shows the bug again, rather than excusing it.
 
     def history_of(self, order: Order) -> Sequence[Event] | None:
-        """Run a baseline with some records in some order; None if its results are incomplete.
+        """Run a baseline with these records in this order; None if its results are incomplete.
 
-        Unlike the other methods, this one is thread-safe.
+        This is the only thread-safe method.
         """
         run = self._paced(order, Ticket(Priority.BASELINE))
         if run.details.has_overlapped and not _is_usable(run):
@@ -410,7 +410,7 @@ class Baselines:
         self._spares = [job for job in self._spares if job.order == but]
 
     def _job_for(self, order: Order) -> _Job:
-        """Return a baseline that was begun in advance and is still valid, or else begin one."""
+        """Return a valid baseline that was begun in advance, or else begin a new baseline."""
         for job in [job for job in self._spares if job.order == order]:
             self._spares.remove(job)
             then, now = job.learned, self.learned
@@ -506,7 +506,10 @@ def _has_results(baseline: Baseline, result: Result) -> bool:
 
 
 def _has_all_rows(promise: Promise | None, history: Sequence[Event]) -> bool:
-    """Whether a baseline has the rows of an earlier one; if these may change late, their values."""
+    """Whether a baseline has the rows of an earlier baseline.
+
+    If those rows may change late, their values must match too.
+    """
     if promise is None or promise.baseline is None or not promise.baseline.outputs:
         return False
     kinds = {d.kind for part in promise.parts for d in Differences(Flow(part, history)).all}

@@ -140,7 +140,7 @@ class CommandRunner:
                     ticket.is_cancelled = True
 
     def _run_beside(self, plan: Plan, ticket: Ticket) -> Run[Result]:
-        """Run a plan that may have neighbors. If it has had any, a failure must recur alone."""
+        """Run a plan beside other runs. A failure with neighbors must recur without them."""
         try:
             first = self.examiner.run(plan, ticket)
             if not (first.has_failed and first.details.has_overlapped):

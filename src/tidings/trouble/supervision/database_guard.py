@@ -24,7 +24,7 @@ CHECK_INTERVAL_S = 1.0
 """How long an application that has yet to connect gets for each record."""
 
 UNCONNECTED_RECORDS_MAX = 3
-"""How many records it may commit without a database, as when it filters them out."""
+"""How many records an application may commit without a database, as when it filters them."""
 
 CONNECT_WAIT_S = 10.0
 """How long a ready application may take to connect, where no fence is possible."""
@@ -115,7 +115,7 @@ class DatabaseGuard:
         database.confine(gate, relayed, self._run.application.environment)
 
     def _raise_fence(self, stack: ExitStack) -> str:
-        """Return why there can be no fence; empty if there is one."""
+        """Set up the fence; return why that is impossible, or an empty string."""
         is_watched = self._run.footprint is not None
         has_files = is_watched or any(database.dependency is None for database in self._databases)
         try:

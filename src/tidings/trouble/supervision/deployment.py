@@ -58,15 +58,15 @@ class Instance:
         self.is_interrupted = False
         """Whether trouble has ended the process."""
         self.killed_with: int | None = None
-        """The number of connections at its ports when trouble killed it."""
+        """The number of connections at the instance's ports when trouble killed the instance."""
         self.is_out_of_reach = False
-        """Whether trouble had to kill or pause it, but could only have reached a client."""
+        """Whether trouble had to kill or pause the instance, but could only reach a client."""
         self.paused_s: float | None = None
         self.is_expired = False
         self.listening_s = inf
-        """When it was first seen to listen, while it might still turn out to be a consumer."""
+        """When the instance was first seen to listen, while it might still be a consumer."""
         self.is_starting = is_starting
-        """Whether it is one of several services, and its first fetch is still expected."""
+        """Whether the instance is one of several services, and has yet to make its first fetch."""
 
 
 class Deployment:
@@ -150,7 +150,7 @@ class Deployment:
             instance.process.terminate()
 
     def process_groups(self) -> list[int]:
-        """Return those of the instances that run on this machine. Thread-safe."""
+        """Return the process groups of the instances that run on this machine. Thread-safe."""
         processes = [instance.process for instance in list(self.instances.values())]
         return [process.pid for process in processes if isinstance(process, Process)]
 
@@ -197,7 +197,7 @@ class Deployment:
                 self._watch_start(instance, service)
 
     def _watch_start(self, instance: Instance, service: Service) -> None:
-        """Wait for a consumer, although the one that reads the input may have finished already."""
+        """Wait for a consumer, although the input's reader may have finished already."""
         elapsed_s = self.now_s() - instance.started_s
         wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
         if service.is_consumer is None and service.is_listening():
@@ -278,7 +278,7 @@ class Deployment:
             instance.process.stop(DISCONNECT_TIMEOUT_S)
 
     def restart(self, number: int, words: str) -> None:
-        """Start an instance again that ended as `words` says. Its sessions and all outages end."""
+        """Restart an instance that ended as `words` says. Its sessions and all outages end."""
         self._log(number, f"{words}; restarting it")
         read = self._cluster.instances.topics_of(number) if self._services[number].name else ()
         sources = [source.topic for source in self._run.input.topics if source.topic in read]

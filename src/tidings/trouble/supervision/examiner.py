@@ -1,7 +1,7 @@
-"""Judges each run by the baselines, and runs further ones to explain or confirm a difference.
+"""Judges each run by the baselines, and runs more baselines to explain a difference.
 
-A run is right if any baseline that it could have been has its results: one with the same order of
-records, and without the dead letters that have no results.
+A run is right if its results equal the results of any baseline that it could have been: a baseline
+with the same order of records, and without the dead letters that have no results.
 """
 
 import threading
@@ -46,7 +46,7 @@ class Examiner:
     """Runs plans, and judges them. Several threads may call `run`."""
 
     def __init__(self, baselines: Baselines, histories: _Histories | None = None) -> None:
-        """With the `histories` of another examiner, this one confirms no differences."""
+        """An examiner that gets the `histories` of another examiner confirms no differences."""
         self.baselines = baselines
         self._doubts: Doubts = {}
         self._lock = threading.Condition(threading.Lock())
@@ -58,7 +58,7 @@ class Examiner:
 
     @property
     def doubts(self) -> Doubts:
-        """What only the user can judge, in the baselines and the runs so far."""
+        """The differences that only the user can judge, in the baselines and the runs so far."""
         return self._doubts | self.baselines.doubts | self.baselines.neighbor_doubts
 
     def ignoring(self, names: Sequence[str]) -> "Examiner | None":
@@ -81,7 +81,7 @@ class Examiner:
             self._doubts = self._doubts | earlier
 
     def run(self, plan: Plan, ticket: Ticket) -> Run[Result]:
-        """Run a plan and judge it, after the baselines that this needs."""
+        """Run a plan and judge the run. The baselines that the run needs come first."""
         with self._lock:
             if not self._is_prepared:
                 self._is_prepared = True
@@ -131,7 +131,7 @@ class Examiner:
         return run
 
     def _open_count(self, run: Run[Result]) -> tuple[int, int]:
-        """Return the number of a run's differences, and that of its doubts that are news."""
+        """Return the number of a run's differences, and the number of its new doubts."""
         differences = sum(verdict.difference_count for verdict in run.details.verdicts)
         return differences, len(run.details.doubts.keys() - self.doubts.keys())
 
@@ -164,7 +164,7 @@ class Examiner:
         return run
 
     def _explained(self, run: Run[Result]) -> Run[Result]:
-        """Judge a run by the baseline that is most like it."""
+        """Judge a run by the most similar baseline."""
         baselines, history = self.baselines, run.details.history
         promise, inputs = baselines.promise, baselines.task.input.selectable
         if not (promise.baseline or Baseline()).rules.has_fixed_input or not any(

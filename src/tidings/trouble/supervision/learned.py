@@ -10,13 +10,13 @@ class Timing(NamedTuple):
     """How fast an application is. Timeouts grow with these durations."""
 
     start_s: float = 0.0
-    """Its longest start."""
+    """The application's longest start."""
     pause_s: float = 0.0
-    """The longest time that it needed for an output."""
+    """The longest time that the application needed for an output."""
 
 
 class Learned(NamedTuple):
-    """The knowledge with which a run begins. The defaults are those of the first run."""
+    """The knowledge with which a run begins. The defaults apply to the first run."""
 
     promise: Promise | None = None
     """The task's promise, with the required sinks and the results of the baselines."""

@@ -26,11 +26,11 @@ class Priority(IntEnum):
     """The order in which waiting runs begin."""
 
     ALONE = 0
-    """The run must have no neighbors. Those that have begun are made to begin again after it."""
+    """The run must have no neighbors. Runs that have already begun are restarted after it."""
     BASELINE = 1
     ORDINARY = 2
     SPARE = 3
-    """The run may not be needed, so it only uses room beside other runs."""
+    """The run may not be needed, so it only uses capacity that other runs leave."""
 
 
 @dataclass(eq=False, slots=True)
@@ -39,7 +39,7 @@ class Ticket:
 
     priority: Priority
     name: str = "a baseline"
-    """What runs, for the line that shows the progress."""
+    """The name of the run in the progress line."""
     has_short_waits: bool = False
     """Whether the run gives up on an idle application early, as runs that shrink a failure do."""
     is_cancelled: bool = False
@@ -109,7 +109,7 @@ class Neighbors:
                 turn.is_void |= turn.may_overlap
 
     def stop(self) -> None:
-        """Cancel all runs, including future ones."""
+        """Cancel all runs, including future runs."""
         self._is_stopped = True
 
     def is_cancelled(self, ticket: Ticket) -> bool:

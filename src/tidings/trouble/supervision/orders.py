@@ -66,7 +66,7 @@ class Orders:
         return list(dict.fromkeys(orders))
 
     def contrary(self) -> Order:
-        """Return a legal order that is far from that of the files."""
+        """Return a legal order that is far from the order of the files."""
         ranks = {record.location: rank for rank, record in enumerate(self._records.values())}
         return self._sorted(lambda record: (-ranks[record.location],))
 
@@ -76,7 +76,7 @@ class Orders:
         return tuple(place for place in order if place not in places)
 
     def _deliveries(self) -> tuple[dict[Location, list[int]], dict[Location, int]]:
-        """Return the indexes of each record's fetches, and that of the first commit past it."""
+        """Return the indexes of each record's fetches, and of the first commit past the record."""
         fetches: dict[Location, list[int]] = defaultdict(list)
         commits: dict[Location, int] = {}
         waiting: dict[tuple[str, int], deque[int]] = defaultdict(deque)

@@ -1,7 +1,8 @@
 """How far a search can protect the user's own databases.
 
-It begins with every measure. If a harmless program cannot work with one, the search gives up only
-that one, says what is no longer protected, and begins its run again on new copies.
+A search begins with every protective measure. If a harmless program cannot work with a measure, the
+search gives up only that measure, says what is no longer protected, and begins its run again on new
+copies.
 """
 
 from collections.abc import Callable, Sequence
@@ -51,7 +52,7 @@ class Protection:
         )
 
     def settle(self, run: Callable[[], T]) -> T:
-        """Perform a run, again after each measure that it gives up. None is given up twice."""
+        """Perform a run, and repeat it whenever it gives up a measure, which happens once each."""
         while True:
             with suppress(_Outdated):
                 return run()

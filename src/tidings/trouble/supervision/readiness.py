@@ -95,7 +95,7 @@ class Readiness:
 
     @property
     def is_silent(self) -> bool:
-        """Whether the application has to connect, and has yet to. It is not idle before that."""
+        """Whether the application has yet to connect. Until then, it does not count as idle."""
         must_connect = bool(self._topics) or not self._is_restart
         return (
             self.is_starting

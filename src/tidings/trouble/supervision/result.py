@@ -36,7 +36,7 @@ class End(Enum):
     STALLED = "stalled"
     """The application finished its work, but blocked a rebalance of its group."""
     NOT_RESTARTED = "not restarted"
-    """A new process never got as far as the records that the previous one had not committed."""
+    """A new process never reached the records that the previous process had not committed."""
     SKIPPED_INPUT = "skipped input"
     """The application began to read at the end of its input."""
     CANCELLED = "cancelled"
@@ -70,14 +70,14 @@ class Result(NamedTuple):
     concurrent_requests: int = 0
     """The most requests that a relay had in progress at once."""
     promises: Sequence[Promise] = ()
-    """As they were judged, with the sinks that a baseline has shown to be required."""
+    """The promises as they were judged, with the sinks that a baseline has shown to be required."""
     timing: Timing = Timing()
     judged_history: Sequence[Event] = ()
     """The history before the stop, if the verdicts ignore what the application wrote then."""
     restless: Sequence[str] = ()
     """The outputs that kept changing without input."""
     conflicts: Sequence[str] = ()
-    """How the results of a baseline are incomplete, or contradict those of others."""
+    """How the results of a baseline are incomplete, or contradict other baselines."""
     unshifted: Sequence[Column] = ()
     """The generated ids that a baseline could not skip."""
     unread_stores: Mapping[str, str] = {}
@@ -154,7 +154,7 @@ class Result(NamedTuple):
 
     @property
     def symptoms(self) -> frozenset[str]:
-        """What another run must share with this one to count as the same failure."""
+        """The symptoms that another run must share with this run to count as the same failure."""
         if self.failure != "broke its promise":
             return frozenset({self.failure})
         # Unprocessed records accompany many violations, since a broken run is ended early.

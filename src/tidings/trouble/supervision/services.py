@@ -31,19 +31,22 @@ class Running(Protocol):
     """A process or a container that was started; see `tidings.system.process.Process`."""
 
     def wait(self, timeout_s: float) -> int | None:
-        """Return the exit status; None if it still runs after the timeout."""
+        """Return the exit status; None if the service is still running after the timeout."""
 
     def terminate(self) -> None:
-        """Ask it to exit, once. Like `pause` and `kill`, this is thread-safe and does not block."""
+        """Ask the service to exit, once.
+
+        Like `pause` and `kill`, this is thread-safe and does not block.
+        """
 
     def pause(self, *, is_paused: bool) -> None:
-        """Freeze it, or let it continue."""
+        """Freeze the service, or let it continue."""
 
     def kill(self) -> None:
-        """End it at once."""
+        """End the service at once."""
 
     def stop(self, timeout_s: float) -> bool:
-        """End it; return whether it exited within the grace period."""
+        """End the service; return whether it exited within the grace period."""
 
 
 @dataclass(slots=True)
@@ -53,31 +56,31 @@ class Service:
     name: str
     """Empty for the only command of an application."""
     start: Callable[[Mapping[str, str], IO[bytes]], Running]
-    """Starts it with the variables that name its broker and its relays, and its output file."""
+    """Starts the service with the variables for its broker and relays, and its output file."""
     may_start: Callable[[], bool] = lambda: True
-    """Whether the services that it depends on are ready."""
+    """Whether the services that this service depends on are ready."""
     broker_host: str = ""
-    """The name under which it reaches the broker, if that is not the broker's own address."""
+    """The name under which the service reaches the broker, if not the broker's own address."""
     is_suite: bool = False
-    """Whether the run ends when it exits. It must be the last of the services."""
+    """Whether the run ends when this service exits. A suite must be the last of the services."""
     is_consumer: bool | None = None
     start_s: float = 0.0
-    """The longest time that it has needed until its first fetch."""
+    """The longest time that the service has needed until its first fetch."""
     is_listening: Callable[[], bool] = bool
-    """Whether it has opened the ports that it is known to have, if it has any."""
+    """Whether the service has opened the ports that it is known to have."""
 
 
 class Stack(Protocol):
     """What an application's services need around them: databases, and jobs that prepare them."""
 
     unread_stores: Mapping[str, str]
-    """Why a store is not compared whose writes pass no relay, by the name of its service."""
+    """By service name: why a store is not compared, if its writes pass no relay."""
 
     def await_connectors(self) -> list[str]:
-        """Wait for those that the set-up has registered; return a hint for each that is amiss."""
+        """Wait for the connectors that the set-up registered; return a hint for each faulty one."""
 
     def running(self, thread: HostedBroker, log: Path) -> AbstractContextManager[object]:
-        """Provide all this for one run, on an empty broker, with its output in the file `log`.
+        """Provide the stack for one run, on an empty broker, with its output in the file `log`.
 
         Raises:
             InvalidRequest: A part of it has failed.

@@ -10,10 +10,10 @@ from tidings.trouble.promises import names
 from tidings.trouble.promises.rows import leaf_of
 
 SUBSCRIPTION_WAIT_S = 2.0
-"""How long an application that reads a topic may take to read a further one."""
+"""How long an application that reads a topic may take to read a further topic."""
 
 FIRST_FETCH_WAIT_S = 30.0
-"""How long it may take to read any topic, from its first request to a group or a topic."""
+"""How long an application may take from its first request until it reads any topic."""
 
 START_WAIT_S = 120.0
 

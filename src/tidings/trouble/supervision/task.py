@@ -38,14 +38,14 @@ class Application(NamedTuple):
     dependencies: Sequence[Dependency] = ()
     instance_count: int = 1
     is_restarted: bool = False
-    """Whether trouble may end its processes, and whether they are restarted when they exit."""
+    """Whether trouble may end the processes, and whether they are restarted when they exit."""
     allows_duplicates: bool = False
-    """Whether it may be stopped as soon as all outputs exist, since nothing looks for repeats."""
+    """Whether the application may be stopped once all outputs exist, as repeats are not sought."""
     time_limit_s: float = TIME_LIMIT_S
     idle_timeout_s: float | None = None
     stop_timeout_s: float = STOP_TIMEOUT_S
     is_fenced: bool = True
-    """Whether it is denied the originals of its databases."""
+    """Whether the application is denied the originals of its databases."""
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""

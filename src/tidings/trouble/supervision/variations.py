@@ -6,7 +6,7 @@ from typing import NamedTuple
 from tidings.trouble.history import Event
 
 Order = tuple[tuple[str, int], ...]
-"""Some records of the input, each as its source and its index there."""
+"""Some records of the input. Each record is given by its source and its index there."""
 
 
 class Variation(NamedTuple):
@@ -19,7 +19,7 @@ class Variation(NamedTuple):
     order: Order = ()
     """The records that are paced."""
     sequence_step: int = 0
-    """How many generated ids the databases skip first, so that no such id seems to be stable."""
+    """How many generated ids the databases skip first, so that no generated id seems stable."""
 
 
 PLAIN = Variation("the whole input at once")

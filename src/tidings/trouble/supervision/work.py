@@ -81,7 +81,7 @@ class Work:
         ]
 
     def timing(self) -> Timing:
-        """Return the application's pace in this run and earlier ones."""
+        """Return the application's pace in this run and in earlier runs."""
         assert self.readiness is not None
         pause_s = longest_pause_s(self.promises, self._thread.record().events)
         return Timing(self.readiness.start_s, max(pause_s, self._timing.pause_s))

@@ -148,7 +148,7 @@ class Tunnel:
     async def _exchange(
         self, id_: int, stream: _Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Copy in both directions, until both have ended or the other end has closed."""
+        """Copy in both directions, until both have ended or the tunnel's other end has closed."""
         is_receiving = True
 
         async def send() -> None:

@@ -26,10 +26,10 @@ _LEAVING_UNCHANGED = frozenset(
         *("aggregate", "mapreduce", "renamecollection", "bulkwrite"),
     }
 )
-"""The commands that do not write the database to which they are sent. Any other one may."""
+"""The commands that do not write the database to which they are sent. All others may."""
 
 _WRITING_ADMIN = ("applyops", "createuser", "createrole")
-"""These write outside the database to which they are sent."""
+"""The commands that write outside the database to which they are sent."""
 
 
 class Command:
@@ -43,11 +43,11 @@ class Command:
         """
         self._copies = copies
         self.used: set[str] = set()
-        """The copies to which it has been led."""
+        """The copies to which the command has been redirected."""
         self.written: list[str] = []
         """The databases that `message` may write."""
         self.session_ids: list[bytes] = []
-        """The id of the session in which it starts a transaction, if it does."""
+        """The id of the session in which the command starts a transaction, if it starts one."""
         flags = message[_FLAGS_OFFSET]
         position, end = _SECTIONS_OFFSET, len(message) - (4 if flags & _HAS_CHECKSUM else 0)
         sections = []
@@ -59,7 +59,7 @@ class Command:
             )
             position += 1 + size_bytes
         self.message = message
-        """What the server gets."""
+        """The message that the server gets."""
         if self.used:
             header = message[4:_FLAGS_OFFSET] + bytes([flags & ~_HAS_CHECKSUM])
             header += message[_FLAGS_OFFSET + 1 : _SECTIONS_OFFSET]

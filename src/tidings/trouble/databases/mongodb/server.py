@@ -165,7 +165,7 @@ class Mongodb:
         return []
 
     def databases(self) -> list[str]:
-        """Return one, which stands for the whole server."""
+        """Return a single name, which stands for the whole server."""
         with self._connect() as client:
             client.list_database_names()  # Checks the login.
         return [_WHOLE_SERVER]
@@ -235,7 +235,7 @@ def _copy(client: _Client, source: str, target: str) -> None:
 
 
 def _drop_search(client: _Client, search: str) -> None:
-    """Drop the copies of a search, and its mark last. What stays is left to the next one."""
+    """Drop the copies of a search, and then its mark. The next search drops any leftovers."""
     with suppress(PyMongoError):
         for name in sorted(client.list_database_names(), reverse=True):
             if (match := COPY_NAME.fullmatch(name)) and match["search"] == search:

@@ -30,7 +30,7 @@ class Login(NamedTuple):
     name: str
     password: str
     replaced_user: str
-    """The user whose sessions continue under it."""
+    """The user whose sessions continue under this login."""
     hosts: tuple[str, ...]
 
     @property
@@ -39,7 +39,7 @@ class Login(NamedTuple):
         return f"{self.name}@`%`"
 
     def allow(self, session: Session, database: str) -> None:
-        """Let it write a database, if the session's user may grant that."""
+        """Let the login write a database, if the session's user may grant that."""
         for host in self.hosts:
             with suppress(InvalidRequest):
                 pattern = quoted(_literal_pattern(database))

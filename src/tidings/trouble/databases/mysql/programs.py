@@ -43,7 +43,7 @@ class Program(NamedTuple):
         return f"{self.kind.lower()} {self.name}"
 
     def reached(self, databases: Collection[str]) -> Iterator[str]:
-        """Yield those of some databases that its text could write."""
+        """Yield each of these databases that the program's text could write."""
         text = self.definition if self.kind == "VIEW" else re.sub(r"(?i)^\s*begin\b", "", self.body)
         return (name for name in databases if reaches(text, name))
 

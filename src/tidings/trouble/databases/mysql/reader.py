@@ -44,7 +44,7 @@ _IMAGES = {"insert": ["new"], "update": ["old", "new"], "delete": ["old"]}
 
 
 class Reader:
-    """Reads the database `name`. If that has a `snapshot`, they must still be equal."""
+    """Reads the database `name`, which must still equal its `snapshot` if it has one."""
 
     def __init__(self, session: Session, name: str, snapshot: str) -> None:
         self._session = session

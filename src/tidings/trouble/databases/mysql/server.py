@@ -177,7 +177,7 @@ class Mysql:
         return program
 
     def _drop_search(self, search: str) -> None:
-        """Drop the copies of a search, and its mark last. What stays is left to the next one."""
+        """Drop the copies of a search, and then its mark. The next search drops any leftovers."""
         with suppress(InvalidRequest), closing(Session(self._server)) as session:
             for name in sorted(session.column("show databases"), reverse=True):
                 if (match := COPY_NAME.fullmatch(name)) and match["search"] == search:

@@ -23,7 +23,7 @@ _FOLDERS = (
 _HEADER_BYTES = 4096
 
 _NEWER_SETTING = b"\nSET transaction_timeout"
-"""Every dump has this since version 17, whichever version its server has."""
+"""Every dump of pg_dump 17 or newer has this setting, whichever version the server has."""
 
 
 def copy_by_dump(original: Mapping[str, str], target: str, server_version: int) -> None:

@@ -50,7 +50,7 @@ class Original(NamedTuple):
 
 
 def reaches(statement: str, original: Original) -> bool:
-    """Whether a statement could change a database from a session on another one."""
+    """Whether a statement could change a database from a session on another database."""
     text = _TOKEN.sub(lambda token: " " if token["comment"] else token[0], statement)
     code = _TOKEN.sub(lambda token: "''" if token["string"] else token[0], text)
     name = rf"{re.escape(original.name)}(?![\w$-])"

@@ -68,7 +68,7 @@ class Redis:
         return Location(address, name, server)
 
     def gate(self) -> None:
-        """Return none, since a copy has a server of its own."""
+        """Return no gate, because a copy has a server of its own."""
 
     @contextmanager
     def snapshot(self, originals: Collection[str]) -> Iterator[None]:  # noqa: ARG002
@@ -156,11 +156,11 @@ class Redis:
             return read(is_ignored)
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:  # noqa: ARG002
-        """Do nothing: a counter for ids looks like any other."""
+        """Do nothing, because a counter for ids looks like any other number."""
         return []
 
     def databases(self) -> list[str]:
-        """Return one, which stands for the whole server."""
+        """Return a single name, which stands for the whole server."""
         with _clients(self.original) as client_of, _translated_errors():
             if client_of(0).info("cluster").get("cluster_enabled"):
                 raise InvalidRequest("Redis Cluster is not supported")

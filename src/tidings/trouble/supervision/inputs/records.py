@@ -1,4 +1,4 @@
-"""Input that consists only of records in topics. The `feeder` writes those for every kind."""
+"""Input that consists only of records in topics, which the `feeder` writes for every kind."""
 
 from dataclasses import dataclass
 

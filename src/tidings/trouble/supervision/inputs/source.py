@@ -26,9 +26,9 @@ class Recipient(NamedTuple):
     """The indexes of the inputs that a baseline gets, in order. If empty, the run gets all."""
     now_s: Callable[[], float]
     has_started: Callable[[], bool]
-    """Whether its containers are ready, and all consumers that earlier runs have shown read."""
+    """Whether the containers are ready, and all consumers known from earlier runs are reading."""
     process_groups: Callable[[], Collection[int]] | None
-    """Returns the process groups of its local processes; None if it has only containers."""
+    """Returns the process groups of the local processes; None if there are only containers."""
     forwardings: Mapping[Endpoint, Forwarding]
     port_of: Callable[[int], int]
     """Returns the port at which a local process listens if it has asked for a fixed port."""
