@@ -221,6 +221,7 @@ def test_each_sequence_and_step_has_its_own_ids(shop, sequence, key, unshiftable
     assert sql(shop, "insert into a (n) values (0)", "select id from a") == [(1,)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("shop", "default"),
     [("postgres", "pg_backend_pid()"), ("mysql", "(connection_id())")],
@@ -232,6 +233,7 @@ def test_number_of_a_connection_counts_as_an_id(shop: str, default: str, tmp_pat
         assert copy_of(shop, stack, tmp_path).advance_sequences(1000) == [("audit", "writer")]
 
 
+@pytest.mark.extended
 def test_transaction_ids_of_a_new_server_are_shifted(tmp_path: Path) -> None:
     with start_or_skip(lambda: databases.postgres("fsync=off")) as server, ExitStack() as stack:
         url = f"postgres://tidings@{server.address}/postgres"
@@ -248,6 +250,7 @@ def test_transaction_ids_of_a_new_server_are_shifted(tmp_path: Path) -> None:
         assert next_id() > 4000
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("shop", ["postgres"], indirect=True)
 def test_copy_with_a_prepared_transaction_is_removed(shop: str, tmp_path: Path) -> None:
     sql(shop, "begin", "select 1", "prepare transaction 'of the user'")
@@ -260,6 +263,7 @@ def test_copy_with_a_prepared_transaction_is_removed(shop: str, tmp_path: Path) 
     assert not sql(shop, f"select from pg_database where datname = '{urlsplit(url).path[1:]}'")
 
 
+@pytest.mark.extended
 @SERVERS
 def test_ctrl_c_during_a_reading_raises_nothing_else(shop: str, tmp_path: Path, caplog) -> None:
     previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)

@@ -281,6 +281,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 def test_transaction_of_a_killed_process_is_ended_and_no_other(mongodb_server, tmp_path) -> None:
     client, url = mongodb_server
     (tmp_path / "orders").write_text("1\n")
