@@ -1,12 +1,19 @@
 """Resolution of topic configs from overrides and defaults."""
 
 from tidings.inputs.config_type import Treatment
-from tidings.inputs.topic_configs import KAFKA_DEFAULTS, TOPIC_CONFIGS, TopicDefaults, field_of
+from tidings.inputs.topic_configs import (
+    KAFKA_DEFAULTS,
+    TOPIC_CONFIGS,
+    VALIDATION_CONFIGS,
+    TopicDefaults,
+    field_of,
+)
 
 
 def test_every_supported_config_has_a_field() -> None:
     obeyed = [config for config in TOPIC_CONFIGS.values() if config.treatment is Treatment.OBEYED]
-    assert [config.name for config in obeyed if not hasattr(KAFKA_DEFAULTS, field_of(config))] == []
+    missing = [config.name for config in obeyed if not hasattr(KAFKA_DEFAULTS, field_of(config))]
+    assert missing == list(VALIDATION_CONFIGS)  # These share the field `schema_rules`.
 
 
 def test_precedence_is_topic_then_cluster_then_static_default() -> None:

@@ -8,6 +8,7 @@ from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import NewRecord, Record
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
+from tidings.inputs.topic_configs import SchemaRule
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.topics.append_rules import AppendRules, accept
@@ -37,6 +38,7 @@ class PlannedBatch(NamedTuple):
     records: Sequence[PlacedRecord]
     log_append_time_ms: int
     """The timestamp shared by all records in the batch, or -1 if each keeps its own."""
+    schema_rules: tuple[SchemaRule, ...]
 
     def appended(self, base_offset: int) -> list[tuple[int, Record]]:
         """Return (input index, record) pairs, with offsets assigned from `base_offset`."""
@@ -152,4 +154,4 @@ def _plan(
         max_timestamp_ms=accepted.max_timestamp_ms,
         topic_id=topic_id,
     )
-    return PlannedBatch(new, records, accepted.log_append_time_ms)
+    return PlannedBatch(new, records, accepted.log_append_time_ms, rules.schema_rules)

@@ -24,6 +24,7 @@ from tidings.errors import (
     InvalidRequest,
     OffsetOutOfRange,
     TidingsError,
+    Unavailable,
     UnknownTopicOrPartition,
 )
 from tidings.inputs.config_type import InvalidConfig
@@ -36,7 +37,11 @@ from tidings.topics.configs import own_configs, parse_configs
 from tidings.topics.names import colliding_name, name_refusal
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
+from tidings.topics.workers import NoThreads
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.topics.schema_validation import SchemaValidator
 
 if TYPE_CHECKING:
     import pyarrow
@@ -70,6 +75,7 @@ class EmbeddedLog:
         self._log = log
         self._clock = clock
         self._lifetime = lifetime
+        self._schema_validator: SchemaValidator | None = None
         # The next partition for records without keys, by topic.
         self._turns: defaultdict[str, int] = defaultdict(int)
 
@@ -234,6 +240,7 @@ class EmbeddedLog:
                 self._check_commit(committing)
             if not batches and committing is None:
                 return []
+            await self._check_schemas(batches)
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=[committing] if committing else []
             )
@@ -243,6 +250,23 @@ class EmbeddedLog:
                 raise outcome
             appended += batch.appended(outcome)
         return [record for _, record in sorted(appended, key=itemgetter(0))]
+
+    async def _check_schemas(self, batches: Sequence[PlannedBatch]) -> None:
+        """Raise InvalidRequest if a batch lacks a schema that its topic requires."""
+        for batch in batches:
+            if not batch.schema_rules:
+                continue
+            if self._schema_validator is None:
+                from tidings.topics.schema_validation import SchemaValidator  # noqa: PLC0415
+
+                self._schema_validator = SchemaValidator(self._log, NoThreads())
+            topic = batch.new.partition.topic
+            refusal = await self._schema_validator.refusal(
+                topic, batch.schema_rules, batch.new.data
+            )
+            if refusal is not None:
+                kind = InvalidRequest if refusal.record_errors else Unavailable
+                raise kind(f"topic {topic} rejected the records: {refusal.text}")
 
     def _plan(self, changes: Iterable[NewRecords], now_ms: int) -> list[PlannedBatch]:
         """Choose a partition for each record, and build as few batches as possible."""
@@ -301,6 +325,7 @@ class EmbeddedLog:
                 self._check_commit(commit)
             if not batches and not committing:
                 return []
+            await self._check_schemas(batches)
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=committing
             )

@@ -2,8 +2,6 @@
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
-from msgspec.structs import replace
-
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
 from tidings.engine.log import Log
@@ -11,7 +9,7 @@ from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
-from tidings.topics.aborted import is_aborted
+from tidings.topics.aborted import committed_of
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
@@ -132,22 +130,6 @@ class Reading(AsyncIterator[Record]):
                     self._next[partition] = record.offset + 1
                     yield record
             self._next[partition] = batch.last_offset + 1
-
-
-def committed_of(
-    log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
-) -> list[RecordBatch]:
-    """Return the batches below the last stable offset, with the data of aborted batches removed."""
-    if not batches:
-        return []
-    stable = log.state.stable_offset(name)
-    end = min(stable, Offset(batches[-1].last_offset + 1))
-    aborted = log.state.aborted_between(name, batches[0].base_offset, end)
-    return [
-        replace(batch, data=b"") if is_aborted(batch, aborted) else batch
-        for batch in batches
-        if batch.base_offset < stable
-    ]
 
 
 def _records_of(

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 
 from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.embedded.lifetime import Lifetime
-from tidings.embedded.reader import committed_of
 from tidings.engine.log import Log
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import add_stamped
+from tidings.topics.aborted import committed_of
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
 

@@ -8,7 +8,7 @@ bounds are rejected. Names, types, defaults and limits match DescribeConfigs of 
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -485,7 +485,46 @@ _OWN_ROWS = (
 )
 """Configs that Kafka does not have."""
 
-OWN_CONFIGS: dict[str, Config] = {config.name: config for config in _OWN_ROWS}
+TOPIC_NAME, RECORD_NAME = "TopicNameStrategy", "RecordNameStrategy"
+_STRATEGIES = (TOPIC_NAME, RECORD_NAME, "TopicRecordNameStrategy")
+_STRATEGY_PACKAGE = "io.confluent.kafka.serializers.subject."
+
+_VALIDATION_NAMES = [
+    (part, f"{vendor}.{part}.{switch}", f"{vendor}.{part}.subject.name.strategy")
+    for vendor, switch in (("confluent", "schema.validation"), ("redpanda", "schema.id.validation"))
+    for part in ("key", "value")
+]
+"""For each vendor: a part of a record, the config that validates it, and that of its strategy."""
+
+VALIDATION_SWITCHES = tuple(switch for _, switch, _ in _VALIDATION_NAMES)
+"""The configs that turn schema ID validation on."""
+
+VALIDATION_CONFIGS = {
+    config.name: config
+    for part, switch, strategy in _VALIDATION_NAMES
+    for config in (
+        Config(
+            name=switch,
+            type=ConfigType.BOOLEAN,
+            default="false",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning=f"Whether a record is rejected if its {part} has no registered schema.",
+        ),
+        Config(
+            name=strategy,
+            type=ConfigType.STRING,
+            default=TOPIC_NAME if switch.startswith("redpanda") else _STRATEGY_PACKAGE + TOPIC_NAME,
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning=f"The subject under which the schema must be registered, for {switch}.",
+            choices=(*_STRATEGIES, *(_STRATEGY_PACKAGE + name for name in _STRATEGIES)),
+        ),
+    )
+}
+"""The configs of schema ID validation, with the names that Confluent and Redpanda use."""
+
+OWN_CONFIGS: dict[str, Config] = {config.name: config for config in _OWN_ROWS} | VALIDATION_CONFIGS
 """The configs that Kafka does not have, by name."""
 
 TOPIC_CONFIGS: dict[str, Config] = {config.name: config for config in _ROWS} | OWN_CONFIGS
@@ -493,6 +532,14 @@ TOPIC_CONFIGS: dict[str, Config] = {config.name: config for config in _ROWS} | O
 
 TOPIC_CONFIG_OF = {row.broker_name: name for name, row in TOPIC_CONFIGS.items() if row.broker_name}
 """Maps each broker config to the topic config whose default it sets."""
+
+
+class SchemaRule(NamedTuple):
+    """Requires a registered schema for the `key` or `value` of each record."""
+
+    part: str
+    strategy: str
+    """The subject name strategy, without its Java package."""
 
 
 class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -528,6 +575,8 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     table_retention_ms: int
     table_types: str
     record_formats: str
+    schema_rules: tuple[SchemaRule, ...]
+    """The result of all `VALIDATION_CONFIGS`."""
 
     @property
     def compacts(self) -> bool:
@@ -572,8 +621,21 @@ class TopicDefaults:
                 self._resolved.clear()
             values = {field_of(config): self._value(config, overrides) for config in _RESOLVED}
             configured = frozenset([*overrides, *self.configured])
-            resolved = self._resolved[key] = TopicConfig(configured=configured, **values)
+            rules = self._schema_rules(overrides)
+            resolved = TopicConfig(configured=configured, schema_rules=rules, **values)
+            self._resolved[key] = resolved
         return resolved
+
+    def _schema_rules(self, overrides: Mapping[str, str]) -> tuple[SchemaRule, ...]:
+        """Return the rules. The vendors' names are synonyms, and a strategy that is set wins."""
+        values = {name: self._value(row, overrides) for name, row in VALIDATION_CONFIGS.items()}
+        strategies = {
+            part: values[name].removeprefix(_STRATEGY_PACKAGE)
+            for part, _, name in _VALIDATION_NAMES
+            if name in overrides or name in self.configured
+        }
+        parts = dict.fromkeys(part for part, switch, _ in _VALIDATION_NAMES if values[switch])
+        return tuple(SchemaRule(part, strategies.get(part, TOPIC_NAME)) for part in parts)
 
     def _value(self, config: Config, overrides: Mapping[str, str]) -> Any:  # noqa: ANN401
         for source in (overrides, self.configured):

@@ -56,6 +56,7 @@ from tidings.types import TopicPartition
 if TYPE_CHECKING:
     from tidings.kafka.security.passwords import Passwords
     from tidings.kafka.security.users import Users
+    from tidings.topics.schema_validation import SchemaValidator
     from tidings.web.prometheus import Family
 
 logger = logging.getLogger(__name__)
@@ -168,6 +169,7 @@ class Broker:
     _slow_until_s: float = field(init=False, default=0.0)
     _users: "Users | None" = field(init=False, default=None)
     _passwords: "Passwords | None" = field(init=False, default=None)
+    _schema_validator: "SchemaValidator | None" = field(init=False, default=None)
 
     def __post_init__(self) -> None:
         settings = self.settings
@@ -250,6 +252,16 @@ class Broker:
 
             self._passwords = Passwords(self.users, self.rng)
         return self._passwords
+
+    @property
+    def schema_validator(self) -> "SchemaValidator":
+        """Checks the records of the topics that require registered schemas."""
+        if self._schema_validator is None:
+            # Imported lazily: see above.
+            from tidings.topics.schema_validation import SchemaValidator  # noqa: PLC0415
+
+            self._schema_validator = SchemaValidator(self.log, self.workers)
+        return self._schema_validator
 
     @property
     def controller_id(self) -> int:

@@ -48,6 +48,10 @@ class KnownBrokers(Protocol):
     def lowest_level(self) -> int:
         """The highest format level that all brokers support."""
 
+    @property
+    def older_ids(self) -> Sequence[int]:
+        """The node ids of the registered brokers that run version 0.3.0 or older."""
+
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the addresses of the live brokers that have this listener, sorted by node id."""
 
@@ -80,6 +84,7 @@ class OneBroker:
     absent_ids = ()
     may_count_as_dead = False
     lowest_level = NEWEST_LEVEL
+    older_ids = ()
 
     def __init__(self, node_id: int, rack: str | None = None) -> None:
         self._node_id = node_id

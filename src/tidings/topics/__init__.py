@@ -3,6 +3,7 @@
 - `names` validates topic names.
 - `configs` validates the configs that a client sets.
 - `append_rules` validates a batch before it is stored, and applies the topic's configs.
+- `schema_validation` refuses records without a registered schema, if their topic requires one.
 - `compaction_keys` selects the records that compaction keeps.
 - `offsets_by_time` finds the offset for a timestamp.
 - `transactions` coordinates transactional producers, and `aborted` recognizes aborted batches.

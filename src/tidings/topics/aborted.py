@@ -2,9 +2,13 @@
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from tidings.core.isolation import AbortedTransaction
+from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.protocol.batches.record_batch import read_header
+from tidings.types import Offset, TopicPartition
 
 
 def is_aborted(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
@@ -17,3 +21,19 @@ def is_aborted(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> boo
         and transaction.first_offset <= batch.base_offset < transaction.marker_offset
         for transaction in aborted
     )
+
+
+def committed_of(
+    log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
+) -> list[RecordBatch]:
+    """Return the batches below the last stable offset, with the data of aborted batches removed."""
+    if not batches:
+        return []
+    stable = log.state.stable_offset(name)
+    end = min(stable, Offset(batches[-1].last_offset + 1))
+    aborted = log.state.aborted_between(name, batches[0].base_offset, end)
+    return [
+        replace(batch, data=b"") if is_aborted(batch, aborted) else batch
+        for batch in batches
+        if batch.base_offset < stable
+    ]

@@ -14,7 +14,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.entry import InTransaction
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
-from tidings.inputs.topic_configs import KAFKA_DEFAULTS, TopicConfig
+from tidings.inputs.topic_configs import KAFKA_DEFAULTS, SchemaRule, TopicConfig
 from tidings.protocol.batches.compression import (
     DECOMPRESSED_BYTES_MAX,
     TooManyBytes,
@@ -74,6 +74,8 @@ class AppendRules(msgspec.Struct, frozen=True, gc=False):
     """The compression level, or None for the codec's default."""
     decompressed_record_bytes_max: int = KAFKA_DEFAULTS.max_decompressed_message_bytes
     """The maximum size of a record in a compressed batch, excluding its length prefix."""
+    schema_rules: tuple[SchemaRule, ...] = ()
+    """The rules that the caller of `accept` must pass to `schema_validation` afterwards."""
 
     @property
     def compresses_quickly(self) -> bool:
@@ -162,6 +164,7 @@ def rules_of(config: TopicConfig) -> AppendRules:
         _COMPRESSIONS.get(config.compression_type),
         _level_of(config),
         config.max_decompressed_message_bytes,
+        config.schema_rules,
     )
 
 

@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.supported_versions import versions_of
-from tidings.inputs.topic_configs import TOPIC_CONFIGS
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, VALIDATION_CONFIGS
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.broker_configs import CLUSTER_CONFIGS
 from tidings.kafka.settings import ListenerSettings
@@ -52,7 +52,7 @@ def test_describe_topic_returns_all_configs_in_every_version(version: int) -> No
         result = await describe(broker, TOPIC, "t", version=version, include_synonyms=True)
         assert result.error_code == ErrorCode.none
         configs = {config.name: config for config in result.configs}
-        assert list(configs) == list(TOPIC_CONFIGS)
+        assert list(configs) == [name for name in TOPIC_CONFIGS if name not in VALIDATION_CONFIGS]
         override, default = configs["retention.ms"], configs["max.message.bytes"]
         assert (override.value, override.config_source, override.read_only) == ("5", 1, False)
         assert (default.value, default.config_source) == ("1048588", 5)

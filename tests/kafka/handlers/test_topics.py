@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker
 from tests.support.kafka.supported_versions import versions_of
-from tidings.inputs.topic_configs import TOPIC_CONFIGS
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, VALIDATION_CONFIGS
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.topics import PARTITION_COUNT_MAX
 from tidings.kafka.known_brokers import OneBroker
@@ -72,7 +72,7 @@ def test_create_topic_in_every_version(version: int) -> None:
         if version >= 5:
             assert (created.num_partitions, created.replication_factor) == (3, 1)
             configs = {config.name: config for config in created.configs}
-            assert len(configs) == len(TOPIC_CONFIGS)
+            assert len(configs) == len(TOPIC_CONFIGS) - len(VALIDATION_CONFIGS)
             assert (configs["retention.ms"].value, configs["retention.ms"].config_source) == (
                 "5",
                 1,

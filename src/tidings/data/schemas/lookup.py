@@ -72,7 +72,7 @@ def find_writer(
     """Choose among the versions that have a record's id or GUID."""
     if not versions:
         return None
-    names = {version.subject: _unqualified(version.subject) for version in versions}
+    names = {version.subject: unqualified(version.subject) for version in versions}
     own = [version for version in versions if names[version.subject] == origin.subject] or [
         version
         for version in versions
@@ -123,7 +123,8 @@ def own_subject(catalog: Catalog, origin: Origin) -> str:
     return subjects[0] if len(subjects) == 1 else origin.subject
 
 
-def _unqualified(subject: str) -> str:
+def unqualified(subject: str) -> str:
+    """Return a subject without its context."""
     return subject.removeprefix(f":{context_of(subject)}:")
 
 

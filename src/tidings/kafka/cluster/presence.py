@@ -140,6 +140,11 @@ class Presence:
         """See `KnownBrokers`."""
         return self.agreed_level.lowest_level
 
+    @property
+    def older_ids(self) -> Sequence[int]:
+        """See `KnownBrokers`. All newer versions have peer heartbeats."""
+        return [broker.node_id for broker in self._registered if not broker.has_peer_heartbeats]
+
     def _is_overdue(self) -> bool:
         """Whether the stored heartbeat is so old that other brokers may consider this one dead."""
         settings = self._settings

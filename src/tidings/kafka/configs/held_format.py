@@ -9,7 +9,8 @@ from collections.abc import Mapping
 
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.record_formats import FORMATS_CONFIG
-from tidings.inputs.topic_configs import OWN_CONFIGS, TOPIC_CONFIG_OF
+from tidings.inputs.topic_configs import OWN_CONFIGS, TOPIC_CONFIG_OF, VALIDATION_SWITCHES
+from tidings.kafka.known_brokers import KnownBrokers
 from tidings.kafka.settings import BrokerSettings
 
 PREVIOUS_VERSION = "0.2.0"
@@ -40,4 +41,18 @@ def check_held(settings: BrokerSettings, configs: Mapping[str, str | None]) -> N
             raise InvalidConfig(
                 f"Tidings {PREVIOUS_VERSION} does not support {name}={value}. To end the upgrade, "
                 "restart all brokers without --hold-format-level"
+            )
+
+
+def check_enforced(brokers: KnownBrokers, configs: Mapping[str, str | None]) -> None:
+    """Check that every broker of the cluster would enforce some topic configs.
+
+    Raises:
+        InvalidConfig: A config turns schema ID validation on, and a broker would ignore it.
+    """
+    for name in VALIDATION_SWITCHES:
+        if configs.get(name) == "true" and brokers.older_ids:
+            raise InvalidConfig(
+                f"broker {brokers.older_ids[0]} runs Tidings 0.3.0 or older, which would not "
+                f"enforce {name}. Upgrade all brokers first"
             )

@@ -21,7 +21,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.topics import Topic
 from tidings.errors import UnknownTopicOrPartition
 from tidings.inputs.config_type import Config, ConfigType, InvalidConfig, Treatment, split_list
-from tidings.inputs.topic_configs import TOPIC_CONFIGS
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, VALIDATION_CONFIGS
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,
@@ -38,7 +38,7 @@ from tidings.kafka.configs.client_metrics import (
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
-from tidings.kafka.configs.held_format import check_held
+from tidings.kafka.configs.held_format import check_enforced, check_held
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER_CONFIGS,
@@ -306,6 +306,9 @@ def describe_topic_configs(
     for config in TOPIC_CONFIGS.values():
         if names and config.name not in names:
             continue
+        # Tools would take the broker for Confluent's or Redpanda's if it always listed these.
+        if config.name in VALIDATION_CONFIGS and config.name not in (*names, *configs, *at_start):
+            continue
         values = [
             _Value(config.name, configs.get(config.name), _Source.TOPIC),
             *_dynamic_values(broker, config.broker_name or ""),
@@ -474,6 +477,7 @@ async def _alter_topic(
     present = own_configs(topic.configs) if topic else {}
     changes = plan(_Table(TOPIC_CONFIGS, parse_configs), present, resource.configs)
     check_held(broker.settings, changes)
+    check_enforced(broker.brokers, changes)
     merged = {**present, **changes}
     check_lags({name: value for name, value in merged.items() if value is not None})
     topic = _topic(broker, resource.resource_name)

@@ -175,7 +175,7 @@ def begin(
 
     Raises:
         TooSlowForLoop: Nothing was appended; use `produce` instead. The request is large, or this
-            broker must first learn of its topic or transaction.
+            broker must first learn of its topic, its transaction or its schemas.
 
     Retrieving the response raises:
         InvalidRequest: A batch was not appended and acks=0, so closing the connection is the only
@@ -185,7 +185,9 @@ def begin(
     if _may_lack_partition(broker, _sent_batches(broker, request)):
         raise TooSlowForLoop
     budget = DecompressionBudget(BYTES_ON_LOOP_MAX, is_on_loop=True)
-    requested = _wanted(broker, context, request)
+    requested = list(_wanted(broker, context, request))
+    if any(records.rules.schema_rules for records in requested):
+        raise TooSlowForLoop
     checked = _accept_all(requested, context.api_version, broker.clock.now_ms(), budget)
     if _must_catch_up(broker, context, request, checked):
         raise TooSlowForLoop
@@ -242,7 +244,7 @@ async def _append_parts(
     for start in range(0, len(keys), part_size):
         wanted = list(islice(remaining, part_size))
         check = partial(_accept_all, wanted, context.api_version, broker.clock.now_ms(), budget)
-        checked = await broker.workers.run(check)
+        checked = await _with_schemas_checked(broker, await broker.workers.run(check))
         if not has_caught_up and _must_catch_up(broker, context, request, checked):
             has_caught_up = True
             await broker.catch_up()
@@ -253,6 +255,17 @@ async def _append_parts(
         broker.log.release_places(places, keys[start : start + part_size])
         parts.append(_Part(items, pending, sum([len(batch.data) for batch in batches])))
         unfinished.append(parts[-1])
+
+
+async def _with_schemas_checked(
+    broker: Broker, checked: list[tuple[PartitionRecords, Accepted | Refusal]]
+) -> list[tuple[PartitionRecords, Accepted | Refusal]]:
+    """Refuse the accepted batches that lack a schema which their topic requires."""
+    for index, (records, outcome) in enumerate(checked):
+        if (rules := records.rules.schema_rules) and isinstance(outcome, Accepted):
+            refusal = await broker.schema_validator.refusal(records.topic.name, rules, outcome.data)
+            checked[index] = records, refusal or outcome
+    return checked
 
 
 async def _until_room(parts: deque[_Part]) -> None:

@@ -54,7 +54,7 @@ PRODUCE_ROUNDS: Final = COMPILED_PRODUCE | {"compression_type"}
 _APPENDS = _names("""
     cleanup_policy max_message_bytes message_timestamp_after_max_ms message_timestamp_before_max_ms
     compression_gzip_level compression_lz4_level compression_zstd_level compression_type
-    max_decompressed_message_bytes message_timestamp_type
+    max_decompressed_message_bytes message_timestamp_type schema_rules
 """)
 """These concern only appends."""
 

@@ -18,7 +18,7 @@ from tidings.deployment.stored_retention import (
     TOPIC_RETENTION,
 )
 from tidings.inputs.config_type import InvalidConfig, Treatment, split_list
-from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED, VALIDATION_SWITCHES
 
 TOMBSTONES = "delete.retention.ms"
 RETAINING = (*TOPIC_RETENTION, TOMBSTONES)
@@ -42,7 +42,7 @@ class TopicConfigs(NamedTuple):
     unknown: tuple[str, ...]
     """The configs among `RETAINING` that are missing or invalid, and so delete nothing."""
     notes: tuple[str, ...]
-    """Sentences about the other configs that are not copied."""
+    """Sentences about the other configs that are not copied, or that may reject records."""
 
 
 @lru_cache(TRANSLATIONS_MAX)
@@ -73,6 +73,11 @@ def topic_configs(effective: tuple[Config, ...]) -> TopicConfigs:
         differs = value != row.default and row.treatment is Treatment.OBEYED
         if config.is_set or differs or name in RETAINING:
             stored[name] = value
+        if name in VALIDATION_SWITCHES and value == "true":
+            notes.append(
+                f"Copied: the topic config {name}. Tidings rejects new records without a "
+                "registered schema, so its own registry must have the schemas."
+            )
     compacts = "compact" in split_list(stored.get(POLICY, ""))
     tombstones = by_name.get(TOMBSTONES)
     is_inherited_default = stored.get(TOMBSTONES) == BUILT_IN[TOMBSTONES]

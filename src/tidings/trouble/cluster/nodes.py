@@ -35,6 +35,7 @@ class ThreeNodes:
     absent_ids = ()
     may_count_as_dead = False
     lowest_level = NEWEST_LEVEL
+    older_ids = ()
 
     def __init__(self) -> None:
         self._first_id = 0
