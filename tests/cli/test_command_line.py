@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import socket
 import subprocess
 import sys
@@ -491,7 +492,10 @@ def test_output_write_error_is_reported(kafka: RunningBroker) -> None:
     kafka.append("news", [b"1"])
     command = [sys.executable, "-m", "tidings", "consume", "news", "-b", kafka.bootstrap_servers]
     with Path("/dev/full").open("wb") as full:
-        result = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
+        buffered = os.environ | {"PYTHONUNBUFFERED": ""}
+        result = subprocess.run(
+            command, stdout=full, stderr=subprocess.PIPE, env=buffered, check=False
+        )
     assert result.returncode == 1
     assert result.stderr == b"Error: Cannot write the output: No space left on device\n"
 

@@ -37,6 +37,14 @@ _HELP_OPTIONS = ["-h", "--help"]
 _NOT_WRITTEN = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
+def _discard_unwritable_output() -> None:
+    """Keep Python from failing again, with status 120, when it flushes standard output at exit."""
+    try:
+        sys.stdout.flush()
+    except OSError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
 def _say_version() -> None:
     """Print what `--version` does, and the highest format level that this version supports."""
     from tidings.cli.output import say  # noqa: PLC0415 -- help starts faster
@@ -100,6 +108,7 @@ class _Commands(GroupBySection):
             # Click handles a broken pipe itself.
             if error.errno not in _NOT_WRITTEN:
                 raise
+            _discard_unwritable_output()
             raise click.ClickException(f"Cannot write the output: {error.strerror}") from error
 
     def list_commands(self, ctx: click.Context) -> list[str]:

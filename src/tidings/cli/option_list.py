@@ -61,7 +61,7 @@ SECTIONS = {
     "copy": {
         COMMON: "from to keep-source yes help",
         "Separate blob stores": "*-blobs",
-        "A copy from Kafka": f"*topic {_SECURITY}",
+        "A copy from Kafka": f"*topic strict json {_SECURITY}",
     },
     "challenge": {
         COMMON: "bin design node-count concurrency time-limit rate nemesis help",

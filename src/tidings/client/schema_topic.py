@@ -29,8 +29,9 @@ class SchemaTopic:
         """
         try:
             await self._read_new(cluster)
-        except* BrokerRefused as refusals:
-            for error in refusals.exceptions:
+        except (BrokerRefused, ExceptionGroup) as failure:
+            # Before Python 3.11.4, `except*` would wrap the error that is raised here in a group.
+            for error in failure.exceptions if isinstance(failure, ExceptionGroup) else [failure]:
                 if not isinstance(error, BrokerRefused) or error.code not in _NO_SCHEMAS:
                     raise error from None
 

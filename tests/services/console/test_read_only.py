@@ -54,6 +54,7 @@ def test_records_and_schemas_can_be_read(console):
     assert console.get("registry/subjects") == ["orders-value"]
 
 
+@pytest.mark.extended
 def test_sql_changes_nothing(console, kafka, tmp_path):
     for query in (
         "delete from news",

@@ -69,6 +69,7 @@ def only_beside_others(statement: str) -> str:
     return f"{listen}; ({statement}) if {is_moved} else send(order); commit(order)"
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
 def test_runs_of_a_service_with_a_fixed_port_overlap(monkeypatch, turns) -> None:
@@ -86,6 +87,7 @@ def test_runs_of_a_service_with_a_fixed_port_overlap(monkeypatch, turns) -> None
     assert sum(turn.has_overlapped for turn in turns.values() if "seed" in turn.ticket.name) >= 2
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
 @pytest.mark.parametrize(
@@ -103,6 +105,7 @@ def test_runs_that_could_meet_wait_and_say_why(turns, tmp_path, step, options, r
     assert not any(turn.has_overlapped for turn in turns.values())
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
 def test_runs_that_share_something_only_later_are_repeated_alone(turns) -> None:
@@ -112,6 +115,7 @@ def test_runs_that_share_something_only_later_are_repeated_alone(turns) -> None:
     assert any(turn.is_void for turn in turns.values())
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
 def test_baseline_that_differs_only_beside_others_is_inconclusive() -> None:
@@ -120,6 +124,7 @@ def test_baseline_that_differs_only_beside_others_is_inconclusive() -> None:
     assert "only beside other runs, a baseline" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
 @pytest.mark.parametrize(("alone", "status"), [("send(order)", 3), ("None", 1)])
@@ -141,6 +146,7 @@ def test_failure_beside_others_counts_only_if_it_recurs_alone(monkeypatch, alone
     assert ("did not recur in 2 runs alone" in result.output) == (status == 3)
 
 
+@pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(("failures", "status"), [({3, 4}, 0), (range(4, 99), 2)])
 def test_failed_set_up_is_retried_and_keeps_the_results(monkeypatch, failures, status) -> None:

@@ -58,6 +58,7 @@ def test_saved_runs_are_judged_again_with_the_option() -> None:
     assert result.output.endswith("\nWith --ignore inbox.attempts, all 3 runs pass.\n")
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_doubt_is_printed_at_once_and_kept_after_ctrl_c(monkeypatch) -> None:
     def run_all(self, plans):
@@ -71,6 +72,7 @@ def test_doubt_is_printed_at_once_and_kept_after_ctrl_c(monkeypatch) -> None:
     assert "add: --ignore inbox.attempts\nThe search ended early, after 2 runs" in result.output
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_option_that_leaves_nothing_to_compare_is_not_said_to_pass() -> None:
     with closing(sqlite3.connect("shop.db")) as shop:
@@ -80,6 +82,7 @@ def test_option_that_leaves_nothing_to_compare_is_not_said_to_pass() -> None:
     assert result.output.endswith("\nWith --ignore stats.retries, nothing is left to compare.\n")
 
 
+@pytest.mark.extended
 def test_option_that_changes_the_runs_needs_new_ones() -> None:
     examiner = Mock(doubts={("--ignore", "a"): "", ("--partitions", "1"): ""})
     assert second_opinion(examiner, [[Mock()]])[1] == (

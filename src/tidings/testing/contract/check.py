@@ -37,7 +37,10 @@ def first_contract_error() -> Iterator[None]:
     """Unwrap the first `ContractError` from a task group's exception group."""
     try:
         yield
-    except* ContractError as group:
+    except ExceptionGroup as group:
+        # Before Python 3.11.4, `except*` would wrap the error that is raised here in a group.
+        if group.split(ContractError)[1] is not None:
+            raise
         first: BaseException = group
         while isinstance(first, BaseExceptionGroup):
             first = first.exceptions[0]
