@@ -27,7 +27,7 @@ def record(name):
 @pytest.mark.extended
 def test_copied_topic_preserves_schemas_and_ids():
     create, copy = re.findall(
-        r"^(tidings topics create.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE
+        r"^(tidings topics create _schemas.*|kcat .*)$", DOCUMENT.read_text(), re.MULTILINE
     )
     with skip_if_missing():
         dependencies.find_program("kcat")
