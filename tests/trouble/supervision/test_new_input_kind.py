@@ -36,7 +36,8 @@ while True:
             inbox.unlink()
         producer.produce("mails", mail)
         producer.flush()
-        inbox.unlink(missing_ok=True)
+        if sys.argv[1] == "deletes last":
+            inbox.unlink()
 """
 
 
