@@ -176,7 +176,7 @@ def test_configs_of_other_versions_are_translated_or_listed():
         "message.format.version": "3.0-IV1",
         "message.timestamp.difference.max.ms": "9223372036854775807",
     }
-    own = {"remote.storage.enable": "true", "confluent.value.schema.validation": "true"}
+    own = {"remote.storage.enable": "true", "confluent.tier.enable": "true"}
     configs = [
         Config(name, value, name in own, is_read_only=False, default=None, is_secret=False)
         for name, value in (inherited | own).items()
