@@ -98,6 +98,12 @@ def test_file_keeps_all_bytes(kafka, console, way_out, way_in):
     assert bytes_of(kafka.records(copy)) == bytes_of(AWKWARD)
 
 
+def test_header_names_that_are_not_utf8_are_stored_and_printed_as_their_bytes(console):
+    """The other tests compare names with `name_bytes`, which this test checks against literals."""
+    last = json.loads(download(console, "awkward").splitlines()[-1])
+    assert last["headers"] == [[{"base64": "/g=="}, "a"], [{"base64": "/w=="}, "a"]]
+
+
 def test_download_keeps_the_order_of_a_partition_whatever_the_timestamps(kafka, console):
     topic = new_topic(kafka, [NewRecord(b"", timestamp_ms=2**40 - n) for n in range(3)])
     lines = download(console, topic).splitlines()
