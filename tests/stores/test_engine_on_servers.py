@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
@@ -14,7 +14,7 @@ import uvloop
 from tests.support.entry_limit import check_entry_limit
 from tests.support.servers import databases
 from tests.support.servers.skipping import start_or_skip
-from tests.support.stores.remote_stores import etcd_url, new_journal
+from tests.support.stores.remote_stores import etcd_url, new_journal, open_with_retries
 from tidings.clock import SystemClock
 from tidings.core.entry import ProducerStamp
 from tidings.core.pages import PageFormat
@@ -95,11 +95,10 @@ async def on_postgres(server: databases.Server, journal: str) -> AsyncIterator[S
 async def on_etcd_and_s3(
     order: databases.Server, blobs: databases.Server, journal: str
 ) -> AsyncIterator[Stores]:
-    async with (
-        open_etcd(etcd_url([order]), journal, timeout_s=TIMEOUT_S) as order_store,
-        open_s3(databases.s3_url(blobs.address), journal, timeout_s=TIMEOUT_S) as blob_store,
-    ):
-        yield order_store, blob_store
+    open_order = partial(open_etcd, etcd_url([order]), journal, timeout_s=TIMEOUT_S)
+    open_blobs = partial(open_s3, databases.s3_url(blobs.address), journal, timeout_s=TIMEOUT_S)
+    async with AsyncExitStack() as stack:
+        yield await open_with_retries(stack, open_order), await open_with_retries(stack, open_blobs)
 
 
 @asynccontextmanager

@@ -19,7 +19,7 @@ from tests.support.stores.remote_stores import (
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import Appended, Occupied
 from tidings.stores import credential_files
-from tidings.stores.etcd import EtcdAddress
+from tidings.stores.etcd import EtcdAddress, open_etcd
 from tidings.stores.etcd.client import EtcdClient
 from tidings.stores.etcd.messages import _bytes
 from tidings.types import Slot
@@ -47,7 +47,7 @@ def test_password_authentication_survives_server_restart() -> None:
             assert await append_until_settled(store, Slot(1), b"b") == Appended()
         for bad_url in ("etcd://", "etcd://root:guess@"):
             with pytest.raises(Unavailable):
-                async with etcd_stores(f"{bad_url}{server.address}", 1):
+                async with open_etcd(f"{bad_url}{server.address}"):
                     pass
 
     with start_or_skip(databases.etcd) as server:
@@ -75,7 +75,7 @@ def test_mutual_tls_requires_client_certificate(tmp_path: Path) -> None:
             assert await store.append(Slot(0), b"a") == Appended()
         for bad_url in (f"etcds://{address}", f"etcds://{address}?ca={cert}", f"etcd://{address}"):
             with pytest.raises(Unavailable):
-                async with etcd_stores(bad_url, 1, timeout_s=2.0):
+                async with open_etcd(bad_url, timeout_s=2.0):
                     pass
 
     options = [f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={cert}"]

@@ -26,6 +26,7 @@ from tests.support.stores.remote_stores import (
     etcd_url,
     fill_first,
     read,
+    with_retries,
 )
 from tests.support.stores.server_faults import TIMEOUT_S, FaultyOrderStore, with_faults
 from tidings.core.pages import PageFormat
@@ -113,7 +114,8 @@ def test_append_to_hung_server_is_unsettled_and_can_be_retried(
                     await store.read(Slot(0), 1)
             finally:
                 restartable_server.resume()
-            assert await append_until_settled(store, Slot(1), b"b") in (Appended(), Occupied(b"b"))
+            outcome = await with_retries(lambda: append_until_settled(store, Slot(1), b"b"))
+            assert outcome in (Appended(), Occupied(b"b"))
 
     run_real(main())
 

@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from functools import partial
 from itertools import count
 from random import Random
 from typing import TypeVar
@@ -109,10 +110,8 @@ async def etcd_stores(
     """Open the given number of clients of a new journal."""
     journal = new_journal()
     async with AsyncExitStack() as stack:
-        yield [
-            await stack.enter_async_context(open_etcd(url, journal, timeout_s=timeout_s))
-            for _ in range(client_count)
-        ]
+        opener = partial(open_etcd, url, journal, timeout_s=timeout_s)
+        yield [await open_with_retries(stack, opener) for _ in range(client_count)]
 
 
 def etcd_order(url: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[OrderStore]:
@@ -133,10 +132,8 @@ def s3_blobs(url: str, timeout_s: float = LONG_TIMEOUT_S) -> Make[BlobStore]:
     async def make(client_count: int) -> AsyncIterator[Sequence[BlobStore]]:
         journal = new_journal()
         async with AsyncExitStack() as stack:
-            yield [
-                await stack.enter_async_context(open_s3(url, journal, timeout_s=timeout_s))
-                for _ in range(client_count)
-            ]
+            opener = partial(open_s3, url, journal, timeout_s=timeout_s)
+            yield [await open_with_retries(stack, opener) for _ in range(client_count)]
 
     return make
 
@@ -172,6 +169,13 @@ async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
         except Unavailable:
             # Client libraries reconnect on their own schedule.
             await asyncio.sleep(0.01)
+
+
+async def open_with_retries(
+    stack: AsyncExitStack, opener: Callable[[], AbstractAsyncContextManager[T]]
+) -> T:
+    """Open a store. Opening makes a call, which can miss a short deadline on a busy machine."""
+    return await with_retries(lambda: stack.enter_async_context(opener()))
 
 
 async def append_with_retries(store: OrderStore, slot: int) -> AppendOutcome:
