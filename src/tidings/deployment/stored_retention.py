@@ -57,16 +57,26 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
     ) -> "StoredRetention":
         """Return the contents for other brokers. `initial` stands in for missing values."""
         values = {**initial, **self.values}
-        for name in BUILT_IN:
+        for name in _customized(values, brokers):
             if name in values or all(name in broker.explicit for broker in brokers):
                 wanted = [(values | broker.explicit)[name] for broker in brokers]
                 values[name] = most_retaining(name, wanted)
         return StoredRetention(values, tuple(brokers))
 
+    @property
+    def customized(self) -> list[str]:
+        """The names of the defaults that may differ from the built-in values."""
+        return _customized(self.values, self.brokers)
+
     def effective(self, name: str) -> str:
         """Return the value that every broker applies."""
         wanted = [broker.explicit.get(name, BUILT_IN[name]) for broker in self.brokers]
         return most_retaining(name, [*wanted, self.values.get(name, KEEP_ALL[name])])
+
+
+def _customized(values: Mapping[str, str], brokers: Sequence[BrokerOptions]) -> list[str]:
+    explicit = {name for broker in brokers for name in broker.explicit}
+    return [name for name in BUILT_IN if name in explicit or values.get(name) != BUILT_IN[name]]
 
 
 def most_retaining(name: str, values: Sequence[str]) -> str:

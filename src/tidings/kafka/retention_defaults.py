@@ -175,20 +175,21 @@ class RetentionDefaults:
 
     def _apply(self) -> None:
         broker, stored = self._broker, self._stored
-        own = BUILT_IN | self._explicit
+        own, customized = BUILT_IN | self._explicit, stored.customized
         overruled = {
-            name: value for name in TOPIC_DEFAULTS if (value := stored.effective(name)) != own[name]
+            name: value for name in customized if (value := stored.effective(name)) != own[name]
         }
-        if overruled or stored.effective(OFFSETS) != own[OFFSETS]:
+        if overruled:
+            offsets_retention = overruled.pop(OFFSETS, own[OFFSETS])
             settings = replace(
                 broker.settings,
                 topic_defaults=(*broker.settings.topic_defaults, *overruled.items()),
-                offsets_retention_minutes=int(stored.effective(OFFSETS)),
+                offsets_retention_minutes=int(offsets_retention),
             )
         else:
             settings = broker.settings
         broker.configs.set_settings(settings)
-        warnings = list(filter(None, map(self._warning, BUILT_IN)))
+        warnings = list(filter(None, map(self._warning, customized)))
         for warning in warnings:
             if warning not in self._warnings:
                 logger.warning("%s", warning)

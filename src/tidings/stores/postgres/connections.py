@@ -104,7 +104,7 @@ class Connections:
         self._expiry: asyncio.TimerHandle | None = None
         # The tasks that open connections, each with the loop time at which it becomes overdue.
         self._openings: dict[asyncio.Task[Exception | None], float] = {}
-        # Set, and replaced, when a connection or the room for one may have become available.
+        # Set for a moment when a connection or the room for one may have become available.
         self._changed = asyncio.Event()
         self._reading: list[Session] = []
         self._writing: list[Session] = []
@@ -139,12 +139,11 @@ class Connections:
             Unavailable: The call timed out or was rejected.
         """
         try:
-            async with asyncio.timeout(self._timeout_s):
-                outcome = self._start(await self._acquire(), call, self._reading, 0)
+            session = await self._acquire(self._loop.time() + self._timeout_s)
         except TimeoutError as error:
             raise Unavailable(_NO_CONNECTION) from error
         try:
-            return await outcome
+            return await self._start(session, call, self._reading, 0)
         except TimeoutError as error:
             raise Unavailable(_NO_RESPONSE) from error
         except FAILURES as error:
@@ -160,10 +159,7 @@ class Connections:
             Indeterminate: Its outcome is unknown.
         """
         try:
-            async with asyncio.timeout(self._timeout_s):
-                outcome = self._start(
-                    await self._acquire_for_write(), call, self._writing, size_bytes
-                )
+            session = await self._acquire_for_write(self._loop.time() + self._timeout_s)
         except TimeoutError as error:
             if not self._writing:
                 raise Unavailable(_NO_CONNECTION) from error
@@ -172,7 +168,7 @@ class Connections:
                 f"PostgreSQL has not acknowledged {len(self._writing)} earlier writes{cause}"
             ) from error
         try:
-            return await outcome
+            return await self._start(session, call, self._writing, size_bytes)
         except TimeoutError as error:
             raise Indeterminate(_NO_RESPONSE) from error
         except FAILURES as error:
@@ -189,11 +185,18 @@ class Connections:
         except Indeterminate as error:
             raise Unavailable(str(error)) from error
 
-    async def _acquire(self) -> Session:
-        """Return a connection, with the permit that `_carry_out` releases."""
-        await self._permits.acquire()
+    async def _acquire(self, deadline_s: float) -> Session:
+        """Return a connection, with the permit that `_carry_out` releases.
+
+        Raises:
+            TimeoutError: No connection was free at the loop time `deadline_s`.
+        """
+        await _acquire_permit(self._permits, deadline_s)
         try:
-            return self._take() or await self._wait_for_connection()
+            if session := self._take():
+                return session
+            async with asyncio.timeout_at(deadline_s):
+                return await self._wait_for_connection()
         except BaseException:
             self._permits.release()
             raise
@@ -241,12 +244,12 @@ class Connections:
 
     def _wake_waiters(self) -> None:
         self._changed.set()
-        self._changed = asyncio.Event()
+        self._changed.clear()
 
-    async def _acquire_for_write(self) -> Session:
-        await self._write_permits.acquire()
+    async def _acquire_for_write(self, deadline_s: float) -> Session:
+        await _acquire_permit(self._write_permits, deadline_s)
         try:
-            return await self._acquire()
+            return await self._acquire(deadline_s)
         except BaseException:
             self._write_permits.release()
             raise
@@ -401,6 +404,14 @@ class Connections:
         self._wake_waiters()
         for session in (*self._reading, *self._writing):
             session.close()
+
+
+async def _acquire_permit(permits: asyncio.Semaphore, deadline_s: float) -> None:
+    if not permits.locked():  # Most calls find a permit, and a timer would cost them time.
+        await permits.acquire()
+        return
+    async with asyncio.timeout_at(deadline_s):
+        await permits.acquire()
 
 
 async def _run(call: SessionCall[T], session: Session) -> T:
