@@ -4,6 +4,8 @@ import json
 import os
 import sqlite3
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from decimal import Decimal
 from pathlib import Path
@@ -166,6 +168,15 @@ def test_only_copies_of_ended_searches_are_removed(mongodb_server, mongodb_url, 
 
 PYMONGO = "import pymongo; client = pymongo.MongoClient(url, compressors='zlib')"
 
+MAP_REDUCE = "map='function () { emit(2, 2) }', reduce='function () { return 2 }'"
+
+OLD_DRIVER = (
+    "import socket, struct; body = bytes(4) + b'audit.log' + bytes(5) + b'\\5' + bytes(4); "
+    "old = socket.create_connection(client.address); "
+    "old.sendall(struct.pack('<4i', 16 + len(body), 1, 0, 2006) + body); old.recv(1); 1 / 0"
+)
+"""Deletes all documents as drivers did before MongoDB 2.6."""
+
 
 @pytest.fixture
 def audit(mongodb_server, mongodb_url):
@@ -190,6 +201,11 @@ def audit(mongodb_server, mongodb_url):
         "own.orders.aggregate([{'$merge': {'into': {'db': 'audit', 'coll': 'log'}}}])",
         "client.audit.log.aggregate([{'$merge': 'more'}])",
         "client.admin.command('renameCollection', 'audit.log', to=own.name + '.a')",
+        f"own.command('mapReduce', 'orders', {MAP_REDUCE}, out={{'merge': 'log', 'db': 'audit'}})",
+        f"client.audit.command('mapReduce', 'log', {MAP_REDUCE}, out='more')",
+        "client.bulk_write([pymongo.DeleteMany({}, namespace='audit.log')])",
+        "client.admin.command('bulkWrite', ops=[{'delete': 0}], nsInfo=[{'ns': 'audit.log'}])",
+        pytest.param(OLD_DRIVER, id="OP_DELETE"),
     ],
 )
 @pytest.mark.usefixtures("audit")
@@ -209,6 +225,8 @@ def test_name_in_the_code_leads_to_the_copy_and_others_can_be_read(mongodb_url, 
         "assert len(list(client.shop.orders.find({'db': 'shop'}))) == 298",
         "client.audit.log.aggregate([{'$out': {'db': 'shop', 'coll': 'a'}}])",
         "client.admin.command('renameCollection', 'shop.a', to='shop.b')",
+        "client.bulk_write([pymongo.InsertOne({'_id': 7}, namespace='shop.c')])",
+        "assert list(own.c.find()) == [{'_id': 7}]",
         "assert list(own.b.find()) == list(client.audit.log.find()) == [{'_id': 1}]",
     )
     assert "exit status 7" in search(mongodb_url, "; ".join((PYMONGO, *statements)), tmp_path)
@@ -218,6 +236,73 @@ def test_name_in_the_code_leads_to_the_copy_and_others_can_be_read(mongodb_url, 
 def test_second_database_of_mongodb_is_copied_under_its_name(mongodb_url, audit, tmp_path):
     script = f"{PYMONGO}; assert client.audit.log.delete_many({{}}).deleted_count == 1"
     assert "exit status 7" in search(mongodb_url, script, tmp_path, f"--database=AUDIT={audit}")
+
+
+def whole_dump(client: MongoClient) -> dict:
+    """Return the options, indexes and documents of all collections that are not in a copy."""
+    names = [name for name in client.list_database_names() if not engine.COPY_NAME.fullmatch(name)]
+    return {
+        (name, entry["name"]): (
+            entry,
+            entry["type"] == "view" or list(client[name][entry["name"]].list_indexes()),
+            list(client[name][entry["name"]].find()),
+        )
+        for name in set(names) - {"config", "local"}
+        for entry in client[name].list_collections()
+        if entry["name"] != "system.views"
+    }
+
+
+@pytest.fixture(scope="module")
+def guarded_mongodb():
+    """A server that checks rights, with a superuser and a user with the least documented rights."""
+    with start_or_skip(lambda: document_stores.mongodb("--auth")) as server:
+        with MongoClient(server.address) as first:
+            first.admin.command("createUser", "root", pwd="secret", roles=["root"])
+        with MongoClient(f"mongodb://root:secret@{server.address}") as client:
+            roles = ["readWriteAnyDatabase", "dbAdminAnyDatabase"]
+            client.admin.command("createUser", "modest", pwd="secret", roles=roles)
+            client.shop.orders.insert_one({"_id": 1})
+            client.shop.command("create", "all", viewOn="orders")
+            client.audit.log.insert_one({"_id": 1})
+            yield client, server.address
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("user", ["root", "modest"])
+def test_whole_mongodb_is_the_same_during_and_after_a_search(guarded_mongodb, user, tmp_path):
+    client, address = guarded_mongodb
+    written, dumped = tmp_path / "written", tmp_path / "dumped"
+    statements = (
+        "import time",
+        "client.shop.orders.drop()",
+        "client.audit.log.aggregate([{'$merge': {'into': {'db': 'shop', 'coll': 'a'}}}])",
+        "assert client.get_database().a.count_documents({}) == 1",
+        f"open('{written}', 'w').close()",
+        f"[time.sleep(0.1) for _ in iter(lambda: os.path.exists('{dumped}'), True)]",
+        "client.audit.log.drop()",
+    )
+
+    def dump_meanwhile() -> dict:
+        while not written.exists():
+            time.sleep(0.1)
+        try:
+            return whole_dump(client)
+        finally:
+            dumped.touch()
+
+    before, names = whole_dump(client), client.list_database_names()
+    url = f"mongodb://{user}:secret@{address}/shop?authSource=admin"
+    with ThreadPoolExecutor(1) as thread:
+        meanwhile = thread.submit(dump_meanwhile)
+        try:
+            output = search(url, "; ".join((PYMONGO, *statements)), tmp_path, "--idle-timeout=300")
+        finally:
+            written.touch()
+    assert "--database AUDIT_URL=" in output, output
+    assert ("shop", "orders") in before
+    assert meanwhile.result() == whole_dump(client) == before
+    assert client.list_database_names() == names
 
 
 @pytest.mark.extended

@@ -4,6 +4,7 @@
 """
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -168,10 +169,20 @@ def test_no_command_changes_the_original(server: OwnServer, kind: str) -> None:
 
 
 PROGRAMS = {
-    "postgres": "create view own as select * from t",
+    "postgres": """
+        create view own as select * from t;
+        create table logged (id int);
+        create function mine() returns trigger language plpgsql security definer
+            as $$ begin update t set id = id + 10; return new; end $$;
+        create trigger mine after insert on logged execute function mine();
+        create procedure wipe() language sql as 'delete from t';
+    """,
     "mysql": """
         create view joined as select a.id, b.id other from shop.t a join reports.t b using (id);
         create view own as select a.id from shop.t a where exists (select 1 from reports.t);
+        create view listed as select id from shop.t
+            join json_table('[1]', '$[*]' columns (n int path '$')) numbers on n = id;
+        create procedure wipe() delete from shop.t where id not in (select id from reports.t);
         create table logged (id int);
         create trigger mine after insert on logged for each row delete from shop.t where id = 0;
     """,
@@ -187,7 +198,9 @@ LEAST_RIGHTS = {
     "mysql": f"""
         create user modest identified by '{PASSWORD}'; grant all on shop.* to modest;
         grant all on reports.* to modest; set global log_bin_trust_function_creators = 1;
-        grant all on `tidings\\_trouble\\_%`.* to modest""",
+        grant all on `tidings\\_trouble\\_%`.* to modest;
+        /*!80020 grant show_routine on *.* to modest */;
+        /*M! grant select on mysql.proc to modest */""",
 }
 
 
@@ -242,19 +255,20 @@ def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, us
     client = client_of(server, user)
     script = "create temporary table a (id int); update t set id = 2; select id from own"
     lines = [f"{piped(script, client)} | grep 2", piped("select id from t", client, "reports")]
-    if server.engine == "mysql":
-        lines += [piped("insert into logged select id from reports.t", client)]
+    source = "reports.t" if server.engine == "mysql" else "t"
+    lines += [piped(f"insert into logged select id from {source}; call wipe()", client)]
+    lines += [f"test -z $({piped('select id from t', client)})"]
     lines += ["touch written; until test -e dumped; do sleep 0.1; done"]
 
     def dump_meanwhile() -> list[str]:
         while not Path("written").exists():
             time.sleep(0.1)
         try:
-            return [line for line in server.whole_dump() if "_trouble" not in line]
+            return [line for line in server.whole_dump() if "trouble" not in line]
         finally:
             Path("dumped").touch()
 
-    before = [line for line in server.whole_dump() if "_trouble" not in line]
+    before = [line for line in server.whole_dump() if "trouble" not in line]
     with ThreadPoolExecutor(1) as thread:
         meanwhile = thread.submit(dump_meanwhile)
         try:
@@ -269,9 +283,72 @@ def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, us
 
 @MYSQL
 @pytest.mark.parametrize("user", ["tidings"], indirect=True)
-def test_view_of_two_databases_writes_the_copy(server: OwnServer, user: str) -> None:
-    script = "update own set id = 5; select id from t"
+@pytest.mark.parametrize("view", ["own", "listed"])
+def test_update_through_a_view_writes_the_copy(server: OwnServer, user: str, view: str) -> None:
+    script = f"update {view} set id = 5; select id from t"
     assert not succeeds(server.url(), service=f"{piped(script, client_of(server, user))} | grep 5")
+
+
+SNAPSHOT = f"$(echo {COPY} | cut -d_ -f1-3)"
+
+
+@BOTH
+@pytest.mark.parametrize("user", ["tidings", "modest"], indirect=True)
+def test_service_cannot_change_the_copies_of_other_runs(server: OwnServer, user: str) -> None:
+    line = f'echo "drop database {SNAPSHOT}" | {client_of(server, user)} {COPY}'
+    options = "--input=orders=orders", f"--database=URL={server.url(user=user)}"
+    assert "That is not this run's copy" in trouble(*options, "sh", "-c", line)
+
+
+@POSTGRES
+def test_service_cannot_change_roles_but_may_repeat_those_of_its_setup(server: OwnServer) -> None:
+    client = server.client("variables")
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    output = trouble(*options, "sh", "-c", piped("create role reader", client))
+    assert "with CREATE ROLE" in output, output
+    script = "do $$ begin create role reader; exception when duplicate_object then null; end $$"
+    try:
+        assert not succeeds(
+            server.url(), setup=piped(script, client), service=piped(script, client)
+        )
+    finally:
+        server.execute("drop role if exists reader")
+
+
+@MYSQL
+@pytest.mark.parametrize("user", ["modest"], indirect=True)
+def test_hidden_routine_is_refused_with_the_right_that_shows_it(server: OwnServer, user) -> None:
+    server.execute(
+        "/*!80020 revoke show_routine on *.* from modest */;"
+        "/*M! revoke select on mysql.proc from modest */"
+    )
+    output = trouble("--input=orders=orders", f"--database=URL={server.url(user=user)}", "true")
+    (grant,) = re.findall(r"the procedure wipe, .* let root run: (.*) …", output)
+    server.execute(f"{grant} modest")
+    succeeds(server.url(user=user))
+
+
+@POSTGRES
+def test_dblink_in_the_copy_is_announced(server: OwnServer) -> None:
+    setup = piped("create extension dblink", server.client("variables"))
+    (warning,) = succeeds(server.url(), setup=setup)
+    assert "can write other databases through dblink" in warning
+
+
+@MYSQL
+def test_database_that_every_login_may_write_is_guarded_and_announced(server: OwnServer) -> None:
+    """MariaDB's own packages give everyone such rights on `test`."""
+    server.reset("test")
+    server.execute("create user ''@'%'; grant all on test.* to ''@'%'")
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    try:
+        line = piped("delete from test.t", server.client("variables"))
+        output = trouble(*options, "sh", "-c", line)
+        assert "Not protected: every login may write test" in output
+        assert "--database TEST_URL=" in output
+        assert server.execute("select id from t", "test") == "1"
+    finally:
+        server.execute("drop user ''@'%'; drop database test")
 
 
 @BOTH

@@ -83,3 +83,32 @@ def test_harmless_mysql_statement_passes(statement: str) -> None:
 )
 def test_postgres_statement_that_could_change_the_original_is_found(statement, is_found) -> None:
     assert postgres.reaches(statement, SHOP) == is_found
+
+
+@pytest.mark.parametrize(
+    ("statement", "words"),
+    [
+        ("create role reader", "CREATE ROLE"),
+        ('CREATE /* new */ USER "App"', "CREATE USER"),
+        ("select 1; alter role app password 'new'", "ALTER ROLE"),
+        ("drop user if exists app", "DROP USER"),
+        ("alter system set jit = 0", "ALTER SYSTEM"),
+        ("drop tablespace fast", "DROP TABLESPACE"),
+        ("grant pg_monitor to app", "GRANT"),
+        ("revoke create on tablespace fast from app", "REVOKE"),
+        ("do $$ begin if true then create role reader; end if; end $$", "CREATE ROLE"),
+        ("do $$ begin execute format('drop role %I', 'app'); end $$", "DROP ROLE"),
+        ("do $$ begin create role APP; exception when others then null; end $$", ""),
+        ("do $$ begin raise notice 'create role failed'; end $$", ""),
+        ("alter role app in database own set jit = 0", ""),
+        ("create user mapping for app server other", ""),
+        ("grant select on all tables in schema public to app", ""),
+        ('grant select (id) on "t" to app; revoke all on t from public', ""),
+        ("alter default privileges grant select on tables to app", ""),
+        ("create schema roles; create extension hstore; create table users (role text)", ""),
+        ("alter table t drop role", ""),
+        ("insert into notes values ('; drop role app') -- ; drop role app", ""),
+    ],
+)
+def test_postgres_statement_that_changes_the_whole_server_is_found(statement, words) -> None:
+    assert postgres.server_change(statement, {"app"}) == words

@@ -17,6 +17,7 @@ from tidings.inputs.addresses import write_address
 from tidings.system.fence import Server, WriteLock
 from tidings.system.local_ports import is_same_host
 from tidings.trouble.databases.engine import (
+    COPY_NAME,
     SEQUENCE_GAP,
     Column,
     Engine,
@@ -228,6 +229,8 @@ class RunDatabase:
         assert server is not None
         if name in _SYSTEM_DATABASES.get(server.protocol, ()):
             return f"{name} belongs to the server, so move that step to --setup."
+        if COPY_NAME.fullmatch(name):
+            return f"That is not this run's copy, whose name is in {self.variable}."
         login = quote(server.user) + (":PASSWORD" if server.password else "")
         address = f"{server.protocol}://{login and login + '@'}"
         address += f"{write_address(server.host, server.port)}/{quote(name)}"

@@ -140,6 +140,11 @@ def new_search_name() -> str:
     return PREFIX + secrets.token_hex(6)
 
 
+def copies_named_in(text: str) -> set[str]:
+    """Return the names of snapshots and copies that occur in a text."""
+    return {match[0] for match in COPY_NAME.finditer(text)}
+
+
 def shift_of(step: int, rank: int, count: int, room: int) -> int:
     """Return the shift for one of `count` sequences, which has `room` values left; 0 if none fits.
 

@@ -54,6 +54,8 @@ class Gate:
         """Whether sessions continue under the search's own login, if the search has a login."""
         self.refused = ""
         """The original that a client has asked for, or another database that it may not write."""
+        self.refused_change = ""
+        """The first words of a service's statement that would have changed the whole server."""
         self.missing_right = ""
         """The error for a harmless statement that the search's own login may not execute."""
         self.database_error = ""

@@ -91,6 +91,12 @@ class Protection:
                 "or a statement. That was denied, and the search was stopped. It must use only its "
                 f"scratch copy, which is in {variable}."
             )
+        if gate.refused_change:
+            raise InvalidRequest(
+                f"{client.capitalize()} tried to change the server of {variable} with "
+                f"{gate.refused_change}, which no copy can contain. That was denied, and the "
+                "search was stopped. Move that step to --setup, or apply it before the search."
+            )
         if gate.missing_right:
             self._unrestricted.add((variable, client))
             self.warn(

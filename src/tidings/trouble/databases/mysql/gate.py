@@ -8,6 +8,7 @@ The server then refuses what the client may not write. Only without that login a
 import asyncio
 import re
 
+from tidings.trouble.databases.engine import copies_named_in
 from tidings.trouble.databases.mysql.catalog import Catalog
 from tidings.trouble.databases.mysql.login import CACHING_SHA2, NATIVE, Login, Logins
 from tidings.trouble.databases.mysql.statements import only_reads, reaches
@@ -53,9 +54,7 @@ class MysqlSession(Session):
         self, logins: Logins | None, catalog: Catalog, gate: Gate, client: Channel, server: Channel
     ) -> None:
         super().__init__(gate, client, server)
-        self._login: Login | None = None
-        if logins and gate.restricts_login:
-            self._login = logins.command if gate.writable is None else logins.service
+        self._login = logins.of(gate) if logins and gate.restricts_login else None
         self._catalog = catalog
         self._database = self._statement = ""
         self._is_restricted = False
@@ -209,7 +208,8 @@ class MysqlSession(Session):
         if self._is_restricted:
             names = self._catalog.exposed
         else:
-            names = [*gate.originals, *self._catalog.databases]
+            copies = copies_named_in(f"{self._database} {statement}")
+            names = [*gate.originals, *self._catalog.databases, *copies]
             for name in filter(gate.forbids, _CREATES_DATABASE.findall(statement)):
                 self._refuse(name)
         for name in filter(self._is_protected, names):

@@ -15,17 +15,18 @@ from tidings.errors import InvalidRequest
 from tidings.trouble.databases.engine import COPY_NAME, PREFIX
 from tidings.trouble.databases.mysql.session import SYSTEM_SCHEMAS, Session, quoted
 from tidings.trouble.relays.addresses import Dependency
+from tidings.trouble.relays.gate import Gate
 
 NATIVE, CACHING_SHA2 = b"mysql_native_password", b"caching_sha2_password"
 
-
-_SERVICE_SUFFIX = "_s"
+_NAME_START = "tidings_"
+"""The part of a copy's name that its login omits, because MySQL allows only 32 characters."""
 
 _READING = ("select, show view", "lock tables", "create temporary tables")
 
 
 class Login(NamedTuple):
-    """An account that has the name of its search."""
+    """An account that is named after a search, or after the copy of a run."""
 
     name: str
     password: str
@@ -38,12 +39,21 @@ class Login(NamedTuple):
         """The account, for a DEFINER clause."""
         return f"{self.name}@`%`"
 
+    @property
+    def accounts(self) -> str:
+        """The accounts for all hosts, for a GRANT statement."""
+        return ", ".join(f"{self.name}@{quoted(host)}" for host in self.hosts)
+
     def allow(self, session: Session, database: str) -> None:
         """Let the login write a database, if the session's user may grant that."""
-        for host in self.hosts:
+        patterns = [_literal_pattern(database)]
+        if COPY_NAME.fullmatch(database):
+            # A user whose own rights come from a pattern may be unable to grant an escaped name.
+            patterns.append(database)
+        for pattern in patterns:
             with suppress(InvalidRequest):
-                pattern = quoted(_literal_pattern(database))
-                session.fetch(f"grant all on {pattern}.* to {self.name}@{quoted(host)}")
+                session.fetch(f"grant all on {quoted(pattern)}.* to {self.accounts}")
+                return
 
     def proof(self, plugin: bytes, nonce: bytes) -> bytes:
         """Return the response to a challenge of either default plug-in."""
@@ -66,50 +76,63 @@ class Logins(NamedTuple):
 
     command: Login
     """May write all databases but the originals."""
-    service: Login
-    """May write only copies."""
+    services: dict[str, Login]
+    """For each copy that a service uses, a login that may write only the copies of that run."""
+
+    def of(self, gate: Gate) -> Login:
+        """Return the login for the clients of a gate."""
+        if gate.writable is None:
+            return self.command
+        return next(self.services[name] for name in gate.copies.values() if name in self.services)
 
 
 def create_logins(server: Dependency, search: str, originals: Collection[str]) -> Logins | None:
-    """Create the logins of a search whose snapshot exists; None if the user may not."""
+    """Create the command login of a search whose snapshot exists.
+
+    Returns None unless the user may create both that login and the logins of services.
+    """
     with closing(Session(server)) as session:
         names = [name for name in session.column("show databases") if not name.startswith(PREFIX)]
         try:
-            logins = Logins(
-                _create_login(session, search, names),
-                _create_login(session, search + _SERVICE_SUFFIX, names),
-            )
-            for login in logins:
+            command = _create_login(session, search, names)
+            session.fetch(f"grant all on `{_literal_pattern(PREFIX)}%`.* to {command.accounts}")
+            service = create_service_login(session, search, names)
+            service.allow(session, search)
+            for login in (command, service):
                 address = server._replace(user=login.name, password=login.password)
                 with closing(Session(address, search)) as own:
                     own.fetch("create table tidings_probe (id int primary key)")
                     own.fetch("drop table tidings_probe")
         except InvalidRequest:
-            drop_logins(session, search)
+            drop_logins(session, search, [search])
             return None
+        drop_service_login(session, search)
         spared = [name.lower() for name in (*originals, *SYSTEM_SCHEMAS)]
         for name in names:
             if name.lower() not in spared:
-                logins.command.allow(session, name)
-    return logins
+                command.allow(session, name)
+    return Logins(command, {})
+
+
+def create_service_login(session: Session, copy: str, databases: Collection[str]) -> Login:
+    """Create the login of a copy. It may read these databases, but cannot write any yet."""
+    return _create_login(session, _service_name(copy), databases)
 
 
 def _create_login(session: Session, name: str, databases: Collection[str]) -> Login:
     password = f"{secrets.token_hex(12)}-aZ1"  # for servers with a password policy
     user, _, own_host = session.column("select user()")[0].rpartition("@")
     # An anonymous account for this host would take precedence over one for any host.
-    hosts = tuple(dict.fromkeys((own_host, "localhost", "%")))
-    accounts = [f"{name}@{quoted(host)}" for host in hosts]
-    for account in accounts:
-        session.fetch(f"create user {account} identified by '{password}'")
+    login = Login(name, password, user, tuple(dict.fromkeys((own_host, "localhost", "%"))))
+    for host in login.hosts:
+        session.fetch(f"create user {name}@{quoted(host)} identified by '{password}'")
 
     def grant(right: str) -> bool:
         with suppress(InvalidRequest):
-            session.fetch(f"grant {right} to {', '.join(accounts)}")
+            session.fetch(f"grant {right} to {login.accounts}")
             return True
         return False
 
-    session.fetch(f"grant all on `{_literal_pattern(PREFIX)}%`.* to {', '.join(accounts)}")
     grant("process on *.*")
     grant("replication client on *.*")
     for right in _READING:
@@ -117,19 +140,37 @@ def _create_login(session: Session, name: str, databases: Collection[str]) -> Lo
             for database in databases:
                 if not grant(f"{right} on {quoted(_literal_pattern(database))}.*"):
                     grant(f"{right} on {quoted(database)}.*")
-    return Login(name, password, user, hosts)
+    return login
 
 
-def drop_logins(session: Session, search: str) -> None:
-    """Remove the logins of a search, if it has any."""
-    assert COPY_NAME.fullmatch(search), "only the logins of searches are dropped"
-    for name in (search, search + _SERVICE_SUFFIX):
-        hosts = [session.column("select user()")[0].rpartition("@")[2], "localhost", "%"]
-        with suppress(InvalidRequest):  # The search may have run on another machine.
-            hosts = session.column("select host from mysql.user where user = %s", name)
-        for host in hosts:
-            with suppress(InvalidRequest):
-                session.fetch(f"drop user if exists {name}@{quoted(host)}")
+def drop_service_login(session: Session, copy: str) -> None:
+    """Remove the login of a copy, if it has one."""
+    _drop_login(session, _service_name(copy))
+
+
+def drop_logins(session: Session, search: str, copies: Collection[str]) -> None:
+    """Remove all logins of a search. `copies` names them if the user may not list logins."""
+    names = list(map(_service_name, copies))
+    with suppress(InvalidRequest):
+        pattern = f"{_literal_pattern(_service_name(search))}%"
+        names = session.column("select distinct user from mysql.user where user like %s", pattern)
+    for name in (*names, search):
+        _drop_login(session, name)
+
+
+def _drop_login(session: Session, name: str) -> None:
+    if not COPY_NAME.fullmatch(_NAME_START + name.removeprefix(_NAME_START)):
+        return  # Only the logins of searches are dropped.
+    hosts = [session.column("select user()")[0].rpartition("@")[2], "localhost", "%"]
+    with suppress(InvalidRequest):  # The search may have run on another machine.
+        hosts = session.column("select host from mysql.user where user = %s", name)
+    for host in hosts:
+        with suppress(InvalidRequest):
+            session.fetch(f"drop user if exists {name}@{quoted(host)}")
+
+
+def _service_name(copy: str) -> str:
+    return copy.removeprefix(_NAME_START)
 
 
 def _literal_pattern(name: str) -> str:

@@ -64,7 +64,11 @@ def read_programs(session: Session, source: str, target: str) -> list[Program]:
         (row,) = session.fetch(f"show create {kind} {quoted(source)}.{quoted(name)}")
         mode, definition = ("", row[1]) if kind == "VIEW" else row[1:3]
         if definition is None:
-            raise InvalidRequest(f"MySQL does not show you the {kind.lower()} {name}")
+            right = "SELECT ON mysql.proc" if session.is_mariadb else "SHOW_ROUTINE ON *.*"
+            raise InvalidRequest(
+                f"MySQL does not show you the {kind.lower()} {name}, because another user has "
+                f"defined it. Log in as that user or as root, or let root run: GRANT {right} TO …"
+            )
         program = Program(kind, name, mode, definition, body or "")
         # In the user's own text, the qualifier may be a table that is named like its database.
         if kind == "VIEW" or source.lower() not in objects:

@@ -30,7 +30,13 @@ from tidings.trouble.databases.engine import (
 )
 from tidings.trouble.databases.mysql.catalog import Catalog
 from tidings.trouble.databases.mysql.gate import MysqlSession
-from tidings.trouble.databases.mysql.login import Logins, create_logins, drop_logins
+from tidings.trouble.databases.mysql.login import (
+    Logins,
+    create_logins,
+    create_service_login,
+    drop_logins,
+    drop_service_login,
+)
 from tidings.trouble.databases.mysql.programs import Program, read_programs, write_programs
 from tidings.trouble.databases.mysql.reader import LOG_SUFFIX, Reader
 from tidings.trouble.databases.mysql.sequences import advance_sequences
@@ -118,7 +124,7 @@ class Mysql:
                 self._read_catalog(session)
                 if self._logins:
                     with suppress(InvalidRequest):
-                        definer, view = self._logins.service.definer, f"{self._name}.tidings_probe"
+                        definer, view = self._logins.command.definer, f"{self._name}.tidings_probe"
                         session.fetch(f"create definer = {definer} view {view} as select 1")
                         session.fetch(f"drop view {view}")
                         self._definers = self._logins
@@ -141,9 +147,13 @@ class Mysql:
         forbidden = [name for name in catalog.databases if name not in writable]
         unenforced = [name for name in forbidden if not self._definers or name in catalog.exposed]
         with closing(Session(self._server, location.name)) as session:
-            for name in writable:
-                if self._logins and not name.startswith(PREFIX):
-                    self._logins.service.allow(session, name)
+            if self._logins:
+                services = self._logins.services
+                if location.name not in services:
+                    login = create_service_login(session, location.name, catalog.databases)
+                    services[location.name] = login
+                for name in writable:
+                    services[location.name].allow(session, name)
             session.fetch("set sql_mode = ''")
             programs = read_programs(session, location.name, location.name)
             for view in (program for program in programs if program.kind == "VIEW"):
@@ -151,7 +161,7 @@ class Mysql:
                     catalog.views[view.name] = name
             checked = [self._checked(program, unenforced) for program in programs]
             if self._definers:
-                write_programs(session, checked, self._definers.service.definer)
+                write_programs(session, checked, self._definers.services[location.name].definer)
             else:
                 write_programs(session, [new for new in checked if new not in programs], "")
         if programs and self._logins and not self._definers:
@@ -179,11 +189,15 @@ class Mysql:
     def _drop_search(self, search: str) -> None:
         """Drop the copies of a search, and then its mark. The next search drops any leftovers."""
         with suppress(InvalidRequest), closing(Session(self._server)) as session:
-            for name in sorted(session.column("show databases"), reverse=True):
-                if (match := COPY_NAME.fullmatch(name)) and match["search"] == search:
-                    if name == search:
-                        drop_logins(session, search)
-                    self._drop(name)
+            names = [
+                name
+                for name in sorted(session.column("show databases"), reverse=True)
+                if (match := COPY_NAME.fullmatch(name)) and match["search"] == search
+            ]
+            for name in names:
+                if name == search:
+                    drop_logins(session, search, names)
+                self._drop(name)
 
     def _drop(self, name: str) -> None:
         assert COPY_NAME.fullmatch(name), "only scratch copies are dropped"
@@ -202,6 +216,10 @@ class Mysql:
             with suppress(InvalidRequest):  # The end of the search tries again.
                 self._drop(name)
                 self._drop(name + LOG_SUFFIX)
+                if self._logins:
+                    self._logins.services.pop(name, None)
+                    with closing(Session(self._server)) as session:
+                        drop_service_login(session, name)
 
     def _copy(self, source: str, target: str) -> None:
         with (

@@ -53,6 +53,11 @@ class Session:
         self.columns: list[str] = []
         """The names of the columns of the latest result."""
 
+    @property
+    def is_mariadb(self) -> bool:
+        """Whether the server is MariaDB."""
+        return "MariaDB" in self._connection.get_server_info()
+
     def fetch(self, statement: str, *arguments: object) -> list[Any]:
         """Return the rows of a statement."""
         with _translated_errors(), self._connection.cursor() as cursor:

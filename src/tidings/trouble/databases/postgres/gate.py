@@ -8,13 +8,14 @@ that make it connect to itself.
 import re
 import struct
 import unicodedata
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from tidings.client.authentication import log_in_by_scram
 from tidings.errors import Unavailable
 from tidings.protocol.login.scram import Scram
 from tidings.system import extras
+from tidings.trouble.databases.engine import copies_named_in
 from tidings.trouble.relays.addresses import POSTGRESQL
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import postgres_message
@@ -40,6 +41,19 @@ _OWNED = re.compile(r"(?is)\b(drop|reassign)\s+owned\s+by\b(.*?)(?:\bto\b|[;']|$
 _CREATES_DATABASE = re.compile(rb'(?i)\s*create\s+database\s+"?([\w$-]+)')
 _KEYWORDS = (b"database", b"owned", b"dblink", b"server", b"subscription")
 
+_ON_SERVER = re.compile(
+    r"""(?: ^ | ; | \$ | \b(?:begin|then|else|loop)\b
+        | \b(?:do|as|execute) \s* (?:format\s*\(\s*)? ' ) \s*
+    (?P<words> (?:create|alter|drop|comment\s+on) \s+
+            (?:role|user(?!\s+mapping\b)|group|tablespace|system) \b (?!\s*\S+\s+in\s+database\b)
+        | (?:grant|revoke) (?=\s) (?![^;]*\bon\s+(?!tablespace\s|parameter\s))
+    ) \s* (?: "(?P<quoted>[^"]*)" | (?P<plain>\w+) )?""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Finds commands for roles, tablespaces and the server's settings, also in the body of DO."""
+
+_SERVER_VERBS = (b"create", b"alter", b"drop", b"comment", b"grant", b"revoke")
+
 
 class Original(NamedTuple):
     """A database that must not change."""
@@ -49,10 +63,36 @@ class Original(NamedTuple):
     """The roles for which `drop` OWNED would revoke rights on it, or `reassign` give it away."""
 
 
+class Catalog(NamedTuple):
+    """What a search knows about the user's server."""
+
+    databases: list[Original]
+    roles: set[str]
+
+
+def _text_and_code(statement: str) -> tuple[str, str]:
+    """Return a statement without its comments, and also without its strings."""
+    text = _TOKEN.sub(lambda token: " " if token["comment"] else token[0], statement)
+    return text, _TOKEN.sub(lambda token: "''" if token["string"] else token[0], text)
+
+
+def server_change(statement: str, roles: Collection[str]) -> str:
+    """Return the first words of a command that changes what all databases share, if there is one.
+
+    Creating one of the existing `roles` changes nothing. Migrations often try that.
+    """
+    text, code = _text_and_code(statement)
+    for match in _ON_SERVER.finditer(text if _RUNS_STRINGS.search(code) else code):
+        words = " ".join(match["words"].upper().split())
+        name = match["quoted"] or (match["plain"] or "").lower()
+        if not (words in ("CREATE ROLE", "CREATE USER", "CREATE GROUP") and name in roles):
+            return words
+    return ""
+
+
 def reaches(statement: str, original: Original) -> bool:
     """Whether a statement could change a database from a session on another database."""
-    text = _TOKEN.sub(lambda token: " " if token["comment"] else token[0], statement)
-    code = _TOKEN.sub(lambda token: "''" if token["string"] else token[0], text)
+    text, code = _text_and_code(statement)
     name = rf"{re.escape(original.name)}(?![\w$-])"
     if _CONNECTS.search(code) and re.search(rf"(?:dbname[\s=']+|://[^/']*/){name}", text):
         return True
@@ -73,13 +113,9 @@ class PostgresSession(Session):
 
     protocol = POSTGRESQL
 
-    def __init__(
-        self, originals: Sequence[Original], gate: Gate, client: Channel, server: Channel
-    ) -> None:
+    def __init__(self, catalog: Catalog, gate: Gate, client: Channel, server: Channel) -> None:
         super().__init__(gate, client, server)
-        self._originals = [
-            entry for entry in originals if entry.name in gate.originals or gate.forbids(entry.name)
-        ]
+        self._catalog = catalog
 
     async def log_in(self, *, passes_tls: bool) -> bool:
         """See `Session`."""
@@ -172,15 +208,29 @@ class PostgresSession(Session):
             # A Parse message begins with the statement's name.
             statement = fields[1] if message.startswith(b"P") else fields[0]
             self._keep_read_only(statement)
-            created = _CREATES_DATABASE.match(statement)
-            if created and self._gate.forbids(created[1].decode()):
-                self._refuse(created[1].decode())
-            lowered = statement.lower()
-            if any(keyword in lowered for keyword in _KEYWORDS):
-                for original in self._originals:
-                    if reaches(statement.decode(errors="replace"), original):
-                        self._refuse(original.name)
+            self._check_statement(statement)
         return message
+
+    def _check_statement(self, statement: bytes) -> None:
+        gate, lowered = self._gate, statement.lower()
+        created = _CREATES_DATABASE.match(statement)
+        if created and gate.forbids(created[1].decode()):
+            self._refuse(created[1].decode())
+        if any(keyword in lowered for keyword in _KEYWORDS):
+            text = statement.decode(errors="replace")
+            copies = [
+                Original(name, {"drop": (), "reassign": ()}) for name in copies_named_in(text)
+            ]
+            for database in (*self._catalog.databases, *copies):
+                is_protected = database.name in gate.originals or gate.forbids(database.name)
+                if is_protected and reaches(text, database):
+                    self._refuse(database.name)
+        may_change_server = any(verb in lowered for verb in _SERVER_VERBS)
+        if gate.writable is not None and may_change_server:
+            change = server_change(statement.decode(errors="replace"), self._catalog.roles)
+            if change:
+                gate.refused_change = change
+                raise ConnectionResetError
 
     def note_response(self, data: bytes) -> bytes:
         """See `Session`."""

@@ -28,7 +28,7 @@ from tidings.trouble.databases.engine import (
     shift_of,
 )
 from tidings.trouble.databases.postgres.dumps import copy_by_dump
-from tidings.trouble.databases.postgres.gate import Original, PostgresSession
+from tidings.trouble.databases.postgres.gate import Catalog, Original, PostgresSession
 from tidings.trouble.databases.postgres.reader import Reader
 from tidings.trouble.databases.postgres.session import Session
 from tidings.trouble.relays.addresses import HOST, Dependency
@@ -112,7 +112,7 @@ class Postgres:
         if self._tls.is_required or self._tls.has_root_file:
             extras.DATABASE_TLS.require("A database with TLS")
         self._originals: Collection[str] = ()
-        self._databases: list[Original] = []
+        self._catalog = Catalog([], set())
         self._addresses = [(server.host, server.port)]
 
     @property
@@ -126,12 +126,13 @@ class Postgres:
 
     def gate(self) -> Gate:
         """See `Engine`."""
-        new_session = partial(PostgresSession, self._databases)
+        new_session = partial(PostgresSession, self._catalog)
         return Gate(new_session, self._server.host, self._tls, self._originals)
 
     def confine(self, location: Location, writable: Collection[str]) -> str:  # noqa: ARG002
         """See `Engine`. Only code that opens a connection of its own can leave the copy."""
         with self._connect(location.name) as session:
+            self._catalog.roles.update(session.column("select rolname from pg_roles"))
             routes = ", ".join(session.column(_ROUTES))
         return routes and f"code in the copy can write other databases through {routes}"
 
@@ -225,7 +226,7 @@ class Postgres:
                     key: [role for verb, role in rows if verb == key]
                     for key in ("drop", "reassign")
                 }
-                self._databases.append(Original(name, roles))
+                self._catalog.databases.append(Original(name, roles))
             for name in originals:
                 for server in session.column(_FOREIGN_SERVERS, name):
                     raise InvalidRequest(
