@@ -1,7 +1,7 @@
 """Topics that refuse records without a registered schema."""
 
 import json
-from contextlib import closing
+from contextlib import AsyncExitStack, closing
 
 import pytest
 from confluent_kafka import KafkaError, Producer
@@ -25,9 +25,11 @@ from tidings.client import admin
 from tidings.client.configs import Config, ConfigResourceType, change_configs
 from tidings.client.errors import BrokerRefused
 from tidings.core.levels import NEWEST_LEVEL
+from tidings.deployment.registrations import Registration
 from tidings.deployment.standalone import new_memory
 from tidings.errors import InvalidRequest
-from tidings.inputs.topic_configs import SchemaRule
+from tidings.inputs.topic_configs import RECORD_NAME, SchemaRule, TopicDefaults
+from tidings.kafka.cluster import joining
 from tidings.kafka.known_brokers import OneBroker
 from tidings.maintenance.kafka_copy.configs import topic_configs
 from tidings.protocol.batches.record_batch import Compression
@@ -165,6 +167,70 @@ async def test_config_is_refused_while_an_older_broker_may_run(
         ):
             with pytest.raises(BrokerRefused, match=reason):
                 await request
+
+
+def test_default_is_refused_beside_an_older_broker(monkeypatch):
+    options = {"topic_defaults": tuple(VALIDATED.items())}
+
+    def older(*fields, **named):
+        return Registration(*fields, **named | {"has_peer_heartbeats": False})
+
+    async def main():
+        cluster = Cluster(monkeypatch)
+        async with AsyncExitStack() as stack:
+            with monkeypatch.context() as patch:
+                patch.setattr(joining, "Registration", older)
+                await stack.enter_async_context(cluster.broker("a"))
+            with pytest.raises(ExceptionGroup) as raised:
+                async with cluster.broker("b", options):
+                    pass
+            assert raised.group_contains(InvalidRequest, match="broker 1 runs Tidings 0.3.0")
+        async with cluster.broker("c", options) as upgraded:
+            assert upgraded.broker.brokers.older_ids == []
+
+    with closing(new_process_loop()) as loop:
+        loop.run_until_complete(main())
+
+
+CONFLUENT_STRATEGY = "confluent.value.subject.name.strategy"
+REDPANDA_STRATEGY = "redpanda.value.subject.name.strategy"
+
+
+@on_virtual_time
+async def test_synonyms_must_name_the_same_strategy():
+    async with working_broker(new_memory()) as running:
+        client = await client_of(running)
+        configs = {CONFLUENT_STRATEGY: CLASSES + RECORD_NAME, REDPANDA_STRATEGY: RECORD_NAME}
+        await admin.create_topic(client, "agreed", 1, 1, configs)
+        other = {REDPANDA_STRATEGY: "TopicNameStrategy"}
+        for request in (
+            admin.create_topic(client, "disputed", 1, 1, configs | other),
+            change_configs(client, ConfigResourceType.TOPIC, "agreed", other),
+        ):
+            with pytest.raises(BrokerRefused, match="different strategies"):
+                await request
+
+
+def test_strategy_of_a_topic_wins_over_a_default_under_the_other_name():
+    defaults = TopicDefaults(VALIDATED | {REDPANDA_STRATEGY: "TopicNameStrategy"})
+    config = defaults.resolve({CONFLUENT_STRATEGY: RECORD_NAME})
+    assert config.schema_rules == (SchemaRule("value", RECORD_NAME),)
+
+
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("kind", "text", "name", "payload"),
+    [
+        ("PROTOBUF", 'syntax = "proto3"; package p; message A {} message B {}', "p.B", b"\2\2"),
+        ("JSON", '{"title": "Titled", "type": "object"}', "Titled", b"{}"),
+    ],
+)
+def test_record_name_of_other_formats_is_the_subject(kafka, registry, *, kind, text, name, payload):
+    create(kafka, kind, VALIDATED | {CONFLUENT_STRATEGY: RECORD_NAME})
+    value = registry.register_schema(f"{kind}-value", Schema(text, kind)).to_bytes(5) + payload
+    assert not is_stored(kafka, kind, value)
+    registry.register_schema(name, Schema(text, kind))
+    assert is_stored(kafka, kind, value)
 
 
 def test_copy_from_kafka_says_that_it_brings_the_config():

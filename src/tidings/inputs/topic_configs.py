@@ -499,6 +499,12 @@ _VALIDATION_NAMES = [
 VALIDATION_SWITCHES = tuple(switch for _, switch, _ in _VALIDATION_NAMES)
 """The configs that turn schema ID validation on."""
 
+STRATEGY_SYNONYMS = tuple(
+    tuple(strategy for own_part, _, strategy in _VALIDATION_NAMES if own_part == part)
+    for part in ("key", "value")
+)
+"""For keys and for values, the two configs that name the subject name strategy."""
+
 VALIDATION_CONFIGS = {
     config.name: config
     for part, switch, strategy in _VALIDATION_NAMES
@@ -627,12 +633,13 @@ class TopicDefaults:
         return resolved
 
     def _schema_rules(self, overrides: Mapping[str, str]) -> tuple[SchemaRule, ...]:
-        """Return the rules. The vendors' names are synonyms, and a strategy that is set wins."""
+        """Return the rules. The vendors' names are synonyms, and a topic's own strategy wins."""
         values = {name: self._value(row, overrides) for name, row in VALIDATION_CONFIGS.items()}
         strategies = {
             part: values[name].removeprefix(_STRATEGY_PACKAGE)
+            for source in (self.configured, overrides)
             for part, _, name in _VALIDATION_NAMES
-            if name in overrides or name in self.configured
+            if name in source
         }
         parts = dict.fromkeys(part for part, switch, _ in _VALIDATION_NAMES if values[switch])
         return tuple(SchemaRule(part, strategies.get(part, TOPIC_NAME)) for part in parts)

@@ -6,7 +6,7 @@
 from collections.abc import Mapping
 
 from tidings.inputs.config_type import InvalidConfig
-from tidings.inputs.topic_configs import TABLE_ENABLE, TOPIC_CONFIGS
+from tidings.inputs.topic_configs import STRATEGY_SYNONYMS, TABLE_ENABLE, TOPIC_CONFIGS
 from tidings.system import extras
 
 REPLICATION_FACTOR = "replication.factor"
@@ -38,7 +38,7 @@ def parse_configs(configs: Mapping[str, str | None]) -> dict[str, str]:
         for name, value in configs.items()
         if value is not None
     }
-    check_lags(parsed)
+    check_consistent(parsed)
     if parsed.get(TABLE_ENABLE) == "true" and not extras.TABLES.is_installed():
         raise InvalidConfig(
             "Invalid value true for configuration table.enable: "
@@ -47,12 +47,17 @@ def parse_configs(configs: Mapping[str, str | None]) -> dict[str, str]:
     return parsed
 
 
-def check_lags(configs: Mapping[str, str]) -> None:
-    """Check that the compaction lags are consistent.
+def check_consistent(configs: Mapping[str, str]) -> None:
+    """Check that a topic's configs do not contradict each other.
 
     Raises:
-        InvalidConfig: The minimum lag exceeds the maximum.
+        InvalidConfig: The minimum compaction lag exceeds the maximum, or two synonyms differ.
     """
+    for names in STRATEGY_SYNONYMS:
+        if len({configs[name].rpartition(".")[2] for name in names if name in configs}) > 1:
+            raise InvalidConfig(
+                f"{' and '.join(names)} are synonyms, but name different strategies. Remove one"
+            )
     least, most = (
         int(configs.get(name, TOPIC_CONFIGS[name].default))
         for name in ("min.compaction.lag.ms", "max.compaction.lag.ms")

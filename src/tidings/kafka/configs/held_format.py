@@ -5,12 +5,11 @@ previous version knows are listed here.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.record_formats import FORMATS_CONFIG
 from tidings.inputs.topic_configs import OWN_CONFIGS, TOPIC_CONFIG_OF, VALIDATION_SWITCHES
-from tidings.kafka.known_brokers import KnownBrokers
 from tidings.kafka.settings import BrokerSettings
 
 PREVIOUS_VERSION = "0.2.0"
@@ -44,15 +43,17 @@ def check_held(settings: BrokerSettings, configs: Mapping[str, str | None]) -> N
             )
 
 
-def check_enforced(brokers: KnownBrokers, configs: Mapping[str, str | None]) -> None:
+def check_enforced(older_ids: Sequence[int], configs: Mapping[str, str | None]) -> None:
     """Check that every broker of the cluster would enforce some topic configs.
+
+    `older_ids` are the node ids of the brokers that run 0.3.0 or an older version.
 
     Raises:
         InvalidConfig: A config turns schema ID validation on, and a broker would ignore it.
     """
     for name in VALIDATION_SWITCHES:
-        if configs.get(name) == "true" and brokers.older_ids:
+        if configs.get(name) == "true" and older_ids:
             raise InvalidConfig(
-                f"broker {brokers.older_ids[0]} runs Tidings 0.3.0 or older, which would not "
+                f"broker {older_ids[0]} runs Tidings 0.3.0 or older, which would not "
                 f"enforce {name}. Upgrade all brokers first"
             )

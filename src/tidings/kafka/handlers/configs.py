@@ -53,7 +53,7 @@ from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.paced_encoding import EncodedItems, EncodingPace, encode_items
 from tidings.protocol.wire.schema import Entity, item_class, response_class
-from tidings.topics.configs import check_lags, own_configs, parse_configs
+from tidings.topics.configs import check_consistent, own_configs, parse_configs
 from tidings.topics.names import name_refusal
 
 Values = dict[str, Any]
@@ -477,9 +477,9 @@ async def _alter_topic(
     present = own_configs(topic.configs) if topic else {}
     changes = plan(_Table(TOPIC_CONFIGS, parse_configs), present, resource.configs)
     check_held(broker.settings, changes)
-    check_enforced(broker.brokers, changes)
+    check_enforced(broker.brokers.older_ids, changes)
     merged = {**present, **changes}
-    check_lags({name: value for name, value in merged.items() if value is not None})
+    check_consistent({name: value for name, value in merged.items() if value is not None})
     topic = _topic(broker, resource.resource_name)
     changes = {name: value for name, value in changes.items() if present.get(name) != value}
     if changes and not validate_only:

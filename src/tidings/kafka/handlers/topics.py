@@ -191,7 +191,7 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
     _check_name(broker, context, topic.name, planned.names)
     configs = parse_configs({config.name: config.value for config in topic.configs})
     check_held(broker.settings, configs)
-    check_enforced(broker.brokers, configs)
+    check_enforced(broker.brokers.older_ids, configs)
     if topic.assignments:
         count, factor = _assigned(broker, topic)
     else:
