@@ -98,7 +98,7 @@ class BackgroundReads:
         return True
 
     def note_held(self, name: TopicPartition, offset: Offset) -> None:
-        """Note that a request has found its batches in memory, and will not poll for a result.
+        """Note that a request was served from memory, so it will not poll for a result.
 
         A result that no request takes would pin its stream, and the consumer would lose its
         read-ahead.

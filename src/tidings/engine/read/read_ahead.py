@@ -117,7 +117,7 @@ class ReadAhead:
         return batches
 
     def _is_worth_a_wait(self, stream: Stream, size_bytes: int) -> bool:
-        """Whether a fetch should wait for a local read, which is quicker than another request."""
+        """Whether waiting for a local read is quicker than another fetch by the client."""
         if self._settings.has_remote_blobs or 2 * size_bytes > self._bytes.share_bytes:
             return False
         following = stream.entries_from(stream.batches_end, 0)
@@ -218,7 +218,7 @@ class ReadAhead:
 
 
 def _covering(stream: Stream, offset: Offset, size_bytes: int) -> tuple[list[RecordBatch], int]:
-    """Return a stream's batches from an offset on, up to a size, and the size that is missing."""
+    """Return a stream's batches from an offset on, up to a size, and how many bytes they lack."""
     missing_bytes = size_bytes if size_bytes > 0 else 1
     for count, batch in enumerate(stream.batches, 1):
         # Only the response finds out how much is left of the item that contains the offset.

@@ -92,7 +92,7 @@ class RecordBytes:
         self._finished.discard(name)
 
     def note_end(self, name: TopicPartition) -> None:
-        """Give a partition's share of the memory to the partitions that are still catching up."""
+        """Give a caught-up partition's share of memory to the partitions that still lag."""
         if name in self._active:
             self._finished.add(name)
 
@@ -129,7 +129,7 @@ class RecordBytes:
         return index
 
     def _affordable(self, index: list[IndexEntry]) -> list[IndexEntry]:
-        """Return the leading entries for which both the link and the cache have room."""
+        """Return the first entries that fit into both the link's window and the cache."""
         room_bytes = min(self._cache.spare_link_bytes, self.share_bytes)
         for count, entry in enumerate(index):
             if isinstance(entry.where, InBlob) and self._cache.find(entry.where) is None:

@@ -15,7 +15,7 @@ class Waiter(Protocol):
     """A listener that waits for records in a set of partitions."""
 
     def stir(self, name: TopicPartition, /) -> None:
-        """Notify the waiter that a partition may have new records or was deleted.
+        """Notify the waiter that a partition may have new records, or was deleted.
 
         Called as soon as the entry is folded. This method must not add or remove waiters.
         """

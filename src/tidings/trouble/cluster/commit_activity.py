@@ -24,7 +24,7 @@ class CommitActivity:
 
     @contextmanager
     def tracking(self, request: ClientRequest) -> Iterator[None]:
-        """Count a request if it is such a commit. The block handles it."""
+        """Count a request if it is a commit. The `with` block must handle the request."""
         is_counted = request.module in COMMIT_APIS
         offsets: object = field(request.body, "topics", None) if is_counted else None
         if offsets is not None:

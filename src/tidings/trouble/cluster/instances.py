@@ -49,11 +49,11 @@ class Instances:
                 self._owners[id_] = instance
 
     def note_outside_request(self, request: ClientRequest, state: State) -> None:
-        """Note the topics that a client reads which is not part of the application."""
+        """Note the topics that a client outside the application reads."""
         self._read_by_others.update(name.topic for name in fetches.partitions_read(state, request))
 
     def is_stage_ready(self, topic: str) -> bool:
-        """Whether the application reads a topic, or else a dependency such as Kafka Connect."""
+        """Whether a topic is read by the application, or by a dependency such as Kafka Connect."""
         is_own = any(name.topic == topic for name in self._readers.copy())
         return self.is_reading(topic) if is_own else topic in self._read_by_others
 
@@ -92,7 +92,7 @@ class Instances:
         self._joining.add(instance)
 
     async def start_together(self, instance: int, request: ClientRequest) -> None:
-        """Delay the first joins until all instances join, so that one does not do all the work.
+        """Delay the first joins until all instances join, so that the instances share the work.
 
         Kafka's `group.initial.rebalance.delay.ms` has the same purpose.
         """

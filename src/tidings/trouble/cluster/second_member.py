@@ -62,7 +62,7 @@ class SecondMember:
         self._notice_delay_s = 0.0
 
     async def notify(self) -> None:
-        """Call this before sending a response that tells the application about the rebalance."""
+        """Note that the next response will tell the application about the rebalance."""
         delay_s, self._notice_delay_s = self._notice_delay_s, 0.0
         self._noticed.set()
         await asyncio.sleep(delay_s)

@@ -27,7 +27,7 @@ class TransactionWriter:
         return producer.producer_id, producer.epoch, 0
 
     async def append(self, data: bytes) -> None:
-        """Append the transaction's batch."""
+        """Append the only batch of the transaction."""
         header = read_header(data)
         batch = NewBatch(
             self._partition,

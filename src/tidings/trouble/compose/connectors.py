@@ -61,7 +61,7 @@ def connector_states(local_port: int) -> dict[str, list[State]] | None:
 
 
 def describe_problems(worker: str, connectors: Mapping[str, Sequence[State]]) -> Iterator[str]:
-    """Yield a sentence if a worker has no connector, and for each that does not run."""
+    """Yield a sentence if a worker has no connector, and for each connector that is not running."""
     if not connectors:
         yield f"{worker} started without a connector. If it needs one, register it with --setup."
     for name, states in connectors.items():

@@ -60,7 +60,7 @@ _STORING_PORTS = (5432, 3306, 27017, 1433, 1521, 9042, 26257)
 
 
 def served_protocol(server: Definition) -> str:
-    """Return the protocol of a database that the file shows. A job may have the same image."""
+    """Return the protocol of a database service in the compose file. Jobs may share its image."""
     for protocol, kind in _KINDS.items():
         has_image = re.fullmatch(kind.images, server.image_name) and server.command[:1] in ("", "-")
         start = r"(?:^|(?:[;&|\n]|\bexec|sh -\w*c|entrypoint\.sh)\s*)(?:/[\w./-]*/)?"
@@ -130,7 +130,7 @@ class DatabaseServer(NamedTuple):
 
 
 def login_of(protocol: str, variable: Callable[[str], str], command: str) -> tuple[str, str]:
-    """Return the user with the most rights, and the password, from a server's variables."""
+    """Return the most privileged user and its password, from the variables of a server."""
 
     def first(*names: str) -> str:
         return next(filter(None, map(variable, names)), "")

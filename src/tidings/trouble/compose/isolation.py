@@ -64,7 +64,7 @@ def check_isolation(definition: Definition, model: Model) -> None:
 
 
 def why_not_isolated(definition: Definition, model: Model) -> str:
-    """Return what a service does outside its project, to follow "it"; empty if nothing."""
+    """Return why a service cannot be isolated, as a predicate for "it"; empty if it can."""
     return next(_problems(definition, model), "")
 
 

@@ -26,7 +26,7 @@ _SOCKET = re.compile(r"\.s\.PGSQL\.\d+|(?:mysql|mariadb|mongodb|redis|valkey).*\
 
 
 def outside_database(target: Path | Server, own_groups: Collection[int]) -> str:
-    """Return the address of a target if it is a database server; otherwise an empty string.
+    """Return the address of a target that is a database server; otherwise an empty string.
 
     A server that the process groups of the service have started does not count.
     """

@@ -24,7 +24,7 @@ _REDPANDA_KAFKA = re.compile(r"--(?:advertise-)?kafka-addr[= ](\S+)")
 
 
 class Replaced(NamedTuple):
-    """What the remaining services expect of the services that Tidings replaces."""
+    """The addresses and settings that the other services expect of the replaced services."""
 
     host: str
     """The name that the broker advertises to containers."""

@@ -163,7 +163,7 @@ class Sandbox:
         return self._mirrors[-1]
 
     def create_networks(self, networks: Mapping[str, bool]) -> None:
-        """Create networks. Each name has whether the network is internal."""
+        """Create networks. `networks` maps each name to whether that network is internal."""
         for name, is_internal in networks.items():
             docker("network", "create", self._label, *(["--internal"] if is_internal else []), name)
 

@@ -123,7 +123,7 @@ class ComposeStack:
         self._stand_ins[server.name].listen(ports)
 
     def _behind_relays(self, plan: Planned) -> Planned:
-        """Let the names of dependencies lead to their stand-ins, in this container only."""
+        """Resolve the names of dependencies to their stand-ins, in this container only."""
         hosts = list(plan.spec["extra_hosts"])
         for name, stand_in in self._stand_ins.items():
             if address := stand_in.address_in(plan.spec.get("networks", ())):

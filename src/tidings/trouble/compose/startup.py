@@ -49,7 +49,7 @@ Needs = Mapping[str, Mapping[str, bool]]
 def needs_of(
     model: Model, roles: Roles, consumers: Collection[str] = (), servers: Collection[str] = ()
 ) -> Needs:
-    """Return `depends_on`, and the further dependencies that form no cycle.
+    """Return the `depends_on` of each service, plus the inferred dependencies without cycles.
 
     `consumers` wait for `servers`: their input is there at once, and a server may create tables.
     """
@@ -118,7 +118,7 @@ class Startup:
         self._resolvable: set[str] = set()
 
     def may_start(self, container: Container) -> bool:
-        """Whether all that a container waits for is ready, or has finished."""
+        """Whether all dependencies of a container are ready, or have finished."""
         needs = self._needs[container.definition.name]
         return all(
             self._has_finished(other) if needs[other.definition.name] else self.is_ready(other)

@@ -192,7 +192,7 @@ def observed_roles(model: Model, declared: Roles, behaviors: Mapping[str, Behavi
 def roles_for_requests(
     model: Model, roles: Roles, behaviors: Mapping[str, Behavior], targets: Collection[Endpoint]
 ) -> Roles:
-    """Return the roles that differ if the input are requests to some `targets`.
+    """Return the roles that change if the input consists of requests to `targets`.
 
     The team's own servers are under test, although they may use an outbox, or connect to Kafka only
     for a request. Kafka Connect is not, so that it runs when the set-up registers a connector.
@@ -219,7 +219,7 @@ def roles_for_requests(
 def unrelayed_stores(
     model: Model, roles: Roles, behaviors: Mapping[str, Behavior], compared: Sequence[Compared]
 ) -> dict[str, str]:
-    """Return the stores that may get results which no relay sees, each with the reason."""
+    """Return each store whose writes no relay would see, with the reason."""
     running = with_role(model, roles, Role.SERVICE, Role.DEPENDENCY)
     stores = [entry.name for entry in running if is_store(entry, (), behaviors[entry.name].ports)]
     dependencies = with_role(model, roles, Role.DEPENDENCY)
@@ -237,7 +237,7 @@ def unrelayed_stores(
 def generators(
     model: Model, roles: Roles, behaviors: Mapping[str, Behavior], *, has_commands: bool
 ) -> list[str]:
-    """Return the services that make records up: no topic, dependency or caller provides them."""
+    """Return the services that generate records without input from a topic, store or caller."""
     started = with_role(model, roles, *STARTED)
     dependencies = with_role(model, roles, Role.DEPENDENCY)
 
@@ -258,7 +258,7 @@ def generators(
 def endless_writers(
     roles: Roles, behaviors: Mapping[str, Behavior], growing_inputs: Callable[[], list[str]]
 ) -> list[str]:
-    """Return the only writer if it keeps filling the input topic, whichever servers it names."""
+    """Return the input topic's only writer, if that service keeps writing to the topic."""
     writers = [
         name
         for name, behavior in behaviors.items()
@@ -287,7 +287,7 @@ def _growing_inputs(thread: HostedBroker, task: Task) -> list[str]:
 def _unprompted_records(
     roles: Roles, behaviors: Mapping[str, Behavior], growing_inputs: Callable[[], list[str]]
 ) -> Iterator[str]:
-    """Say who has written records. Raise InvalidRequest if no run could end for that reason."""
+    """Describe the services that wrote records. Raise InvalidRequest if no run could end."""
     active = [name for name, behavior in behaviors.items() if behavior.has_records]
     for name in active:
         if roles[name] is Role.OFF:
@@ -315,7 +315,7 @@ def _remarks_on(tested: Definition, behavior: Behavior) -> Iterator[str]:
 def _compared(
     project: Project, container: Container, ports: Sequence[int], notes: list[str]
 ) -> Iterator[Compared]:
-    """Yield a dependency if its tables can be read. Otherwise, add a note that says so."""
+    """Yield a dependency whose tables can be read. For any other dependency, add a note."""
     definition, problem = container.definition, "Tidings cannot read such a server"
     for port in ports:
         protocol = protocol_of(definition, port, project.started)
@@ -338,7 +338,7 @@ def _compared(
 
 
 def _ignoring_stop(containers: Sequence[Container]) -> Iterator[str]:
-    """Stop containers. A main process without a handler never gets SIGTERM in a container."""
+    """Stop containers, and yield the services that ignore SIGTERM, as PID 1 does by default."""
     started_s = time.perf_counter()
     for container in containers:
         container.terminate()

@@ -57,7 +57,7 @@ def second_half(requests: Sequence[Request]) -> set[int]:
 
 
 def _kind_of(request: Request, named: set[str]) -> Hashable:
-    """Return the method, the route and the first field, which requests of one kind share."""
+    """Return the method, route and first field, which together identify a kind of request."""
     route = tuple(
         "*" if segment in named or re.search(r"\d", segment) else segment
         for segment in _segments(request)
@@ -71,7 +71,7 @@ def _segments(request: Request) -> list[str]:
 
 
 def _values_of(request: Request) -> set[str]:
-    """Return the strings in a request's body and query, which may name what it creates or uses."""
+    """Return the strings in a request's body and query, which may be the ids of entities."""
     query = request.url.partition("?")[2]
     form = [] if request.body.lstrip().startswith(("{", "[")) else parse_qsl(request.body)
     values = {value for _, value in (*parse_qsl(query), *form)}

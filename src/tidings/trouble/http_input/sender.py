@@ -54,7 +54,7 @@ def accepted_writes(requests: Sequence[Request], history: Sequence[Event]) -> se
 
 
 def _writes(requests: Sequence[Request]) -> set[int]:
-    """An input of nothing but GET requests shows that the service writes on those."""
+    """Return the requests that may write. If all requests are GET requests, all of them may."""
     indexes = range(len(requests))
     return {i for i in indexes if requests[i].method not in _READING_METHODS} or set(indexes)
 

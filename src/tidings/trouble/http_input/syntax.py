@@ -189,7 +189,7 @@ class _Parser:
         return f"{text}\n" if "ndjson" in media_type and text else text
 
     def _captures(self, lines: Lines) -> dict[str, str]:
-        """Read the script after a request. `<>` only names a response that the IDE has saved."""
+        """Read the script after a request. A `<>` line names a saved response, and is skipped."""
         captures: dict[str, str] = {}
         self._preamble(lines)
         while lines:

@@ -54,7 +54,7 @@ _SHARED = "$shared"
 
 
 def read_requests(paths: Sequence[Path], say: Callable[[str], None]) -> list[Request]:
-    """Return the requests of some files, each in its first environment that names this machine.
+    """Return the requests of some files, using the first environment that points to this machine.
 
     Raises:
         InvalidRequest: A file is invalid, or a variable is undefined.

@@ -29,7 +29,7 @@ OCCURRENCES_MAX = 64
 
 
 class MomentClass(NamedTuple):
-    """One step of the application's work."""
+    """A class of equivalent moments, which stands for one step of the application's work."""
 
     at: At
     subject: str
@@ -41,7 +41,7 @@ class MomentClass(NamedTuple):
 
 
 class Occurrence(NamedTuple):
-    """A moment of the baseline run."""
+    """One occurrence of a step in the baseline run."""
 
     first: int
     last: int
@@ -51,7 +51,7 @@ class Occurrence(NamedTuple):
 
 
 class ObservedClass(NamedTuple):
-    """A class, and its moments in the baseline run."""
+    """A step of the application, and its occurrences in the baseline run."""
 
     identity: MomentClass
     text: str
@@ -62,7 +62,7 @@ class ObservedClass(NamedTuple):
 
 
 def class_of(moment: Moment) -> MomentClass:
-    """Return the class of a moment."""
+    """Return the step of the application to which a moment belongs."""
     subject = moment.partition.topic if moment.at is At.FETCH else moment.subject
     return MomentClass(
         moment.at, without_random_parts(subject), moment.shape.key, moment.is_startup
@@ -70,7 +70,7 @@ def class_of(moment: Moment) -> MomentClass:
 
 
 def describe_step(identity: MomentClass, text: str) -> str:
-    """Describe a class whose requests have this text; return nothing for a layout."""
+    """Describe a step by the text of its requests. An input layout has no description."""
     if identity.at in (At.DEPENDENCY, At.REGISTRY):
         return f"a request to {identity.subject}" + (f" ({text})" if text else "")
     if identity.at is At.SQLITE:
@@ -85,7 +85,7 @@ def foreseen_write(topic: str, kinds: Sequence[Kind]) -> ObservedClass:
 
 
 def target_name(identity: MomentClass, kind: Kind, position: int) -> str:
-    """Return the name under which a plan has a kind of trouble at a position of a class."""
+    """Return the name by which a plan targets one occurrence of a step with a kind of trouble."""
     return f"{_prefix(identity, kind)}{min(position, POSITION_MAX):02x}"
 
 
@@ -117,7 +117,7 @@ class MomentClasses:
             occurrences.append(Occurrence(first, min(last, POSITION_MAX), kinds))
 
     def draw(self, moment: Moment, fits: Callable[[Kind], bool]) -> DrawnEvent | None:
-        """Return a target that is due. A target that does not fit waits for the next moment."""
+        """Return the target that is due at a moment. If it does not fit, it waits for the next."""
         if not self._targets:
             return None
         identity, _, last = self._advance(moment)

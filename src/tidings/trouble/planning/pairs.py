@@ -28,7 +28,7 @@ class Pair(NamedTuple):
 
     @property
     def kind(self) -> Kind:
-        """One of the variants."""
+        """One variant of the pair's kind of trouble."""
         return self.variants[0]
 
     @property
@@ -65,7 +65,7 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
 
 
 def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
-    """Keep the order of the kinds, but give each to the step that has had the fewest faults.
+    """Keep the order of the kinds, and assign each kind to the step with the fewest faults.
 
     A service may have more pairs than its runs can hold. Its last steps would then get none.
     """
@@ -88,5 +88,5 @@ def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
 
 
 def _is_incidental(observed: ObservedClass) -> bool:
-    """Whether a step is taken once and has no known effect, as a driver's own queries are."""
+    """Whether a step occurs once and has no known effect, such as a driver's own query."""
     return observed.occurrences[-1].last == 1 and not _EFFECT.search(observed.identity.shape)

@@ -17,7 +17,7 @@ RETRIES_MAX = 2
 
 
 class Retries:
-    """Derives a further plan from a run that has not had its faults."""
+    """Derives an additional plan from a run whose faults have not all fired."""
 
     def __init__(self, pairs: Sequence[Pair]) -> None:
         self._pairs = {
@@ -43,7 +43,7 @@ class Retries:
         return bool(faults) and set(faults).isdisjoint(fired)
 
     def after_starved(self, plan: Plan, fired: Sequence[str]) -> Plan | None:
-        """Return a plan in which the fault that has cost the run its input comes last."""
+        """Return a plan that moves the fault which blocked the run's input to the end."""
         faults, layouts = self._split(plan)
         culprit = next((name for name in fired if name in faults), None)
         if culprit is None:
@@ -56,7 +56,7 @@ class Retries:
         return plan.with_only((*faults, *layouts)) if faults else None
 
     def _split(self, plan: Plan) -> tuple[list[str], list[str]]:
-        """Return a plan's faults and its layouts. A step that is only foreseen may never come."""
+        """Return the faults and layouts of a plan, except faults at steps that may never occur."""
         known = [name for name in sorted(plan.only or ()) if _prefix(name) in self._pairs]
         layouts = [name for name in known if self._pair(name).kind.at in LAYOUT_MOMENTS]
         return [name for name in known if name not in layouts], layouts

@@ -144,7 +144,7 @@ class _Subject:
 
 
 def _rank(label: str, name: str) -> float:
-    """Return an exponentially distributed number. Divided by weights, the least wins by weight."""
+    """Return an exponentially distributed number, for a weighted choice by the lowest rank."""
     digest = blake2b(f"{label} {name}".encode(), digest_size=8).digest()
     return -log1p(-int.from_bytes(digest[:6]) / 2**48)
 

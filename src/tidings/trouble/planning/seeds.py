@@ -115,7 +115,7 @@ def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, li
 
 
 def _hides_losses(events: Sequence[DrawnEvent]) -> bool:
-    """Whether the input has second copies of records that other events may lose."""
+    """Whether the input repeats records, so that a copy could hide the loss of the original."""
     has_copies = any(kind.role is KindRole.ALONE and not kind.combines for _, kind, _ in events)
     return has_copies and any(
         kind.role in (KindRole.REPEATS, KindRole.MAY_LOSE) for _, kind, _ in events

@@ -239,7 +239,7 @@ def _fails_at_once(pair: Pair) -> bool:
 
 
 def _second_faults(classes: Sequence[ObservedClass]) -> Iterator[list[str]]:
-    """Yield forever: one kind's targets at all foreseen steps, no targets, the next kind's, …."""
+    """Yield the targets for second faults forever: each kind in turn, alternating with none."""
     foreseen = [observed for observed in classes if observed.is_foreseen]
     turns: list[list[str]] = []
     for kind in foreseen[0].occurrences[0].kinds if foreseen else ():

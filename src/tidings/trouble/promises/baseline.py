@@ -57,7 +57,7 @@ class Reference(msgspec.Struct, frozen=True):
 
 
 class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """A topic, a table, a route of HTTP requests, or a listing, as the baselines have it."""
+    """The baselines' contents of a topic, a table, a route of HTTP requests or a listing."""
 
     name: str
     rows: list[Row] = []

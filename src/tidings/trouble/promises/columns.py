@@ -22,7 +22,7 @@ _WORD = re.compile(r"[01]|[^\d\x00]*")
 
 
 def find_link(output: Output, samples: Sequence[Results], keys: Collection[str]) -> Link | None:
-    """Return the copy of a field in `keys`, or else of the field that tells most rows apart."""
+    """Return the column that copies a field of `keys`, or else the most distinctive input field."""
     ranked, sample = [], max(samples, key=lambda sample: len(sample.rows[output.name]))
     is_uniform = sample.flow.promise.source != SENT_REQUESTS  # Requests differ in their fields.
     count_min = len({record.content for record in sample.inputs}) if is_uniform else 0
@@ -90,7 +90,7 @@ def _counts_up(output: Output, sample: Results, column: str, without: Sequence[s
 
 
 def with_batching(output: Output, samples: Sequence[Results]) -> Output:
-    """Explain disagreements of baselines by their batches. Unexplained columns are `unstable`."""
+    """Explain disagreements of baselines by batching. Other disputed columns are `unstable`."""
     if agree(output, samples):
         return output
     varying = _spoilers(output, samples, lambda first, *others: all(o == first for o in others))
@@ -119,14 +119,14 @@ def with_batching(output: Output, samples: Sequence[Results]) -> Output:
 
 
 def agree(output: Output, samples: Sequence[Results]) -> bool:
-    """Whether some baselines have the same rows, as far as these are compared."""
+    """Whether some baselines have the same rows in the compared columns."""
     keys = ([key_of(output, row) for row in reduced(output, s.rows[output.name])] for s in samples)
     counts = [Counter(entry if output.is_counted else set(entry)) for entry in keys]
     return all(one == other for one, other in pairwise(counts))
 
 
 def _spoilers(output: Output, samples: Sequence[Results], holds: Callable[..., bool]) -> list[str]:
-    """Return the columns without which the samples' sets of rows meet a condition."""
+    """Return the columns that must be left out for the samples' rows to meet a condition."""
     spoilers, link = list(output.columns), output.link and output.link.column
     copies = [column for column in spoilers if copied_fields(samples, output.name, column)]
     for column in sorted(spoilers, key=lambda column: (column != link, column not in copies)):

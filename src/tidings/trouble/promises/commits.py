@@ -106,7 +106,7 @@ def _judge_early(
 def _judge_late(
     flow: Flow, processed: Sequence[ProcessedRecord], commits: Sequence[Commit], verdict: Verdict
 ) -> None:
-    """Find records that were processed before the last commit, but that it does not cover.
+    """Find records that were processed before the last commit, but remained uncommitted.
 
     The application is not to blame for a record that was delivered again since its output, nor if
     it tried to commit the record later and failed, nor if its process ended before it could.
@@ -151,7 +151,7 @@ def _has_parallel_output(flow: Flow, matched: Matched, *, before: int) -> bool:
 
 
 def _last_deliveries(events: Sequence[Event], commit: Commit) -> dict[int, int]:
-    """Return, for offsets from a commit's on, the index of their last fetch before the commit."""
+    """Return the index of the last fetch before a commit, for each offset from that commit on."""
     return {
         offset: index
         for index, event in enumerate(events[: commit.event])

@@ -62,7 +62,7 @@ def find_dead_letters(results: Results, baseline: Baseline) -> Iterator[DeadLett
 
 
 class _Index:
-    """Finds the records whose facts all appear in a dead letter."""
+    """Finds the input records whose values all appear in a dead letter."""
 
     def __init__(self, entries: Sequence[tuple[LoggedRecord, set[Fact]]]) -> None:
         counts = Counter(fact for _, facts in entries for fact in facts)
@@ -77,7 +77,7 @@ class _Index:
 
 
 def _encodings(content: Content) -> list[str]:
-    """Return the strings as which a field of a dead letter may hold a record's value."""
+    """Return the encodings in which a field of a dead letter may hold a record's value."""
     if isinstance(content.value, Binary):
         return [content.value.base64]
     value = content.value or ""

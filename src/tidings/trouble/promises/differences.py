@@ -78,7 +78,7 @@ class Differences:
         self.all = [] if is_skipped else list(self._find())
 
     def _in_layout(self, output: Output) -> Output:
-        """Leave out the columns that have this run's partitions and offsets, not the baseline's."""
+        """Leave out the columns with partitions and offsets, which depend on the run's layout."""
         moved, inputs = [], self.results.inputs
         # In a partition without gaps, a count of records cannot be told from an offset.
         is_spread = self.letters or any(r.offset != index for index, r in enumerate(inputs))
@@ -200,7 +200,7 @@ class Differences:
         return next((reason for applies, reason in reasons if applies), "")
 
     def is_doubtful(self, entry: DeadLetter) -> bool:
-        """Whether a dead letter may be a wrong result instead, such as a refusal."""
+        """Whether an apparent dead letter may be a wrong result, such as a refused order."""
         name = entry.letter.topic
         if self._rules.ignores(name) or name in (*self._flow.promise.sinks, FAILED_REQUESTS):
             return False

@@ -53,7 +53,7 @@ class Flow:
         }
 
     def handovers(self, key: Key) -> list[LoggedRecord]:
-        """Return the records from which the application may yet derive an input's output.
+        """Return the intermediate records that may still lead to an input's output.
 
         These are its copies in transit, and its outputs in parallel sinks, as with an outbox. The
         input may be committed as soon as one of them exists.
@@ -100,7 +100,7 @@ class Flow:
         return self.positions[record.topic].has_passed(record)
 
     def _is_consumed(self, record: LoggedRecord) -> bool:
-        """Whether a promise without sinks requires no more for a record."""
+        """Whether a record counts as processed under a promise that has no sinks."""
         if self.promise.sinks:
             return False
         if record.is_listed:

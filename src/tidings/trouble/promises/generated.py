@@ -54,7 +54,7 @@ def find_generated(
 
 
 def _digits(time: str) -> str:
-    """Reduce a time to what remains of it when a database formats it anew."""
+    """Reduce a timestamp to the digits that survive reformatting by a database."""
     return re.sub(r"\D", "", time)[:14]
 
 
@@ -64,7 +64,7 @@ def add_row_numbers(
     full: Results,
     partial: Results | None,
 ) -> None:
-    """Add the ids whose sequence cannot be shifted, and the columns that shrink along with them."""
+    """Mark as generated the ids of unshiftable sequences, and the columns that follow them."""
     for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
         if name in outputs:  # Requests are few, so both runs may have the same ids.
             outputs[name].generated.setdefault(column, [])
@@ -83,7 +83,7 @@ def add_row_numbers(
 
 
 def add_references(outputs: Mapping[str, Output], samples: Sequence[Results]) -> None:
-    """Give each generated id the columns in which it originates: preferably a primary key."""
+    """Link each generated id to the columns in which it originates, preferably a primary key."""
     values = {
         (name, column): [set(sample.values(name, column)) for sample in samples]
         for name, output in outputs.items()
@@ -117,7 +117,7 @@ def _is_primary_key(column: Column, sample: Results) -> bool:
 def follow(
     outputs: Mapping[str, Output], rows: Mapping[str, Sequence[Row]], source: Column, target: Column
 ) -> dict[RowKey, set[RowKey | None]]:
-    """Return the rows to which the id of each row leads. None stands for an id that no row has."""
+    """Return the row that each row refers to by id, or None if no row has that id."""
     owners: dict[str | None, set[RowKey | None]] = defaultdict(set)
     for row in rows[target[0]]:
         owners[row.get(target[1])].add(key_of(outputs[target[0]], row))

@@ -24,7 +24,7 @@ from tidings.trouble.promises.verdict import Breach, Doubts, Verdict, and_more
 
 
 class Conflict(NamedTuple):
-    """A fault of a baseline."""
+    """A broken promise or a disagreement in a run without trouble."""
 
     sample: int
     """The index of the baseline that is wrong."""
@@ -33,7 +33,7 @@ class Conflict(NamedTuple):
 
 
 class Lesson(msgspec.Struct):
-    """What some baselines show."""
+    """The promise, conflicts and doubts that were learned from the baselines."""
 
     promise: Promise
     """The stated promise, with its baseline."""
@@ -44,7 +44,7 @@ class Lesson(msgspec.Struct):
 
 
 def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
-    """Complete a lesson whose promise has its outputs."""
+    """Add the application's habits, such as its order of outputs and commits, to a lesson."""
     promise, baseline = lesson.promise, lesson.promise.baseline
     assert baseline is not None
     flows = [Flow(promise, history) for history in histories]
@@ -160,7 +160,7 @@ def _most_equal(output: Output) -> tuple[int, str]:
 
 
 def _repeats(baseline: Baseline) -> Iterator[Conflict]:
-    """With `once`, a baseline must not repeat effects either. The items of a list may be equal."""
+    """Find the effects that a baseline repeats despite `once`. Items of one list may be equal."""
     for output in baseline.outputs:
         (count, row), has_items = _most_equal(output), "[]" in "".join(output.columns)
         if count > 1 and output.is_per_record and output.counts_repeats and not has_items:
@@ -168,7 +168,7 @@ def _repeats(baseline: Baseline) -> Iterator[Conflict]:
 
 
 def _unfinished_work(flow: Flow) -> Iterator[Conflict]:
-    """Find the records at which a baseline got stuck, since their absence is no specification."""
+    """Find the records at which a baseline got stuck, so that no run may omit their outputs."""
     promise = flow.promise
     if not promise.offsets or not any(map(flow.has_passed, flow.inputs)):
         return

@@ -133,7 +133,7 @@ def _judge_offsets(flow: Flow, source: str, verdict: Verdict) -> None:
 
 
 def _has_given_up(flow: Flow) -> bool:
-    """Whether trouble has left a row that is marked as failed, as in an outbox."""
+    """Whether the application has marked a row as failed after trouble, as an outbox does."""
     troubles = (index for index, event in enumerate(flow.events) if event.what is What.TROUBLE)
     first_trouble = next(troubles, len(flow.events))
     return any(

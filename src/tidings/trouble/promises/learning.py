@@ -81,7 +81,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
 
 
 def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
-    """Return a promise that requires the rows of another baseline, such as a reordered one."""
+    """Return a promise that expects the rows of another baseline, such as a reordered baseline."""
     assert promise.baseline is not None
     results = Results(Flow(promise, history), promise.baseline.rules)
     known = {output.name: output for output in promise.baseline.outputs}
@@ -97,7 +97,7 @@ def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
 
 
 def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
-    """Return the fields in which the baselines' inputs differ; None if they are other records.
+    """Return the fields in which the baselines' inputs differ; None if the records are unrelated.
 
     A service that turns requests into records adds ids and timestamps. The remaining fields must
     still tell each record from the others.
@@ -198,7 +198,7 @@ def _note_disagreement(
 
 
 def _note_dead_letters(lesson: Lesson, history: Sequence[Event]) -> None:
-    """Keep the dead letters that exist without trouble. Add a doubt if there is no other output."""
+    """Accept the dead letters of a baseline. Add a doubt if the baseline has no other output."""
     promise, baseline = lesson.promise, lesson.promise.baseline
     assert baseline is not None
     letters = list(find_dead_letters(Results(Flow(promise, history), baseline.rules), baseline))

@@ -97,7 +97,7 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def forbids_late_commits(self) -> bool:
-        """Whether an input must be committed once it has its outputs."""
+        """Whether an input must be committed as soon as it has its outputs."""
         return self.offsets and self.checks_late_commits
 
     @property

@@ -31,7 +31,7 @@ _ORIGIN = ("source.db", "source.schema", "source.table", "source.collection")
 
 
 class Results:
-    """The results of one run, without what the user has excluded."""
+    """The outputs of one run, without the outputs and columns that the user ignores."""
 
     def __init__(self, flow: Flow, rules: Rules) -> None:
         self.flow = flow
@@ -86,7 +86,7 @@ class Results:
 
     @cached_property
     def positions(self) -> list[Counter[str]]:
-        """Partitions, offsets and next offsets: of all records, then of each partition's last."""
+        """The partitions, offsets and next offsets of all inputs, then of each partition's last."""
         last = {record.location[:2]: record for record in self.inputs}.values()
         return [
             Counter(map(str, numbers))
@@ -97,7 +97,7 @@ class Results:
         ]
 
     def precedes_input(self, name: str) -> bool:
-        """Whether an output was complete when the application had first finished its start."""
+        """Whether an output was already complete when the application finished its first start."""
         last = max((r.removed or r.event for r in self.flow.topics.records_of(name)), default=-1)
         return all(event.what is not What.READY for event in self.flow.events[:last]) and last >= 0
 
@@ -117,7 +117,7 @@ def last_number(value: str) -> str:
 
 
 def digest_of(records: Iterable[LoggedRecord], generated: Collection[str] = ()) -> str:
-    """Identify distinct records, in whichever order, and without their `generated` fields."""
+    """Return a digest of the distinct records, ignoring their order and `generated` fields."""
     encoded = {
         msgspec.json.encode(
             rows_without(record, generated) if generated else (content.key, content.value),

@@ -11,7 +11,7 @@ from tidings.trouble.promises.rows import leaf_of, rows_of
 
 
 class Traces:
-    """What the inputs of a learned promise have left behind. Other promises have no traces."""
+    """The intermediate records that the inputs have caused. Only learned promises have them."""
 
     def __init__(self, promise: Promise, topics: Topics) -> None:
         self.outputs: dict[Key, list[LoggedRecord]] = defaultdict(list)

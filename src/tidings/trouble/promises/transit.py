@@ -70,7 +70,7 @@ class Transit:
 
 
 def _first_delivery(promise: Promise, events: Sequence[Event]) -> int:
-    """Return the index of the event before which the application had no input to pass on."""
+    """Return the index of the first event at which the application had an input."""
     deliveries = (
         index
         for index, event in enumerate(events)

@@ -38,7 +38,7 @@ _LOCK = threading.Lock()
 
 
 class Tls:
-    """How an address says to encrypt."""
+    """The TLS settings of an address."""
 
     def __init__(self, address: str, defaults: Mapping[str, str] = {}) -> None:
         """`defaults` may have a `mode`, and the files `root`, `certificate` and `key`."""

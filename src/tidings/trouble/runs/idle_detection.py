@@ -48,7 +48,7 @@ _CHECK_COST_S = 20e-6
 
 
 def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> float:
-    """Return the longest time that the application needed for an output, without trouble."""
+    """Return the longest time that the application took for an output in a run without trouble."""
     origins = {name for promise in promises for name in promise.origins}
     writes = _WRITES if any(p.commits is not Commits.REQUIRED for p in promises) else _WRITES[:2]
     longest_s, since_s = 0.0, None
@@ -98,7 +98,7 @@ def _last_result_s(flow: Flow) -> float:
 
 
 def _last_removal_s(flow: Flow, last_input_s: float) -> float:
-    """Return when a row last went away that came with the input, as when an outbox is drained.
+    """Return when a row that the input created was last deleted, as when an outbox is drained.
 
     A heartbeat cannot keep that up, since it replaces only its own later rows.
     """
@@ -203,7 +203,7 @@ class Waiter:
         return self.timed_out_after_s is not None
 
     def _read_listings(self) -> bool:
-        """Return whether that succeeded. The final reading reports an error that lasts."""
+        """Read the listings, and return whether that worked. Lasting errors are reported later."""
         started_s, is_read = self._now_s(), False
         with suppress(InvalidRequest):
             self._recorder.read_listings()

@@ -60,5 +60,5 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
 
 
 def _publishable(text: str) -> str:
-    """Remove what XML cannot hold, and URL credentials, because CI systems keep the file."""
+    """Remove characters that XML cannot hold, and URL credentials, because CI keeps the file."""
     return _INVALID_IN_XML.sub("\ufffd", without_password(text))

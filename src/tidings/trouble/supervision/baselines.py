@@ -60,7 +60,7 @@ class BaselineFailed(Exception):
 
 
 class NotRun(Exception):
-    """A second opinion would need a baseline that was not run."""
+    """Judging a run again with other options would need a baseline that was not run."""
 
 
 class _Job(NamedTuple):
@@ -150,7 +150,7 @@ class Baselines:
     # Before the first run -----------------------------------------------------------------------
 
     def prepare(self, plan: Plan) -> Run[Result]:
-        """Learn what precedes a plan; return the plain baseline, or the plan's own run.
+        """Run the baselines that a plan needs; return the plain baseline, or the plan's own run.
 
         Raises:
             BaselineFailed: No plan can be judged.
@@ -238,7 +238,7 @@ class Baselines:
         return run
 
     def _allow_literal_ids(self) -> None:
-        """Stop skipping generated ids if the input counts on them."""
+        """Stop skipping generated ids if the input refers to particular ids."""
         plain, shifted = (run.details.history for run in self.samples)
         are_disputed = bool(self._lesson().disputed)
         essential = self.task.input.essential_inputs(plain, shifted, are_disputed=are_disputed)
@@ -297,7 +297,7 @@ class Baselines:
     # Experiments --------------------------------------------------------------------------------
 
     def complete(self) -> None:
-        """Run the experiments that only a difference makes necessary."""
+        """Run the baselines that are needed only after a run has shown a difference."""
         if self.promise.baseline is None or self._partial is not None:
             return
         try:
@@ -315,7 +315,7 @@ class Baselines:
             )
 
     def confirm(self) -> None:
-        """Learn from a fresh baseline what varies slowly or rarely, such as a date."""
+        """Run a fresh baseline, to learn which values change slowly or rarely, such as a date."""
         run = self._paced(self.order)
         is_equal = not (run.has_failed or self.subjects_differing_in(run.details.history))
         if run.details.has_overlapped and not is_equal:
@@ -350,7 +350,7 @@ class Baselines:
         }
 
     def _investigate(self, *, needs_partial: bool) -> Lesson:
-        """Add to the first two baselines whatever their differences call for."""
+        """Run further baselines to explain the differences between the first two baselines."""
         lesson = self._lesson()
         outputs = lesson.promise.baseline.outputs if lesson.promise.baseline else ()
         has_totals = any(medium_of(o.name).is_stream and not o.is_per_record for o in outputs)
@@ -458,7 +458,7 @@ class Baselines:
         )
 
     def _run(self, task: Task, plan: Plan, role: Role, ticket: Ticket | None = None) -> Run[Result]:
-        """Run without results to match, and judge by the required sinks that this shows."""
+        """Run a task without comparing its results. A run that reveals sinks is judged by them."""
         learned, promise = self.learned, self.learned.promise
         if self.samples:  # An application that never commits everything need not be awaited again.
             promise = replace(self.stated, commits=self.promise.commits)

@@ -140,7 +140,7 @@ class CommandRunner:
                     ticket.is_cancelled = True
 
     def _run_beside(self, plan: Plan, ticket: Ticket) -> Run[Result]:
-        """Run a plan beside other runs. A failure with neighbors must recur without them."""
+        """Run a plan beside other runs. A failure counts only if it recurs in a run alone."""
         try:
             first = self.examiner.run(plan, ticket)
             if not (first.has_failed and first.details.has_overlapped):
@@ -166,7 +166,7 @@ class CommandRunner:
     def _execute(
         self, task: Task, learned: Learned, plan: Plan, role: Role, ticket: Ticket
     ) -> Run[Result]:
-        """Attempt a run until an attempt counts. Raises Cancelled if it is no longer needed."""
+        """Repeat a run until an attempt is valid. Raises Cancelled if the run is not needed."""
         failure_count = 0
         while True:
             try:
@@ -188,7 +188,7 @@ class CommandRunner:
                 return amended(run, has_overlapped=turn.has_overlapped)
 
     def _has_lacked_privileges(self, result: Result) -> bool:
-        """Whether a run has failed because of a fence that only its footprint needed."""
+        """Whether a run has failed because of a fence that served only to watch its footprint."""
         is_watched = self.neighbors.is_watching and not self.resources.databases
         if not (is_watched and result.failure and blocks_sudo()):
             return False
@@ -276,7 +276,7 @@ class CommandRunner:
     def _position_groups(
         self, broker: HostedBroker, task: Task, learned: Learned, role: Role
     ) -> None:
-        """Give groups offsets. Input that arrives during a start would otherwise be skipped."""
+        """Commit initial offsets for groups, which would otherwise skip input that came early."""
         assert learned.promise is not None
         is_paced = role.variation is not None and role.variation.is_paced
         if learned.starts_at_end or task.input.shell_command or is_paced:
@@ -390,7 +390,7 @@ def _record(
 
 
 def _checked(result: Result, task: Task, broker: HostedBroker, run_shell: _RunShell) -> Result:
-    """Run the user's check, unless the run has failed in a way that no baseline can excuse."""
+    """Run the user's check, unless the run has already failed by more than a difference."""
     may_pass = not result.failure or result.has_only_differences or result.has_only_repeats
     if task.check and may_pass and result.end is not End.CANCELLED:
         try:

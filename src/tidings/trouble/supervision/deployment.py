@@ -197,7 +197,7 @@ class Deployment:
                 self._watch_start(instance, service)
 
     def _watch_start(self, instance: Instance, service: Service) -> None:
-        """Wait for a consumer, although the input's reader may have finished already."""
+        """Wait for an instance to consume, even if the reader of the input has already finished."""
         elapsed_s = self.now_s() - instance.started_s
         wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
         if service.is_consumer is None and service.is_listening():

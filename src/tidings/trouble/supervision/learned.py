@@ -16,7 +16,7 @@ class Timing(NamedTuple):
 
 
 class Learned(NamedTuple):
-    """The knowledge with which a run begins. The defaults apply to the first run."""
+    """The facts that earlier runs have shown. The defaults apply to the first run."""
 
     promise: Promise | None = None
     """The task's promise, with the required sinks and the results of the baselines."""

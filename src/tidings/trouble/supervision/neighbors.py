@@ -48,7 +48,7 @@ class Ticket:
 
 @dataclass(eq=False, slots=True)
 class Turn:
-    """The time in which one attempt at a run has a broker."""
+    """The reservation of a broker for one attempt at a run."""
 
     ticket: Ticket
     broker: HostedBroker
@@ -84,12 +84,12 @@ class Neighbors:
 
     @property
     def is_watching(self) -> bool:
-        """Whether runs have to show their footprint."""
+        """Whether the footprints of runs must be watched."""
         return self.is_automatic and not self.obstacle
 
     @property
     def is_open(self) -> bool:
-        """Whether runs overlap by our own decision."""
+        """Whether runs overlap automatically, rather than because of `--jobs`."""
         return self._is_open and self.is_watching
 
     @property

@@ -21,7 +21,7 @@ def order_of_files(inputs: Sequence[Input]) -> Order:
 
 
 class Orders:
-    """The orders that one run may have had."""
+    """The orders in which the application may have processed the records of one run."""
 
     def __init__(self, flow: Flow, inputs: Sequence[Input]) -> None:
         self._flow = flow

@@ -104,7 +104,7 @@ class Phases:
         yield End.FINISHED
 
     def _have_stages_started(self) -> bool:
-        """Whether input may flow. A later consumer that starts at the end would miss it before."""
+        """Whether all later consumers have started, since they could skip earlier input."""
         now_s, instances = self._now_s(), self._cluster.instances
         if not self._deployment.is_starting:
             are_ready = all(map(instances.is_stage_ready, self._run.learned.stages))
@@ -213,7 +213,7 @@ class Phases:
         return self._work.has_input()
 
     def _use_first_pause(self) -> Steps:
-        """Let a second member visit when the application is first idle, then write late input."""
+        """When the application is first idle, add a second member, and then write late input."""
         yield from self._wait(PAUSE_QUIET_S, PAUSE_TIMEOUT_S)
         if self._role.watches_start and self._has_skipped_input():
             yield End.SKIPPED_INPUT
@@ -276,7 +276,7 @@ class Phases:
             yield from self._wait(repeat_s, repeat_s, until=self._work.has_committed_all)
 
     def _await_further_outputs(self) -> Steps:
-        """Give outputs time to catch up, if it is unknown which ones a record has."""
+        """Wait for further outputs if the number of outputs of each record is unknown."""
         recorder, (promise,) = self._thread.record(), self._work.promises
         wait_s = max(SETTLE_S, PAUSES_PER_TIMEOUT * self._work.timing().pause_s)
         if self._run.input.is_direct:

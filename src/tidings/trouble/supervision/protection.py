@@ -22,7 +22,7 @@ class _Outdated(Exception):
 
 
 class Protection:
-    """What all runs of a search share."""
+    """The protective measures that all runs of a search share."""
 
     def __init__(self, say: Callable[[str], None] = lambda _: None) -> None:
         """`say` shows a line to the user."""
@@ -52,7 +52,7 @@ class Protection:
         )
 
     def settle(self, run: Callable[[], T]) -> T:
-        """Perform a run, and repeat it whenever it gives up a measure, which happens once each."""
+        """Perform a run, and repeat it each time that it gives up a measure."""
         while True:
             with suppress(_Outdated):
                 return run()

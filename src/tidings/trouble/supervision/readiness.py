@@ -105,7 +105,7 @@ class Readiness:
         )
 
     def timeout_s(self) -> float:
-        """Return how long the application must be idle before a start is given up; else 0."""
+        """Return the idle time after which a start is abandoned; 0 if no start is in progress."""
         if not self.is_starting:
             return 0.0
         if (

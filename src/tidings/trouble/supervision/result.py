@@ -109,7 +109,7 @@ class Result(NamedTuple):
 
     @property
     def has_only_repeats(self) -> bool:
-        """Whether the run has failed only by repeats. In a baseline, they may be by design."""
+        """Whether repeats are the run's only violations. In a baseline, they may be intended."""
         return self.symptoms == {Breach.REPEATED.value}
 
     def verdicts_by(self, promise: Promise) -> list[Verdict]:

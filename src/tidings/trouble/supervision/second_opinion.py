@@ -22,7 +22,7 @@ _IGNORE = "--ignore"
 def second_opinion(
     examiner: Examiner, seeds: Collection[Sequence[Run[Result]]]
 ) -> tuple[Doubts, str]:
-    """Return all doubts of a search without failures, and what their options would achieve.
+    """Return all doubts of a search without failures, and the effect of their `--ignore` options.
 
     `seeds` has the runs of each seed, which count as one.
     """

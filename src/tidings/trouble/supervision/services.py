@@ -71,7 +71,7 @@ class Service:
 
 
 class Stack(Protocol):
-    """What an application's services need around them: databases, and jobs that prepare them."""
+    """The surroundings of an application's services: databases, and the jobs that prepare them."""
 
     unread_stores: Mapping[str, str]
     """By service name: why a store is not compared, if its writes pass no relay."""

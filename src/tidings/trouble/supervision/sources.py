@@ -35,7 +35,7 @@ def has_subscribed(events: Sequence[Event], now_s: float) -> bool:
 
 
 def topics_read(events: Sequence[Event]) -> list[str]:
-    """Return the topics that may be sources: no client wrote them, and none serves another."""
+    """Return the possible source topics: those that no client wrote, except auxiliary topics."""
     written = {event.topic for event in events if event.what is What.PRODUCED and has_client(event)}
     read = sorted({event.topic for event in events if event.what is What.FETCHED} - written)
     read = [topic for topic in read if not names.is_internal(topic)]
@@ -56,7 +56,7 @@ def stages_of(events: Sequence[Event]) -> list[str]:
 
 
 def has_skipped_stage(events: Sequence[Event]) -> bool:
-    """Whether the application began to read one of its stages after records that it had written."""
+    """Whether the application began to read one of its own topics too late to get all records."""
     stages = stages_of(events)
     firsts = {(e.what, e.topic, e.partition): e.first for e in reversed(events) if has_client(e)}
     return any(

@@ -211,7 +211,7 @@ class Supervisor:
         return judge_all(self._run.promises, self._thread, reads_listings=reads_listings)[0]
 
     def _judge_before_stop(self, timed_out: Waiter) -> None:
-        """Keep the verdicts of an idle application, which may write its outputs when it stops."""
+        """Judge an idle application before it is stopped, since stopping may flush its outputs."""
         baselines = [promise.baseline for promise in self._run.promises if promise.baseline]
         has_sinks = any(p.sinks for p in self._run.promises) or any(b.outputs for b in baselines)
         is_due = has_sinks or timed_out.progress is Progress.WORKING

@@ -27,7 +27,7 @@ PACED = Variation("one record at a time", is_paced=True)
 
 
 class Role(NamedTuple):
-    """What a run is for, besides being judged."""
+    """The purpose of a run beyond its verdict, such as learning the application's sinks."""
 
     variation: Variation | None = None
     """Set for an additional baseline, which does not count as a run."""

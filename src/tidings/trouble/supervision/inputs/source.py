@@ -39,7 +39,7 @@ class Recipient(NamedTuple):
 
 
 class Course(Protocol):
-    """The waits that a run offers to a delivery. Restarts only prolong a wait."""
+    """The ways in which a delivery can wait during a run. A restart only prolongs a wait."""
 
     def await_reader(self) -> Steps:
         """Wait until the application reads its sources, if they are topics."""
@@ -97,7 +97,7 @@ class InputSource:
 
     @property
     def selectable(self) -> Sequence[Input]:
-        """The inputs of which a baseline can get any selection, in any order."""
+        """The inputs whose records a baseline can receive in any selection and any order."""
         return self.topics
 
     @property
