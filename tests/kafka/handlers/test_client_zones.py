@@ -38,6 +38,7 @@ class Brokers:
     """Five brokers in three zones."""
 
     absent_ids = ()
+    older_ids = ()
     may_count_as_dead = False
     lowest_level = NEWEST_LEVEL
 

@@ -28,6 +28,7 @@ class TwoBrokers:
 
     node_ids = (1, 2)
     absent_ids = (4,)
+    older_ids = ()
     may_count_as_dead = False
     lowest_level = NEWEST_LEVEL
 
