@@ -83,7 +83,12 @@ PYTEST = nice -n 15 $(BIN)/pytest -q --dist worksteal --durations 10 $(TESTS)
 CORES = $(shell getconf _NPROCESSORS_ONLN)
 WORKERS = $(shell echo $$(($(CORES) < 10 ? $(CORES) + 2 : 12)))
 
-basic-tests: setup
+# Without this step, every worker of the first run would compile all modules. The tests report its errors.
+$(VENV)/.compiled: $(VENV)/.done
+	@$(BIN)/pytest --collect-only $(TESTS) > /dev/null 2>&1 || true
+	@touch $@
+
+basic-tests: $(VENV)/.compiled
 	$(PYTEST) -n $(WORKERS) -m "not extended"
 
 extended-tests: WORKERS = 6

@@ -132,6 +132,7 @@ def test_console_produces_in_the_formats_of_a_topic(broker, console):
     assert line["headers"] == [["n", "\1\2"], ["other", "258"]]
 
 
+@pytest.mark.extended
 def test_refused_rebuild_fails_the_command_and_the_table_goes_on(broker):
     configs = "record.formats=value:bigint", "table.enable=true", "table.interval=1s"
     broker.run("topics", "create", "padded", *(f"--config={config}" for config in configs))

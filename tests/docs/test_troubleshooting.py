@@ -192,6 +192,7 @@ def test_startup_fails_on_kafka_quorum_setting(symptoms: Row) -> None:
     check_startup_error(symptoms, "--memory", "--kafka-environment", variables=variables)
 
 
+@pytest.mark.extended
 @row("a store is down")
 def test_startup_waits_for_unreachable_store(symptoms: Row) -> None:
     with observed_broker("--store", databases.postgres_url(f"127.0.0.1:{free_port()}")) as waiting:
@@ -517,6 +518,7 @@ def test_memory_broker_loses_records_on_restart(symptoms: Row) -> None:
 # The broker is slow -------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 @row("each flush of a producer waits for a disk sync")
 def test_disk_sync_per_flush_is_visible_in_metrics(symptoms: Row, broker: ObservedBroker) -> None:
     with expect_symptoms(symptoms, broker):

@@ -58,6 +58,7 @@ async def test_timer_of_an_earlier_wait_does_not_end_a_wait_without_timeout() ->
     assert not waiter.done()
 
 
+@pytest.mark.extended
 def test_cancelled_wait_leaves_no_timer_that_keeps_the_event_alive() -> None:
     async def main() -> None:
         wakeup = Wakeup()

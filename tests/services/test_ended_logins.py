@@ -115,6 +115,7 @@ def ready(tmp_path_factory):
             process.kill()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("how", ["deleted", "new-password", "revoked"])
 def test_no_route_serves_a_visitor_whose_access_has_ended(ready, how, tmp_path):
     visit = Visit(ready, how, tmp_path)

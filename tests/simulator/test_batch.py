@@ -51,6 +51,7 @@ def test_small_batch_does_not_require_all_events() -> None:
     assert Batch("journal", run_count=VACUOUS_RUNS_MIN - 1).missing() == []
 
 
+@pytest.mark.extended
 def test_batch_result_is_independent_of_the_process_count() -> None:
     serial = run_batch("naive", range(3), jobs=1)
     parallel = run_batch("naive", range(3), jobs=2)

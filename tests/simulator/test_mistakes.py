@@ -10,6 +10,7 @@ from tidings.simulator.mistake_simulation import MISTAKES, MISTAKES_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("design", "candidates", "expected"),
     [(MISTAKES, range(60), MISTAKES_EXPECTED), (CLONES, (1, 5, 16), CLONES_EXPECTED)],

@@ -35,6 +35,7 @@ def assert_valid(design: str, seed_count: int, events: tuple[str, ...], times: i
     assert is_covered(), counts
 
 
+@pytest.mark.extended
 def test_transactions_are_atomic_and_applied_once() -> None:
     assert_valid(TRANSACTIONS, SEEDS, TRANSACTION_EVENTS, sample(1, sweep=5))
 

@@ -117,6 +117,7 @@ def test_broken_promise_report_has_rate_advice_and_replay_command(tmp_path) -> N
     assert f"tidings trouble {replay[2]}" in (tmp_path / "runs" / "report.html").read_text()
 
 
+@pytest.mark.extended
 def test_application_is_restarted_after_rejected_commit(tmp_path: Path) -> None:
     with forced(kind_named("rebalance")):
         result = run_service(tmp_path, "--seed", "1")
@@ -172,6 +173,7 @@ def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch)
     assert "id 1" not in result.output
 
 
+@pytest.mark.extended
 def test_late_input_is_produced_after_idle_group_rebalances(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", math.inf)
     step = "print('offset', order.offset(), flush=True); write(order); commit(order)"

@@ -1,5 +1,6 @@
 """Each kind of dependency cycle, near misses, and a comparison with a naive search."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -194,6 +195,7 @@ def histories(draw: st.DrawFn) -> list[Event]:
     return history.events
 
 
+@pytest.mark.extended
 @given(histories())
 def test_cycles_match_a_naive_search(events: list[Event]) -> None:
     evidence = gather(read_operations(events))

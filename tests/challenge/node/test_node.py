@@ -418,6 +418,7 @@ arbitrary_lines = st.binary(max_size=30) | st.builds(
 )
 
 
+@pytest.mark.extended
 @settings(max_examples=80)
 @given(st.lists(arbitrary_lines, max_size=8))
 @on_virtual_time

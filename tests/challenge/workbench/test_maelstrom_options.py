@@ -27,6 +27,7 @@ MAELSTROM_OPTIONS = (
 )
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_maelstrom_options_are_accepted(tmp_path: Path) -> None:
     short_run = "--concurrency 2n --time-limit 0.5 --rate 50 --recovery-time 0"

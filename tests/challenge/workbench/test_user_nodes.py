@@ -70,6 +70,7 @@ def test_starter_passes_5a_with_strict_commits(tmp_path):
     assert "protocol error" not in output
 
 
+@pytest.mark.extended
 def test_starter_skips_records_in_5b(tmp_path):
     status, output = run_starter(tmp_path, node_count=2, concurrency=4, time_limit_s=2.0)
     assert status == 1

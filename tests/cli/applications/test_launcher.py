@@ -240,6 +240,7 @@ def write_orders() -> list[str]:
     return ["--source=orders", "--input=orders", "--key=id", "--seed=1"]
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_kill_that_reaches_only_a_wrapper_gives_no_verdict(monkeypatch):
     monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1.0)
@@ -272,6 +273,7 @@ def test_kill_counts_although_a_client_of_the_test_stays_connected(monkeypatch):
         assert kafka.thread.has_clients()
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_client_of_a_container_engine_is_stopped_instead_of_killed():
     Path("docker").write_text(

@@ -203,6 +203,7 @@ def test_command_reads_the_terminal_and_obeys_ctrl_z_and_ctrl_c(shell, caller):
     shell.type("echo status $?\n", until="status 130")
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_slots_and_format_levels_are_logged_only_for_debugging(tmp_path):
     # The broker listens while it still reads its journal. Only a request waits for that.

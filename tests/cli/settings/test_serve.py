@@ -292,6 +292,7 @@ def test_invalid_listeners_are_rejected(
     assert expected_error in " ".join(command.usage_error(*options).split())
 
 
+@pytest.mark.extended
 def test_every_setting_has_an_environment_variable(command: Command) -> None:
     bad = {"data": __file__, "ready_file": str(Path(__file__).parent)}
     for setting in SERVE_SETTINGS:

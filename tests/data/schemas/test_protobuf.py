@@ -305,6 +305,7 @@ def test_compiler_removes_temporary_files(tmp_path, monkeypatch):
         assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.extended
 def test_compiler_failure_is_not_cached(monkeypatch):
     catalog = Catalog()
     schema = SchemaVersion(

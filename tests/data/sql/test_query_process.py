@@ -139,6 +139,7 @@ def test_query_exceeding_resource_limit_is_stopped(
     with_queries(scenario)
 
 
+@pytest.mark.extended
 def test_failed_query_reports_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     processes = record_processes(monkeypatch)
 
@@ -203,6 +204,7 @@ def test_large_result_is_truncated() -> None:
     with_queries(scenario)
 
 
+@pytest.mark.extended
 def test_abandoned_query_is_stopped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -107,6 +107,7 @@ async def check_records(world: MigrationSimulation) -> None:
     assert log.state.committed_offset("readers", KEPT) == world.committed[KEPT]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
 def test_move_under_client_load_keeps_all_records(seed: int) -> None:
     run(run_move(seed, failing=0, kill_after=None))

@@ -97,6 +97,7 @@ def test_only_a_person_is_asked_again_about_new_deletions(is_interactive, monkey
     assert confirmation.accepts(lagging) is not is_interactive
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_renewed_token_is_read_when_the_copy_reconnects(tmp_path):
     with testing.broker(security=Security(mechanism="OAUTHBEARER")) as old:

@@ -379,6 +379,7 @@ def test_torn_referenced_blob_is_damage(path: Path) -> None:
     assert not verify_folder(path).is_sound
 
 
+@pytest.mark.extended
 def test_bit_flip_is_reported_or_harmless(path: Path) -> None:
     """An unreported flip must leave the journal's rows and all blobs unchanged."""
     rng = random.Random("flips")

@@ -155,6 +155,7 @@ def test_wrong_credentials_fail_authentication(client: Client) -> None:
         assert client(secure_broker.client("alice")) == b"apples"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", sample(CLIENTS[2:], sweep=CLIENTS))
 def test_client_rejects_expired_broker_certificate(client: Client) -> None:
     with broker(security="SSL") as secure_broker:
@@ -163,6 +164,7 @@ def test_client_rejects_expired_broker_certificate(client: Client) -> None:
         assert client(secure_broker.client()) == b"apples"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", sample(CLIENTS[:1], sweep=CLIENTS))
 def test_expired_oauth_token_fails_authentication(client: Client) -> None:
     with broker(security=Security(mechanism="OAUTHBEARER")) as secure_broker:

@@ -125,6 +125,7 @@ def test_check_skips_minimum_record_size_for_compressed_batch() -> None:
     assert error_code_of(data) == ErrorCode.none
 
 
+@pytest.mark.extended
 @given(st.integers(21, len(VALID_BATCH) - 1), st.integers(1, 255))
 def test_check_rejects_any_change_to_bytes_covered_by_crc(position: int, change: int) -> None:
     assert error_code_of(with_changed_byte(VALID_BATCH, position, change)) != ErrorCode.none

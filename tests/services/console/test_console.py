@@ -557,6 +557,7 @@ def test_console_authenticates_users_and_enforces_acls(tmp_path: Path) -> None:
             process.kill()
 
 
+@pytest.mark.extended
 def test_lag_of_a_transaction_marker_is_told_from_unread_records(console, kafka) -> None:
     kafka.create_topic("marked", 3)
     producer = Producer({"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "marks"})

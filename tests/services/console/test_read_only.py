@@ -67,6 +67,7 @@ def test_sql_changes_nothing(console, kafka, tmp_path):
     assert (len(kafka.records("news")), list(tmp_path.iterdir())) == (1, [])
 
 
+@pytest.mark.extended
 def test_console_of_serve_can_be_read_only():
     command = [sys.executable, "-m", "tidings", "serve", "--memory", "--port", "0"]
     command += ["--console-port", "0", "--console-read-only", "--no-schema-registry", "--no-tables"]

@@ -230,6 +230,7 @@ def test_failure_halfway_says_exactly_what_was_sent(kafka, console):
     assert [int(record.value) for record in kafka.records(compacted)] == sent
 
 
+@pytest.mark.extended
 def test_resending_creates_no_topic(kafka, console):
     status, _ = console.request("/api/topics/awkward/resend", {"to": "misspelled"}, method="POST")
     assert status == 404

@@ -344,6 +344,7 @@ def test_authorized_tasks_succeed(server: Server) -> None:
             assert succeeded, (task, output)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("user", RESTRICTED_USERS)
 def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: str | None) -> None:
     before = admin_view(server)

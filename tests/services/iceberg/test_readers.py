@@ -207,6 +207,7 @@ def test_documented_view_applies_change_events_of_any_connector(
         assert connection.sql("FROM current_users").fetchall() == [("2", 4)]
 
 
+@pytest.mark.extended
 def test_float_field_matches_its_literal_and_becomes_a_double(broker: TableBroker) -> None:
     query = "SELECT count(*) FROM tidings.topics.reviews WHERE value.rating >= {}"
     with SchemaRegistryClient({"url": broker.registry}) as registry:
@@ -241,6 +242,7 @@ def test_renamed_field_includes_earlier_rows(broker: TableBroker) -> None:
         assert rows == [({"total": 1},), ({"total": 2},)]
 
 
+@pytest.mark.extended
 def test_rebuild_changes_type_after_topic_is_purged(broker: TableBroker) -> None:
     send(broker, "prices", {"total": 4})
     broker.alter("prices", *TABLE_CONFIGS)
@@ -258,6 +260,7 @@ def test_rebuild_changes_type_after_topic_is_purged(broker: TableBroker) -> None
         assert connection.execute(query).fetchall() == [(4, None), (7.5, None), (0.5, None)]
 
 
+@pytest.mark.extended
 @pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_table_grows_after_worker_is_killed(broker: TableBroker, is_busy: bool) -> None:

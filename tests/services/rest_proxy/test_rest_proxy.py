@@ -510,6 +510,7 @@ def test_error_response_has_code_and_message(
     assert status == int(str(code)[:3])
 
 
+@pytest.mark.extended
 def test_cross_site_requests_cannot_write(proxy: Proxy) -> None:
     records = {"records": [{"value": 1}]}
     error = proxy.request("POST", "/topics/news", records, "json", Origin="https://example.org")

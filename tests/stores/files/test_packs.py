@@ -279,6 +279,7 @@ def test_failed_put_leaves_no_partial_blob_and_can_be_retried(
     assert present_blobs(files) == present_blobs(BlobFiles(tmp_path)) == [*range(count + 1)]
 
 
+@pytest.mark.extended
 def test_bit_flip_is_detected_and_affects_only_one_blob(tmp_path: Path) -> None:
     create_blobs(tmp_path)
     (pack,) = files_in(tmp_path)

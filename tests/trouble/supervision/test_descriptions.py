@@ -76,6 +76,7 @@ def test_input_command_is_spared_and_service_is_killed(monkeypatch) -> None:
     assert next(Path("runs").glob("run-1-*/invoices")).read_text().startswith("7\n")
 
 
+@pytest.mark.extended
 def test_input_command_that_cannot_run_is_an_error() -> None:
     result = trouble(*TABLE_OPTIONS, "--input-command=no-such-program")
     assert result.exit_code == 2
@@ -91,6 +92,7 @@ def test_service_whose_setup_writes_the_input_is_killed() -> None:
     assert "Trouble that occurred: killed application (1)." in Path("runs/search.log").read_text()
 
 
+@pytest.mark.extended
 def test_input_records_have_their_own_and_common_headers() -> None:
     record = {"key": "ada", "value": {"id": 1}, "headers": {"event": "e1"}}
     Path("records").write_text(json.dumps(record))
@@ -203,6 +205,7 @@ def test_partitions_leave_an_instance_and_return_to_it(monkeypatch) -> None:
     assert first >= set(range(12)) - second
 
 
+@pytest.mark.extended
 def test_idle_restart_reveals_state_that_is_kept_in_memory(monkeypatch) -> None:
     monkeypatch.setattr(phases, "COMMIT_TIMEOUT_S", 60)
     step = "held.append(order); print('count', len(held), flush=True); commit(order)"

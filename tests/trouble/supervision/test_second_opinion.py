@@ -51,6 +51,7 @@ def search(statement: str):
         return CliRunner().invoke(main, ["trouble", *words, *service(step)])
 
 
+@pytest.mark.extended
 @pytest.mark.real
 def test_saved_runs_are_judged_again_with_the_option() -> None:
     result = search(COUNTING)

@@ -47,6 +47,7 @@ def test_commit_before_the_insert_fails_without_trouble() -> None:
     assert "the sink command" in Path("runs/report.html").read_text()
 
 
+@pytest.mark.extended
 def test_outputs_written_only_at_sigterm_count_as_hang() -> None:
     result = run_trouble(*TABLE_OPTIONS, "--idle-timeout=0.5", step="held.append(order)")
     assert " s: hung\n" in result.output
@@ -103,6 +104,7 @@ def test_kill_after_delivery_lands_between_two_side_effects() -> None:
     assert "lost: id 0" in result.output
 
 
+@pytest.mark.extended
 def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
     monkeypatch.setattr(produce, "DENIAL_S", 0.1)
     options, step = ("--sink=invoices", "--seed=1"), "send(order); commit(order)"
@@ -141,6 +143,7 @@ def test_unreadable_sink_or_invalid_option_fails_the_run(options, status, messag
     assert result.exit_code == status
 
 
+@pytest.mark.extended
 def test_run_without_clients_fails_even_if_baseline_had_clients() -> None:
     producer = (
         "producer = confluent_kafka.Producer({'bootstrap.servers': os.environ['KAFKA_BROKER']})"
@@ -176,6 +179,7 @@ def test_both_instances_process_records(kafka, tmp_path: Path) -> None:
     assert sorted(Path(name).read_text() for name in "12") == ["0\n2\n", "1\n3\n"]
 
 
+@pytest.mark.extended
 def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path, monkeypatch) -> None:
     pause = Process.pause
 
@@ -199,12 +203,14 @@ def test_paused_instance_continues_as_a_zombie(kafka, tmp_path: Path, monkeypatc
     assert What.RESTARTED not in [event.what for event in kafka.history()]
 
 
+@pytest.mark.extended
 def test_rolling_restart_replaces_each_instance_once(kafka, tmp_path: Path) -> None:
     supervise(kafka, tmp_path, kind_named("rolling restart"))
     restarted = [event.client for event in kafka.history() if event.what is What.RESTARTED]
     assert sorted(restarted) == ["instance 1", "instance 2"]
 
 
+@pytest.mark.extended
 def test_supervised_crash_fails_the_test_with_the_output(kafka, tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match=r"crashed with exit status 1(?s:.*)no price"):
         supervise(kafka, tmp_path, step="sys.exit('no price')", instances=1)

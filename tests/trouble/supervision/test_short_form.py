@@ -113,6 +113,7 @@ def test_kill_before_a_write_waits_for_a_timer_if_baselines_commit_early() -> No
     assert (result.exit_code, "lost: " in result.output) == (1, True), result.output
 
 
+@pytest.mark.extended
 def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None:
     # The runs 2 and 3 are the first baselines, 1 has the seed, 4 half the input, and 5 is fresh.
     step = updating("' + {'1': '71', '5': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")
@@ -122,11 +123,13 @@ def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None
     assert "has {balance: 71} instead of {balance: 70}" in result.output
 
 
+@pytest.mark.extended
 def test_crash_at_a_missing_topic_names_the_option() -> None:
     result = short_form(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
     assert "add --topic NAME" in result.output
 
 
+@pytest.mark.extended
 def test_order_that_the_baselines_break_is_inconclusive() -> None:
     Path("input").write_text("".join(f'{{"id": {id_}, "shop": "a"}}\n' for id_ in range(4)))
     step = "held.append(order); held[3:] and [*map(send, held[::-1]), commit(order)]"
@@ -218,12 +221,14 @@ def test_service_that_ignores_the_variable_is_stopped(
     assert (result.exit_code, balance()) == (2, write_count)
 
 
+@pytest.mark.extended
 def test_record_that_all_baselines_drop_is_named() -> None:
     step = "order.offset() == 1 or send(order); commit(order)"
     result = short_form("--partitions=1", "--runs=1", step=step, source="orders=")
     assert "no output even without trouble: id 2. Check" in result.output
 
 
+@pytest.mark.extended
 def test_service_without_a_stable_output_fails() -> None:
     result = short_form("--partitions=1", step=CORRECT_STEP, source="orders=")
     assert "Nothing is left to compare" in result.output
