@@ -24,7 +24,8 @@ CLUSTER_MUTANTS = [
         LANE,
         "            self._publisher.offer(late, None, is_wanted)\n",
         "            self._gossip.forward(preferred, submission)\n",
-        CLUSTER,
+        test="tests/engine/write/test_gossip.py::"
+        "test_forwarder_appends_directly_if_the_publisher_is_silent",
     ),
     Mutant(
         "a presumed coordinator returns committed offsets without a barrier",
