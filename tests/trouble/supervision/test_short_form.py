@@ -124,6 +124,25 @@ def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize(
+    ("mistake", "is_confirmed"),
+    [("None", False), ("""order.set_value(b'{"id": 2, "n": 8}') or send(order)""", True)],
+    ids=["lost", "different"],
+)
+def test_only_a_plain_loss_needs_no_fresh_baseline(mistake: str, *, is_confirmed: bool) -> None:
+    step = (
+        "order.set_value(order.value().replace(b'}', b', \"n\": 7}')); "
+        "is_wrong = (os.environ['TROUBLE_RUN'], order.offset()) == ('1', 1); "
+        f"({mistake}) if is_wrong else send(order); commit(order)"
+    )
+    options = "--seed=1:", "--partitions=1", "--jobs=1", "--idle-timeout=1"
+    result = short_form(*options, step=step, source="orders=")
+    assert result.exit_code == 1, result.output
+    assert Path("runs/baseline-4.log").exists()
+    assert Path("runs/baseline-5.log").exists() == is_confirmed
+
+
+@pytest.mark.extended
 def test_crash_at_a_missing_topic_names_the_option() -> None:
     result = short_form(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
     assert "add --topic NAME" in result.output

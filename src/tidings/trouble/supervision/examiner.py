@@ -153,6 +153,7 @@ class Examiner:
             any(self._open_count(run))
             and self._confirmations_left
             and not subjects <= self._wrong_subjects
+            and not _has_only_losses(baselines.promise, run.details.history)
         ):
             self._confirmations_left -= 1
             baselines.confirm()
@@ -236,6 +237,19 @@ class Examiner:
         source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
         task = task._replace(input=task.input.with_topics([source]))
         return self._explained(self._execute(task, run.plan, ticket))
+
+
+def _has_only_losses(promise: Promise, history: Sequence[Event]) -> bool:
+    """Whether a run differs only by lacking the rows of known inputs.
+
+    No fresh baseline can excuse that: a baseline that lacks such a row is itself in conflict.
+    """
+    if promise.baseline is None or not promise.baseline.rules.fails_any_column:
+        return False
+    differences = [d for part in promise.parts for d in Differences(Flow(part, history)).all]
+    return bool(differences) and all(
+        d.kind is Breach.LOST and d.inputs and not d.doubt for d in differences
+    )
 
 
 def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:
