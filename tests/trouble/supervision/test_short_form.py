@@ -23,9 +23,13 @@ from tests.support.trouble.table_service import (
     shorten_runs,
 )
 from tidings.cli import main
+from tidings.cli.applications.trouble import session
 from tidings.errors import InvalidRequest
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.history import Content, Event, What
+from tidings.trouble.planning.moment_classes import target_name
+from tidings.trouble.planning.pairs import pairs_of
+from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise, progress
 from tidings.trouble.runs import idle_detection
 from tidings.trouble.supervision import database_guard, feeder, phases, sources
@@ -140,6 +144,22 @@ def test_only_a_plain_loss_needs_no_fresh_baseline(mistake: str, *, is_confirmed
     assert result.exit_code == 1, result.output
     assert Path("runs/baseline-4.log").exists()
     assert Path("runs/baseline-5.log").exists() == is_confirmed
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("position", "status"), [(6, 0), (255, 1)])
+def test_fault_that_has_not_fired_is_planned_again(position: int, status: int) -> None:
+    def one_late_kill(baseline, *_, **__) -> list[Plan]:
+        pairs = pairs_of(baseline.classes, baseline.opportunities)
+        step = next(pair.observed for pair in pairs if KILL_BEFORE_COMMIT in pair.variants)
+        return [Plan(1).with_only([target_name(step.identity, KILL_BEFORE_COMMIT, position)])]
+
+    with patch.object(session, "plans_after", one_late_kill):
+        options = "--runs=2", "--partitions=1", "--idle-timeout=2"
+        result = short_form(*options, step="send(order); commit(order)", source="orders=")
+    runs = re.findall(r"(?m)^seed 1:\w+, ([^,]+),", Path("runs/search.log").read_text())
+    assert runs == (["no trouble"] * 3 if status else ["no trouble", "1 event"])
+    assert result.exit_code == status, result.output
 
 
 @pytest.mark.extended

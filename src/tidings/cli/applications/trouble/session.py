@@ -160,9 +160,8 @@ class Session:
                     if _is_starved(run.details, baseline.details):
                         further.append(retries.after_starved(run.plan, run.names))
                         # Later faults have met only the requests that were bound to fail.
-                        events = [e for e in events if not e.step] + [e for e in events if e.step][
-                            :1
-                        ]
+                        faults = [event for event in events if event.step]
+                        events = [*(event for event in events if not event.step), *faults[:1]]
                     else:
                         finished.append((run.plan, run.names))
                 self._events += events
