@@ -280,12 +280,19 @@ class Connections:
             if busy is self._reading:
                 session.close()
 
+        def become_overdue() -> None:
+            nonlocal watchdog
+            self._watch(session)
+            # A write is overdue before it times out, so it needs only one timer at a time.
+            watchdog = Watchdog(session.progress, self._timeout_s, time_out)
+
         may_be_open = False
         session.progress.note()
-        watchdogs = [Watchdog(session.progress, self._timeout_s, time_out)]
         if busy is self._writing:
             overdue_s = min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s)
-            watchdogs.append(Watchdog(session.progress, overdue_s, lambda: self._watch(session)))
+            watchdog = Watchdog(session.progress, overdue_s, become_overdue)
+        else:
+            watchdog = Watchdog(session.progress, self._timeout_s, time_out)
         try:
             result = await _run(call, session)
         except FAILURES as error:
@@ -303,8 +310,7 @@ class Connections:
             if not outcome.done():
                 outcome.set_result(result)
         finally:
-            for watchdog in watchdogs:
-                watchdog.cancel()
+            watchdog.cancel()
             if watch := self._watches.pop(session, None):
                 may_be_open &= not watch.done()
                 watch.cancel()
