@@ -104,8 +104,8 @@ class Connections:
         self._expiry: asyncio.TimerHandle | None = None
         # The tasks that open connections, each with the loop time at which it becomes overdue.
         self._openings: dict[asyncio.Task[Exception | None], float] = {}
-        # Set for a moment when a connection or the room for one may have become available.
-        self._changed = asyncio.Event()
+        # While callers wait: is set when a connection or room for one may have become available.
+        self._changed: asyncio.Event | None = None
         self._reading: list[Session] = []
         self._writing: list[Session] = []
         # Whether a commit seemed to wait for a replica at the last check of an overdue write.
@@ -211,6 +211,7 @@ class Connections:
                 opening = self._tasks.create_task(self._open())
                 self._openings[opening] = self._loop.time() + self._timeout_s
                 opening.add_done_callback(self._end_opening)
+            self._changed = self._changed or asyncio.Event()
             await self._changed.wait()
             if session := self._take():
                 return session
@@ -243,8 +244,9 @@ class Connections:
         self._wake_waiters()
 
     def _wake_waiters(self) -> None:
-        self._changed.set()
-        self._changed.clear()
+        if self._changed is not None:
+            self._changed.set()
+            self._changed = None
 
     async def _acquire_for_write(self, deadline_s: float) -> Session:
         await _acquire_permit(self._write_permits, deadline_s)
@@ -280,9 +282,11 @@ class Connections:
             if busy is self._reading:
                 session.close()
 
+        watchdog: Watchdog
+
         def become_overdue() -> None:
             nonlocal watchdog
-            self._watch(session)
+            _ = self._watch(session)
             # A write is overdue before it times out, so it needs only one timer at a time.
             watchdog = Watchdog(session.progress, self._timeout_s, time_out)
 
