@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
@@ -103,9 +104,12 @@ async def on_etcd_and_s3(
 
 @asynccontextmanager
 async def node(
-    backend: Backend, journal: str, name: str, settings: Settings = SETTINGS
+    backend: Backend, journal: str, name: str, settings: Settings = SETTINGS, batch_format=None
 ) -> AsyncIterator[Log]:
-    """Run a cluster node that learns of new slots from its order store."""
+    """Run a cluster node that learns of new slots from its order store.
+
+    With a `batch_format`, upkeep parses the appended bytes, so they must be real batches.
+    """
     async with backend.open(journal) as (order, blobs), asyncio.TaskGroup() as tasks:
         log = Log(
             order,
@@ -116,7 +120,7 @@ async def node(
             settings=settings,
             journal=journal,
             page_format=SMALL_PAGES,
-            batch_format=KeyedBatches(),
+            batch_format=batch_format,
         )
         running = [
             tasks.create_task(log.run()),
@@ -188,6 +192,30 @@ async def read_all(log: Log) -> list[bytes]:
     return records
 
 
+def test_appends_leave_no_reference_cycles(backend: Backend) -> None:
+    """A cycle for each append would make a busy broker pause for garbage collections."""
+    append_count = 1_000  # Opening a connection leaves about 100 objects.
+
+    async def count_garbage() -> int:
+        settings = Settings(linger_s=0, gossip=False)
+        async with (
+            asyncio.timeout(WAIT_TIMEOUT_S),
+            node(backend, new_journal(), "n0", settings) as log,
+        ):
+            await log.append(NEWS, b"first", create_topic=True)
+            gc.collect()
+            for _ in range(append_count):
+                await log.append(NEWS, b"news")
+            return gc.collect()
+
+    gc.disable()
+    try:
+        garbage_count = uvloop.run(count_garbage())
+    finally:
+        gc.enable()
+    assert garbage_count < append_count
+
+
 async def restart_servers(servers: list[databases.Server], log: Log) -> None:
     """Kill and restart each server during the run."""
     for number, server in enumerate(servers, 1):
@@ -239,8 +267,8 @@ def test_compacted_topic_reads_the_same_on_both_nodes(backend: Backend) -> None:
         journal = new_journal()
         async with (
             asyncio.timeout(WAIT_TIMEOUT_S),
-            node(backend, journal, "n0") as first,
-            node(backend, journal, "n1") as second,
+            node(backend, journal, "n0", batch_format=KeyedBatches()) as first,
+            node(backend, journal, "n1", batch_format=KeyedBatches()) as second,
         ):
             await first.create_topic("state", configs=EAGER)
             for number in range(KEYS * UPDATES):

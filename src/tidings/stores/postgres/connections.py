@@ -29,7 +29,6 @@ import asyncpg
 
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.stores.postgres.limits import IDLE_S, OVERDUE_S
-from tidings.stores.postgres.progress import Watchdog
 from tidings.stores.postgres.servers import FAILURES, Servers, error_text
 from tidings.stores.postgres.session import Session
 
@@ -282,21 +281,18 @@ class Connections:
             if busy is self._reading:
                 session.close()
 
-        watchdog: Watchdog
-
         def become_overdue() -> None:
-            nonlocal watchdog
             _ = self._watch(session)
             # A write is overdue before it times out, so it needs only one timer at a time.
-            watchdog = Watchdog(session.progress, self._timeout_s, time_out)
+            session.progress.watch(self._timeout_s, time_out)
 
         may_be_open = False
         session.progress.note()
         if busy is self._writing:
             overdue_s = min(max(OVERDUE_S, size_bytes / SLOW_LINK_BYTES_PER_S), self._timeout_s)
-            watchdog = Watchdog(session.progress, overdue_s, become_overdue)
+            session.progress.watch(overdue_s, become_overdue)
         else:
-            watchdog = Watchdog(session.progress, self._timeout_s, time_out)
+            session.progress.watch(self._timeout_s, time_out)
         try:
             result = await _run(call, session)
         except FAILURES as error:
@@ -314,7 +310,7 @@ class Connections:
             if not outcome.done():
                 outcome.set_result(result)
         finally:
-            watchdog.cancel()
+            session.progress.stop_watching()
             if watch := self._watches.pop(session, None):
                 may_be_open &= not watch.done()
                 watch.cancel()

@@ -10,38 +10,34 @@ from collections.abc import Callable
 
 
 class Progress:
-    """The loop time of the latest step of an exchange."""
+    """The loop time of the latest step of an exchange, and a timer for its next step."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.loop = loop
+        self._loop = loop
+        self._timer: asyncio.TimerHandle | None = None
         self.noted_at = loop.time()
 
     def note(self) -> None:
         """Record that the exchange has begun, or that the server has responded."""
-        self.noted_at = self.loop.time()
+        self.noted_at = self._loop.time()
 
+    def watch(self, timeout_s: float, on_stall: Callable[[], object]) -> None:
+        """Call `on_stall` once if the exchange makes no progress for `timeout_s`.
 
-class Watchdog:
-    """Calls `on_stall` once if an exchange makes no progress for `timeout_s`."""
+        The previous watch must have ended, by `stop_watching` or by a stall.
+        """
+        # Only the timer refers to `on_stall`, so a stopped watch leaves no reference cycle.
+        self._timer = self._loop.call_at(
+            self.noted_at + timeout_s, self._check, self.noted_at, timeout_s, on_stall
+        )
 
-    def __init__(
-        self, progress: Progress, timeout_s: float, on_stall: Callable[[], object]
-    ) -> None:
-        self._progress = progress
-        self._timeout_s = timeout_s
-        self._on_stall = on_stall
-        self._start()
+    def stop_watching(self) -> None:
+        """End the current watch, if there is one."""
+        if self._timer is not None:
+            self._timer.cancel()
 
-    def cancel(self) -> None:
-        """Stop watching."""
-        self._timer.cancel()
-
-    def _start(self) -> None:
-        noted_at = self._progress.noted_at
-        self._timer = self._progress.loop.call_at(noted_at + self._timeout_s, self._check, noted_at)
-
-    def _check(self, noted_at: float) -> None:
-        if self._progress.noted_at == noted_at:
-            self._on_stall()
+    def _check(self, noted_at: float, timeout_s: float, on_stall: Callable[[], object]) -> None:
+        if self.noted_at == noted_at:
+            on_stall()
         else:
-            self._start()
+            self.watch(timeout_s, on_stall)

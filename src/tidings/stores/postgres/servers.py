@@ -26,7 +26,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import AccessDenied
 from tidings.stores.postgres.address import PostgresAddress
 from tidings.stores.postgres.limits import CURRENT_LIMITS, session_limits, transaction_limits
-from tidings.stores.postgres.progress import Progress, Watchdog
+from tidings.stores.postgres.progress import Progress
 from tidings.stores.postgres.schema import find_danger
 
 DriverConnection: TypeAlias = "asyncpg.Connection[Any]"
@@ -225,23 +225,21 @@ class Servers:
         """
         loop, handshakes = asyncio.get_running_loop(), self._handshakes[index]
         progress, deadline = Progress(loop), asyncio.timeout(None)
-        watchdog: Watchdog
 
         def note_response() -> None:
             progress.note()
             self.responded_at[index] = progress.noted_at
 
         def on_stall() -> None:
-            nonlocal watchdog
             is_responsive = loop.time() - self.responded_at[index] < timeout_s
             is_worth_waiting = progress in (handshakes if is_responsive else handshakes[:1])
             if is_worth_waiting and self._current in (None, index):
                 progress.note()
-                watchdog = Watchdog(progress, timeout_s, on_stall)
+                progress.watch(timeout_s, on_stall)
             else:
                 deadline.reschedule(loop.time())
 
-        watchdog = Watchdog(progress, timeout_s, on_stall)
+        progress.watch(timeout_s, on_stall)
         try:
             async with deadline:
                 handshakes.append(progress)
@@ -254,7 +252,7 @@ class Servers:
         except TimeoutError as error:
             raise Unavailable("PostgreSQL did not respond in time") from error
         finally:
-            watchdog.cancel()
+            progress.stop_watching()
 
     async def _shake_hands(self, index: int) -> DriverConnection:
         host, timeout_s = self.address.hosts[index], self.address.options.connect_timeout_s
