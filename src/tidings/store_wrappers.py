@@ -15,6 +15,7 @@ rather than a call, and passes no hook.
 
 from collections.abc import Callable, Coroutine, Sequence
 from enum import StrEnum
+from functools import partial
 from typing import Any, Protocol, TypeVar, cast
 
 from tidings.errors import Indeterminate, Unavailable
@@ -147,30 +148,33 @@ class OrderStoreWrapper:
 
     def append(self, slot: Slot, entry: bytes) -> Pending[AppendOutcome]:
         """See `OrderStore`."""
-        pending = self._append(slot, entry, lambda: self.inner.append(slot, entry))
+        pending = self._append(slot, entry, partial(self.inner.append, slot, entry))
         return cast("Pending[AppendOutcome]", pending)
 
     def _append_after(self, slot: Slot, entry: bytes, before: bytes) -> Pending[AnyAppendOutcome]:
-        return self._append(slot, entry, lambda: self._able.append_after(slot, entry, before))
+        return self._append(slot, entry, partial(self._able.append_after, slot, entry, before))
 
     def _append_with_blobs(
         self, slot: Slot, entry: bytes, before: bytes, blobs: Sequence[str]
     ) -> Pending[AnyAppendOutcome]:
         return self._append(
-            slot, entry, lambda: self._able.append_with_blobs(slot, entry, before, blobs)
+            slot, entry, partial(self._able.append_with_blobs, slot, entry, before, blobs)
         )
 
     def _append_anchored(
         self, slot: Slot, entry: bytes, anchor: Anchor, blobs: Sequence[str]
     ) -> Pending[AnyAppendOutcome]:
         return self._append(
-            slot, entry, lambda: self._able.append_anchored(slot, entry, anchor, blobs)
+            slot, entry, partial(self._able.append_anchored, slot, entry, anchor, blobs)
         )
 
     def _append(
         self, slot: Slot, entry: bytes, send: Send[AnyAppendOutcome]
     ) -> Pending[AnyAppendOutcome]:
-        return self.around_append(slot, entry, lambda: self._around(Call.APPEND, send))
+        # This runs for every entry, so it avoids closures and calls that do nothing.
+        if self._around is not _directly:
+            send = partial(self._around, Call.APPEND, send)
+        return self.around_append(slot, entry, send)
 
     def trim(self, below: Slot) -> Pending[None]:
         """See `OrderStore`."""

@@ -65,7 +65,9 @@ class Presence:
         self._settings = settings
         self._is_linked = is_linked
         self._generation_id = generation_id
-        self._liveness = Liveness(asyncio.get_running_loop().time(), settings.gap_s_max)
+        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
+        self._loop = asyncio.get_running_loop()
+        self._liveness = Liveness(self._loop.time(), settings.gap_s_max)
         # The contents of the cell when it was last read or written.
         self._registered: Sequence[Registration] = ()
         self._hurry_until = -math.inf
@@ -125,7 +127,7 @@ class Presence:
     @property
     def beat_age_s(self) -> float:
         """The time since this broker's last stored heartbeat."""
-        return asyncio.get_running_loop().time() - self._beaten_at
+        return self._loop.time() - self._beaten_at
 
     @property
     def may_count_as_dead(self) -> bool:
@@ -148,7 +150,7 @@ class Presence:
     def _is_overdue(self) -> bool:
         """Whether the stored heartbeat is so old that other brokers may consider this one dead."""
         settings = self._settings
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         if now - self._beaten_at <= settings.unlinked_session_s:
             return False
         others = [broker.node_id for broker in self._running if broker.node_id != self.own.node_id]
@@ -160,7 +162,7 @@ class Presence:
 
     def _is_confirmed(self) -> bool:
         """Whether every broker that may be running has confirmed a recent peer heartbeat."""
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         others = [
             broker
             for broker in self._registered
@@ -222,9 +224,9 @@ class Presence:
             Fenced: Another broker has taken the node id.
             Corrupt: The cell's contents are invalid.
         """
-        loop, interval_s = asyncio.get_running_loop(), self._settings.beat_interval_s
+        interval_s = self._settings.beat_interval_s
         while not self._is_leaving:
-            begun_at = loop.time()
+            begun_at = self._loop.time()
             try:
                 await self._beat()
             except Unavailable as error:
@@ -232,20 +234,20 @@ class Presence:
             else:
                 self._log_heartbeat_health(None)
             # Even after a slow heartbeat there is a pause, in which a newcomer can win the cell.
-            is_slow = loop.time() - begun_at > interval_s
+            is_slow = self._loop.time() - begun_at > interval_s
             await self._wait_for_next_beat(interval_s / 2 if is_slow else interval_s)
 
     def hurry(self) -> None:
         """Expect a starting broker, which waits for a heartbeat after each of its steps."""
-        self._hurry_until = asyncio.get_running_loop().time() + self._settings.hurry_s
+        self._hurry_until = self._loop.time() + self._settings.hurry_s
         self._hurried.set()
 
     async def _wait_for_next_beat(self, pause_s: float) -> None:
         """Wait for `pause_s`, or in a hurry until a broker has registered or begun to serve."""
-        loop, settings = asyncio.get_running_loop(), self._settings
-        due_at, stages = loop.time() + pause_s, _stages(self._registered)
-        while loop.time() < due_at and _stages(self._registered) <= stages:
-            if loop.time() < self._hurry_until:
+        settings = self._settings
+        due_at, stages = self._loop.time() + pause_s, _stages(self._registered)
+        while self._loop.time() < due_at and _stages(self._registered) <= stages:
+            if self._loop.time() < self._hurry_until:
                 await asyncio.sleep(settings.introduction_poll_s)
                 with suppress(Unavailable):
                     await self.look()
@@ -265,10 +267,10 @@ class Presence:
         Raises:
             Unavailable, Corrupt: See `OrderStore.read_cell`.
         """
-        loop, settings = asyncio.get_running_loop(), self._settings
+        settings = self._settings
         await self.look()
-        deadline = loop.time() + DISCOVERY_BEATS * settings.beat_interval_s + self._round_s
-        while loop.time() < deadline and not all(
+        deadline = self._loop.time() + DISCOVERY_BEATS * settings.beat_interval_s + self._round_s
+        while self._loop.time() < deadline and not all(
             self._liveness.has_moved(broker.node_id)
             for broker in self._registered
             if broker.is_serving
@@ -304,10 +306,9 @@ class Presence:
         Raises:
             Unavailable, Corrupt: See `OrderStore.read_cell`.
         """
-        loop = asyncio.get_running_loop()
-        begun_at = loop.time()
+        begun_at = self._loop.time()
         cell = await self._order.read_cell(CELL)
-        self._round_trip_s = loop.time() - begun_at
+        self._round_trip_s = self._loop.time() - begun_at
         self._note(decode_brokers(cell))
 
     async def introduce(self) -> None:
@@ -331,8 +332,7 @@ class Presence:
             logger.info("some brokers may not list this one yet, after %.0f s", timeout_s)
 
     async def _beat(self) -> None:
-        loop = asyncio.get_running_loop()
-        could_beat, begun_at = self._can_beat, loop.time()
+        could_beat, begun_at = self._can_beat, self._loop.time()
         beaten_at = self._beaten_at
         own: Registration | None = None
         # The cell's contents before the latest swap, as long as that swap has no response.
@@ -342,7 +342,7 @@ class Presence:
             nonlocal own, unanswered, beaten_at
             self._check_own(brokers)
             if own is None:
-                self._round_trip_s = loop.time() - begun_at
+                self._round_trip_s = self._loop.time() - begun_at
             if unanswered is not None:
                 # If some swap has won, the store does accept writes.
                 self._can_beat = could_beat and brokers != unanswered
@@ -421,7 +421,7 @@ class Presence:
 
     def _renew_session(self, peer: Registration) -> bool:
         """Handle a peer heartbeat, and return whether this broker lists its sender."""
-        self._liveness.note_heard(peer.node_id, asyncio.get_running_loop().time())
+        self._liveness.note_heard(peer.node_id, self._loop.time())
         return any(broker.incarnation == peer.incarnation for broker in self._live)
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
@@ -466,7 +466,7 @@ class Presence:
         self._is_away = error is not None
 
     def _note(self, brokers: Sequence[Registration]) -> None:
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         has_own = any(broker.incarnation == self.own.incarnation for broker in brokers)
         # If both registrations are in the cell, each broker has read a fresh write of the other.
         self._liveness.note(brokers, now, is_current=has_own, can_write=self._can_beat)
