@@ -58,7 +58,10 @@ class HostedBroker(Protocol):
         """Return the number of connections to some ports."""
 
     def has_had_clients(self) -> bool:
-        """Whether any client has connected since the last start, or before a client's reset."""
+        """Whether any client has connected since the broker was last started.
+
+        A reset that a client requests does not count as a start.
+        """
 
     def registry_port(self) -> int:
         """Return the port of the schema registry. The first call starts the registry.
@@ -81,9 +84,9 @@ class HostedBroker(Protocol):
     def begin_trouble(
         self, plan: Plan | None, *, records: bool = False, scope: Scope = UNLIMITED
     ) -> None:
-        """Inject the trouble of a plan, starting with the next reset. None ends the trouble.
+        """Inject the trouble of a plan from the next reset on. A plan of None ends the trouble.
 
-        With `records`, that reset also starts the recording.
+        If `records` is true, that reset also starts recording the history.
         """
         self.call(lambda: self.trouble.configure(Setup(plan, scope, records)))
 

@@ -81,8 +81,8 @@ class BackgroundReads:
         """Begin a read unless the same read is in progress. Return whether a read began.
 
         Only an urgent read may exceed the memory limit. If the read in progress has not asked for
-        memory yet, that read becomes urgent and counts as begun. Otherwise it might end without
-        waking the request.
+        memory yet, that read becomes urgent and counts as begun. Otherwise the read could be
+        refused memory, and end without waking the request.
         """
         if is_urgent and self._running.get((name, offset)) is False:
             self._running[name, offset] = True
@@ -98,7 +98,7 @@ class BackgroundReads:
         return True
 
     def note_held(self, name: TopicPartition, offset: Offset) -> None:
-        """Note that a request was served from memory, so it will not poll for a result.
+        """Note that a request was served from memory, so the request will not poll for a result.
 
         A result that no request takes would pin its stream, and the consumer would lose its
         read-ahead.

@@ -156,7 +156,10 @@ class BlobCache:
 
     @property
     def shared_bytes_max(self) -> int:
-        """The size of the largest piece that may be read with its block; 0 on a slow link."""
+        """The size of the largest piece for which the whole surrounding block may be read.
+
+        The size is 0 if the link to the store is too slow to read whole blocks.
+        """
         is_slow = self._flying_bytes_max < self.expected_block_bytes
         return 0 if is_slow else self._block_bytes // PIECES_PER_BLOCK_MIN
 
@@ -178,7 +181,7 @@ class BlobCache:
         return piece.name, piece.position // (self._block_bytes or BLOCK_BYTES_MAX)
 
     def is_fresh(self, where: InBlob) -> bool:
-        """Whether a location is in a fresh blob, even if that blob is only announced."""
+        """Whether a location is in a recently stored blob, even if that blob is not read yet."""
         found = self.find(where)
         return found is not None and found.pool is not self._old
 
@@ -206,10 +209,10 @@ class BlobCache:
     def add(
         self, piece: InBlob, sharer: TopicPartition | None, *, is_scattered: bool = False
     ) -> BlobRange:
-        """Return a range that contains a piece. If `sharer` is given, the range may be a block.
+        """Return a range that contains a piece, and add the range to the cache if it is new.
 
-        `sharer` is the partition of the piece. `is_scattered` means that this partition needs
-        several other pieces of the same block.
+        `sharer` is the partition of the piece. If `sharer` is given, the range may be a whole
+        block. `is_scattered` means that the partition needs several other pieces of the same block.
         """
         if found := self.find(piece):
             return found
@@ -347,5 +350,5 @@ class BlobCache:
 
 
 def _whole(name: str) -> InBlob:
-    """Return the location of a fresh blob, which contains every other range of that blob."""
+    """Return a location that covers a whole blob, whatever the size of the blob is."""
     return InBlob(name, 0, sys.maxsize)

@@ -53,7 +53,11 @@ def decode_stored_page(
 
 @contextmanager
 def _verifying(data: bytes, document: Document) -> Iterator[str | None]:
-    """Verify a page by its location's checksum, or yield the name that decoding must verify."""
+    """Verify the checksum of an index page, and name the blob in any `Corrupt` error.
+
+    A page that is a blob of its own has no checksum in its location. In that case, yield the blob's
+    name, which the caller must verify while it decodes the page. Otherwise yield None.
+    """
     if isinstance(document, InBlob) and document.checksum not in (NO_CHECKSUM, crc32c(data)):
         raise Corrupt(f"blob {document.name} is damaged: its index page fails its checksum")
     try:

@@ -117,7 +117,11 @@ class ReadAhead:
         return batches
 
     def _is_worth_a_wait(self, stream: Stream, size_bytes: int) -> bool:
-        """Whether waiting for a local read is quicker than another fetch by the client."""
+        """Whether a fetch should wait for a read from the local disk.
+
+        For the next batches of a stream, that is quicker than letting the client send another
+        fetch.
+        """
         if self._settings.has_remote_blobs or 2 * size_bytes > self._bytes.share_bytes:
             return False
         following = stream.entries_from(stream.batches_end, 0)

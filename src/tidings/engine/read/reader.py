@@ -68,7 +68,7 @@ _timestamp = attrgetter("max_timestamp_ms")
 
 
 class Admit(Protocol):
-    """Decides whether a read may take memory, once its size is known."""
+    """A callback that decides whether a read may use memory, once the read's size is known."""
 
     def __call__(self, size_bytes: int, *, is_live: bool) -> bool:
         """Return False to end the read without batches."""
@@ -192,14 +192,21 @@ class Reader:
         return batches
 
     def _prefer_rewritten_pages(self, name: TopicPartition, offset: Offset) -> None:
-        """Look up merged batches again: their entries in memory name many small, older blobs."""
+        """Drop a partition's index entries from memory if its batches may have been merged.
+
+        Those entries point to many small, older blobs. The rewritten index pages point to the
+        merged blobs, which take fewer requests to read.
+        """
         state = self._journal.state
         may_be_merged = self._settings.has_remote_blobs and state.collection.rewritten
         if may_be_merged and offset < self._partition(name).durable_offset:
             state.forget_places(name)
 
     def _live_entry(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
-        """Return the first entry of a read, if the read is live."""
+        """Return the index entry at an offset if its batch was appended recently; otherwise None.
+
+        A batch is recent if it is at most `LIVE_MS` older than the partition's newest batch.
+        """
         partition = self._partition(name)
         if offset < max(partition.start_offset, partition.compacted_offset):
             return None
@@ -215,7 +222,7 @@ class Reader:
         )
 
     def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Begin to read from a remote store the joined batches that a fetch will ask for."""
+        """Start reading ahead from a remote store, because a fetch from `offset` is expected."""
         if self._settings.has_remote_blobs and not self.streams.resume(name, offset, joins=True):
             self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
 
@@ -311,7 +318,11 @@ class Reader:
         *,
         joins: bool,
     ) -> list[IndexEntry]:
-        """Choose a fetch's index entries from memory. Return no entries if there are too many."""
+        """Choose the index entries of a fetch from the entries in memory.
+
+        The result is empty if the fetch would need more than `count_max` entries, or if joined
+        entries from an index page would be faster.
+        """
         first = bisect_left(entries, offset, key=last_offset_of)
         count = end_within(entries, first, size_bytes_max) - first
         if joins and count > JOINED_FROM_COUNT and isinstance(entries[first].where, InBlob):

@@ -97,7 +97,10 @@ class RecordBytes:
             self._finished.add(name)
 
     async def take_turn(self) -> None:
-        """Spread the work of many reads that begin at once, so that other requests can run."""
+        """Let other tasks run.
+
+        If many reads begin at the same time, one of them continues in each event loop iteration.
+        """
         async with self._turns:
             await asyncio.sleep(0)
 
@@ -107,7 +110,10 @@ class RecordBytes:
         return self._settings.read_ahead_bytes // max(1, len(self._active) - len(self._finished))
 
     def window(self, index: list[IndexEntry], *, is_ahead: bool = False) -> list[IndexEntry]:
-        """Return the first index entries that may be read now. A fetch gets at least one entry."""
+        """Return the leading index entries whose batches fit into the memory for reads.
+
+        Unless the read `is_ahead` of any fetch, the result has at least one entry.
+        """
         if not (is_ahead or self._settings.has_remote_blobs):
             return index
         cache, memory_bytes = self._cache, self._settings.read_ahead_bytes
@@ -129,7 +135,11 @@ class RecordBytes:
         return index
 
     def _affordable(self, index: list[IndexEntry]) -> list[IndexEntry]:
-        """Return the first entries that fit into both the link's window and the cache."""
+        """Return the leading index entries whose batches can be read ahead now.
+
+        The uncached batches must fit into the spare capacity of the link to the store, and into the
+        partition's share of the cache.
+        """
         room_bytes = min(self._cache.spare_link_bytes, self.share_bytes)
         for count, entry in enumerate(index):
             if isinstance(entry.where, InBlob) and self._cache.find(entry.where) is None:
@@ -141,10 +151,11 @@ class RecordBytes:
     def _shared_pieces(
         self, index: Sequence[IndexEntry], positions: Iterable[int]
     ) -> Iterator[tuple[InBlob, list[int], int]]:
-        """Like `_pieces`, but add the size of all pieces in the block, or 0 if it is not shared.
+        """Like `_pieces`, but also yield the total size of the partition's pieces in each block.
 
-        A partition has several pieces in a block if the blob is not sorted by partition. Version
-        0.2.0 often wrote unsorted blobs.
+        The total is 0 if the piece should be read alone, rather than with its block. A partition
+        has several pieces in a block if the blob is not sorted by partition. Version 0.2.0 often
+        wrote unsorted blobs.
         """
         cache, count = self._cache, len(self._active)
         piece_bytes_max = cache.shared_bytes_max if count > 1 else 0
@@ -190,7 +201,10 @@ class RecordBytes:
         return await self._load_from(index, self._sources_of(index, sharer), is_live=is_live)
 
     async def load_uncached(self, index: Sequence[IndexEntry]) -> list[bytes]:
-        """Like `load`, but cache nothing. Only fresh blobs are read beyond these batches."""
+        """Like `load`, but add nothing to the cache, and read only the requested batches.
+
+        A fresh blob is an exception, and is read as a whole.
+        """
         sources: list[_Source | None] = [None] * len(index)
         in_blobs = sorted(
             (entry.where.name, entry.where.position, position)
@@ -217,7 +231,7 @@ class RecordBytes:
         return inline_data(cached[1], where) if cached else None
 
     def _in_memory(self, index: Sequence[IndexEntry]) -> list[_Source]:
-        """Return the sources of the first batches, up to a batch that must be read from a store."""
+        """Return the sources of the leading batches that are in memory."""
         sources: list[_Source] = []
         slot, cached = -1, None
         for entry in index:
@@ -237,7 +251,10 @@ class RecordBytes:
     def _sources_of(
         self, index: Sequence[IndexEntry], sharer: TopicPartition | None
     ) -> list[_Source | None]:
-        """Add missing ranges to the cache. None stands for a batch in an uncached journal entry."""
+        """Return the source of each batch, and add the missing blob ranges to the cache.
+
+        The source is None for a batch in a journal entry that is not cached.
+        """
         sources = [self._source_of(entry.where) for entry in index]
         missing = [position for position, source in enumerate(sources) if source is None]
         for piece, positions, shared_bytes in self._shared_pieces(index, missing):
@@ -252,7 +269,10 @@ class RecordBytes:
     def _pieces(
         self, index: Sequence[IndexEntry], positions: Iterable[int]
     ) -> Iterator[tuple[InBlob, list[int]]]:
-        """Group the index entries at some positions into pieces. Yield each with its positions."""
+        """Group the index entries at `positions` into pieces of adjacent bytes in a blob.
+
+        Yield each piece together with the positions of its entries.
+        """
         bytes_max = PIECE_BYTES_MAX if self._settings.has_remote_blobs else LOCAL_PIECE_BYTES_MAX
         name, start, end, members = "", 0, 0, list[int]()
         for position in positions:
@@ -305,7 +325,7 @@ class RecordBytes:
         return [one if type(one) is bytes else self._cut(entry, one) for entry, one in pairs]
 
     def _cut(self, entry: IndexEntry, source: _Source | None) -> bytes:
-        """Return a verified batch from a source that has been read."""
+        """Extract a batch from a source that has been read, and verify the batch."""
         assert source is not None
         if not isinstance(source, BlobRange):
             return source

@@ -37,7 +37,7 @@ class FoundSection(msgspec.Struct, frozen=True):
     """The blob that `OWN_BLOB` stands for, if the page was rewritten."""
 
     def entries(self, start: int, count_max: int) -> list[IndexEntry]:
-        """Return some of the entries, with locations that can be read."""
+        """Return up to `count_max` index entries, with references to the page's blob resolved."""
         entries = self.section.entries[start : start + count_max]
         if self.own_blob is None:
             return list(entries)

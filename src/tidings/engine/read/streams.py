@@ -75,7 +75,7 @@ class Stream:
         return Offset(self.batches[-1].last_offset + 1) if self.batches else self.offset
 
     def entries_from(self, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
-        """Return the index entries for a fetch, as far as the stream has these entries."""
+        """Return the stream's index entries from an offset on, up to a total batch size."""
         entries = self.entries
         first = bisect_left(entries, offset, key=last_offset_of)
         if first == len(entries):
@@ -119,7 +119,10 @@ class Streams:
                 self._has_batches.clear()
 
     def resume(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream | None:
-        """Return the stream that a fetch continues, if any, and move it to the offset."""
+        """Return the stream that a fetch continues, and move that stream to `offset`.
+
+        The result is None if the fetch continues no stream.
+        """
         found = None
         for stream in self.by_partition.get(name, ()):
             if stream.joins is not joins or stream.offset > offset:

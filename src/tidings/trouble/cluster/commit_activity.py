@@ -41,5 +41,8 @@ class CommitActivity:
 
     @property
     def is_in_progress(self) -> bool:
-        """Whether a commit awaits its response, which a reading of the sinks may delay."""
+        """Whether a commit is waiting for its response.
+
+        Reading the sinks may delay that response.
+        """
         return self.finished_count < self._arrived_count

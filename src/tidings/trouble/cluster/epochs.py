@@ -50,7 +50,7 @@ class LeaderEpochs:
         return self._starts.get((topic.topic_id, partition.partition), []) if topic else []
 
     def check(self, state: State, partition: TopicPartition, entry: Entity) -> ErrorCode | None:
-        """Return the error for the `current_leader_epoch` of a request's entry, if it is wrong."""
+        """Return the error for a wrong `current_leader_epoch` in a request; otherwise None."""
         epoch = field(entry, "current_leader_epoch", NO_LEADER_EPOCH)
         current = len(self._starts_of(state, partition))
         if epoch in (NO_LEADER_EPOCH, current) or not state.has_partition(partition):

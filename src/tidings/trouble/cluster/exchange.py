@@ -80,7 +80,7 @@ class Exchange:
         self._response_bytes_max = response_bytes_max
 
     def is_at_former_coordinator(self) -> bool:
-        """Whether this is a group's request, and its coordinator has moved to another node."""
+        """Whether a group's request has arrived at a node that is no longer its coordinator."""
         if self.cluster.libraries.avoids_error(self.request, ErrorCode.not_coordinator):
             return False
         return self.request.module in COORDINATOR_APIS and self.cluster.nodes.has_moved_from(
@@ -138,7 +138,7 @@ class Exchange:
         return messages.write_response(self._pending, replace(response, session_id=_SESSION_ID))
 
     def is_in_evicted_session(self) -> bool:
-        """Whether this is an incremental fetch in a session from `open_session`."""
+        """Whether the request is an incremental fetch in a session that `open_session` created."""
         body = self.request.body
         is_incremental = self.request.module == "fetch" and field(body, "session_epoch", 0) > 0
         return is_incremental and body.session_id == _SESSION_ID

@@ -53,7 +53,7 @@ class Instances:
         self._read_by_others.update(name.topic for name in fetches.partitions_read(state, request))
 
     def is_stage_ready(self, topic: str) -> bool:
-        """Whether a topic is read by the application, or by a dependency such as Kafka Connect."""
+        """Whether a topic has a reader: the application, or a dependency such as Kafka Connect."""
         is_own = any(name.topic == topic for name in self._readers.copy())
         return self.is_reading(topic) if is_own else topic in self._read_by_others
 
@@ -80,7 +80,7 @@ class Instances:
         return {name.topic for name, readers in self._readers.copy().items() if instance in readers}
 
     def may_own(self, instance: int, id_: str) -> bool:
-        """Whether a member id or transactional id is this instance's, or has no known owner."""
+        """Whether a member id or transactional id belongs to an instance, or has no known owner."""
         return self._owners.get(id_, instance) == instance
 
     def start_alone(self) -> None:

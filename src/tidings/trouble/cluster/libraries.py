@@ -59,7 +59,7 @@ class Libraries:
 
     @property
     def avoids_empty_batches(self) -> bool:
-        """Whether a consumer would hang at an empty batch, and must be spared."""
+        """Whether empty batches must be avoided, because a client library would hang at them."""
         return self._hangs_at_empty_batches and not self._triggers_known_bugs
 
     def note_request(self, request: ClientRequest) -> None:

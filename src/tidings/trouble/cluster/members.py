@@ -63,7 +63,7 @@ class Members:
             self.subscribers[request.body.group_id] = subscriber
 
     def note_disturbed(self, request: ClientRequest) -> None:
-        """Remember that trouble hit a member's request."""
+        """Remember that a fault was injected into a group member's request."""
         if field(request.body, "member_id", "") and len(self._disturbed) < GROUPS_MAX:
             self._disturbed[request.body.group_id, request.client_id] = claim_of(request.body)
 
@@ -107,7 +107,10 @@ def _subscriber(request: ClientRequest) -> Subscriber | None:
 
 
 async def expire_clients(broker: Broker, is_gone: Callable[[str], bool]) -> list[ExpiredMember]:
-    """Remove group members and abort open transactions whose id `is_gone`; return the members."""
+    """Remove the group members and abort the open transactions whose ids satisfy `is_gone`.
+
+    Return the removed members.
+    """
     expired: list[ExpiredMember] = []
     for group_id, description in (await broker.coordinator.list_groups()).items():
         group = description.document

@@ -105,7 +105,7 @@ class Cluster:
         return instance < self.instances.count and not self.is_suspended
 
     def exempts_group(self, group_id: str) -> bool:
-        """Whether a group is exempt by its name, or because it reads only exempt topics."""
+        """Whether a group is exempt, either by its name or because it reads only exempt topics."""
         subscriber = self.members.subscribers.get(group_id)
         topics = subscriber.topics if subscriber else ()
         return self.scope.exempts_group(group_id) or (

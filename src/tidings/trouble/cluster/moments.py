@@ -163,8 +163,8 @@ class Moments:
     def find(self, state: State, request: ClientRequest, is_open: Filter) -> Iterator[Moment]:
         """Yield the moments of a request, ignoring partitions for which `is_open` is false.
 
-        A moment is computed only when it is taken from the iterator, after earlier ones have had
-        their effect.
+        The iterator is lazy, so each moment is computed after the trouble at earlier moments has
+        taken effect.
         """
         if len(self._positions) + len(self._highest) > SUBJECTS_MAX:
             return
@@ -222,7 +222,7 @@ class Moments:
         return at, group_of(request)
 
     def _step(self, at: At, subject: str, count: int) -> tuple[int, int]:
-        """Advance a subject by `count` positions; return the first and the last position."""
+        """Advance a subject's counter by `count`; return the first and last positions covered."""
         first = self._positions.get((at, subject), 0) + 1
         last = self._positions[at, subject] = first + min(count, STEP_MAX) - 1
         return first, last

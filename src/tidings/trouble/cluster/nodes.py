@@ -18,7 +18,9 @@ NODES = 3
 
 
 def with_nodes(first: Listening, instance_count: int) -> Sequence[Listening]:
-    """Return `first`, followed by listeners on free ports: one for each node and instance.
+    """Return a listener for each combination of node and instance.
+
+    The first listener is `first`, and the others are opened on free ports.
 
     Raises:
         OSError: There is no free port.
@@ -103,7 +105,7 @@ class ThreeNodes:
         self._moves[key] = self._moves.get(key, 0) + 1
 
     def has_moved_from(self, key: str | TopicPartition, port: int) -> bool:
-        """Whether a leader or coordinator has moved to a node other than the one at `port`."""
+        """Whether a leader or coordinator has been moved, and is not at the node with `port`."""
         if key not in self._moves or port not in self._ports:
             return False
         return self.node_ids[self._ports.index(port) % NODES] != self.preferred(key)

@@ -22,7 +22,7 @@ _POLL_S = 0.02
 
 
 class Redeliveries:
-    """Recognizes fetches that go back, and splits them."""
+    """Detects fetches that read records again, and splits such a redelivery into two parts."""
 
     def __init__(self, commits: CommitActivity) -> None:
         self.is_splitting = False
@@ -39,7 +39,11 @@ class Redeliveries:
         return not has_committed and time.perf_counter() < self._gap_end_s
 
     async def admit(self, offsets: Sequence[tuple[TopicPartition, Offset]]) -> bool:
-        """Delay a fetch that has records at these offsets; return whether it gets one batch."""
+        """Decide whether a fetch at these offsets is split, and so returns only one batch.
+
+        After a split, later fetches wait here until the application commits, or `GAP_MAX_S` has
+        passed.
+        """
         while self.is_holding_back:  # noqa: ASYNC110 -- commits have no event
             await asyncio.sleep(_POLL_S)
         partition, offset = offsets[0]

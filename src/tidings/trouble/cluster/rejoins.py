@@ -40,7 +40,7 @@ class Rejoins:
             self._by_group.setdefault(heartbeat.body.group_id, _Awaited(heartbeat.body.member_id))
 
     def is_repeating(self, group_id: str) -> bool:
-        """Whether a group's awaited member has just repeated its commit."""
+        """Whether a member that was told to rejoin has instead repeated its commit."""
         return group_id in self._by_group and self._by_group[group_id].repeats > 0
 
     def note_request(self, request: ClientRequest) -> None:

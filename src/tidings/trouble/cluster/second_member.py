@@ -68,7 +68,11 @@ class SecondMember:
         await asyncio.sleep(delay_s)
 
     async def wait_until_about_to_be_noticed(self) -> None:
-        """Wait for the application's next heartbeat, and let the caller respond before that."""
+        """Wait until the application's next heartbeat arrives, which will reveal the rebalance.
+
+        The response to the heartbeat is delayed briefly, so that the caller's response reaches the
+        application first.
+        """
         self._notice_delay_s = _HEAD_START_S
         with suppress(TimeoutError):
             async with asyncio.timeout(HEARTBEAT_MAX_S):
@@ -82,9 +86,10 @@ class SecondMember:
                 await asyncio.sleep(_POLL_S)
 
     async def run(self, note: Note, *, stays: bool) -> None:
-        """Join the group, stay and leave; return when the group has recovered.
+        """Join the group, stay and leave; return when the group is stable again.
 
-        Without `stays`, the member is gone before the other members rejoin, and takes no partition.
+        If `stays` is false, this member leaves before the other members have rejoined, and is never
+        assigned a partition.
         """
         is_classic = bool(self._subscriber.protocols)
         note(What.JOINED, self._group_id, self._member_id)
@@ -107,9 +112,9 @@ class SecondMember:
         return description is None or description.state in (GroupState.STABLE, GroupState.EMPTY)
 
     async def _stay_in_classic_group(self) -> None:
-        """Follow rebalances until a generation has lasted.
+        """Rejoin at each rebalance, until the group has stayed in one generation for a while.
 
-        A cooperative rebalance takes two rounds.
+        One join is not enough, because a cooperative rebalance takes two rounds.
         """
         coordinator, group_id, claim = self._coordinator, self._group_id, Claim(self._member_id)
         join = JoinRequest(
@@ -137,7 +142,7 @@ class SecondMember:
                 error = await coordinator.heartbeat(group_id, claim, joined.generation)
 
     async def _stay_in_group(self) -> None:
-        """Send heartbeats of the new protocol until the assignment has lasted."""
+        """Send heartbeats of the new protocol until the assignment has been stable for `STAY_S`."""
         heartbeat = self._heartbeat(JOINS)
         settled_s = 0.0
         while settled_s < STAY_S:

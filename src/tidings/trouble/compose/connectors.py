@@ -44,7 +44,7 @@ def connect_topics(services: Sequence[Definition]) -> list[str]:
 
 
 def api_port(service: Definition, ports: Sequence[int]) -> int | None:
-    """Return the port of Connect's API, if a service with these ports is a worker."""
+    """Return the port of Kafka Connect's REST API; None if the service is not a worker."""
     variables = service.environment
     wanted = variables.get("CONNECT_REST_PORT") or variables.get("REST_PORT") or _DEFAULT_PORT
     is_worker = connect_topics([service]) or "connect-distributed" in service.command
@@ -61,7 +61,7 @@ def connector_states(local_port: int) -> dict[str, list[State]] | None:
 
 
 def describe_problems(worker: str, connectors: Mapping[str, Sequence[State]]) -> Iterator[str]:
-    """Yield a sentence if a worker has no connector, and for each connector that is not running."""
+    """Yield a message if a worker has no connector, and one for each connector not running."""
     if not connectors:
         yield f"{worker} started without a connector. If it needs one, register it with --setup."
     for name, states in connectors.items():

@@ -50,7 +50,10 @@ class Container:
     def __init__(
         self, definition: Definition, label: str, description: dict[str, Any], gateway: Gateway
     ) -> None:
-        """Wrap a container that the engine has described. `label` is its name for the user."""
+        """Wrap a container, given its `docker inspect` output.
+
+        `label` is the container's name in messages for the user.
+        """
         self.definition = definition
         self.label = label
         self.name: str = description["Name"].lstrip("/")
@@ -173,7 +176,11 @@ class Container:
         return self._environment.get(name, "")
 
     def database_files(self) -> list[str]:
-        """Return the container's SQLite and H2 files: new files, and files near a mount's top."""
+        """Return the paths of the container's SQLite and H2 files.
+
+        The search covers the files that the container has changed, and the top two levels of each
+        writable mount.
+        """
         changes = docker("diff", self.name).splitlines()
         paths = [line[2:] for line in changes if not line.startswith("D")]
         if self._writable_mounts:
@@ -186,7 +193,7 @@ class Container:
         return [path for path in paths if path.endswith(_DATABASE_SUFFIXES) and "/." not in path]
 
     def listening_ports(self) -> list[int] | None:
-        """Return the TCP ports that the container offers; None if its image cannot tell."""
+        """Return the TCP ports on which the container listens; None if its image has no shell."""
         script = "cat /proc/net/tcp && { cat /proc/net/tcp6 || true; }"
         with suppress(EngineError):
             table = docker("exec", self.name, "sh", "-c", script)

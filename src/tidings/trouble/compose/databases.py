@@ -95,7 +95,7 @@ def protocol_of(server: Definition, port: int, clients: Sequence[Definition]) ->
 
 
 def keeps_state_in_files(server: Definition, ports: Sequence[int]) -> bool:
-    """Whether a dependency is known to have the same state after a restart."""
+    """Whether a dependency is known to keep its data on disk, and so across a restart."""
     return any(
         port in _STORING_PORTS or protocol_of(server, port, ()) not in ("", REDIS) for port in ports
     )
@@ -121,7 +121,7 @@ class DatabaseServer(NamedTuple):
         return self._engine().databases()
 
     def create_missing(self, names: Sequence[str]) -> None:
-        """Create the databases that a service would create, so that they can be read before."""
+        """Create the missing databases, so that they can be read before a service creates them."""
         for name in names:
             self._engine().create(name)
 

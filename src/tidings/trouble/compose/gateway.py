@@ -136,7 +136,7 @@ class Gateway:
         self._serve(partial(_splice, target), local_port)
 
     def adopt(self, client: socket.socket, port: int) -> None:
-        """Forward one connection to a port of this machine's loopback."""
+        """Forward an accepted connection to a loopback port of this machine."""
 
         async def start() -> None:
             pair = await asyncio.open_connection(sock=client)

@@ -64,7 +64,10 @@ def check_isolation(definition: Definition, model: Model) -> None:
 
 
 def why_not_isolated(definition: Definition, model: Model) -> str:
-    """Return why a service cannot be isolated, as a predicate for "it"; empty if it can."""
+    """Return the reason why a service cannot be isolated; empty if it can be isolated.
+
+    The reason completes a sentence whose subject is the service.
+    """
     return next(_problems(definition, model), "")
 
 
@@ -156,11 +159,14 @@ class Isolation:
         """The place of the copy for each file or folder that a service may write to."""
 
     def private_host(self, service: str) -> str:
-        """Return a host name that no outside DNS resolves while the service is down."""
+        """Return a private host name for a service.
+
+        The name ends in `.invalid`, so no outside DNS server resolves it while the service is down.
+        """
         return f"{self._project}-{list(self._model.services).index(service)}.invalid"
 
     def is_internal(self, network: str) -> bool:
-        """Whether the file cuts a network off from the outside."""
+        """Whether the compose file declares a network as `internal`, without outside access."""
         return bool((self._model.document.get("networks", {}).get(network) or {}).get("internal"))
 
     def build_of(self, definition: Definition) -> Spec:

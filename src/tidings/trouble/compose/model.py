@@ -64,7 +64,7 @@ class Definition:
 
     @cached_property
     def needs(self) -> dict[str, bool]:
-        """The services that this service depends on, and whether each must have completed."""
+        """This service's `depends_on`: for each dependency, whether it must run to completion."""
         return {
             name: value.get("condition") == "service_completed_successfully"
             for name, value in (self.spec.get("depends_on") or {}).items()
@@ -91,7 +91,7 @@ class Definition:
         return self.spec.get("restart", "no") != "no" or policy.get("condition") != "none"
 
     def ports_named(self, other: "Definition") -> list[int]:
-        """Return the ports with which this service's addresses name another service."""
+        """Return the ports of another service that this service's variables or command name."""
         pattern = rf"(?<![\w.-])(?:{other.host_pattern}):([0-9]{{1,5}})\b"
         ports = [port for port in map(int, re.findall(pattern, self.text)) if 0 < port < 2**16]
         return ports + [
@@ -105,7 +105,7 @@ class Definition:
         return list(map(int, re.findall(rf"(?:{names}):([0-9]{{1,5}})\b", self.text)))
 
     def names(self, other: "Definition") -> bool:
-        """Whether this service's variables or command have the address of another service."""
+        """Whether this service's variables or command contain the address of another service."""
         pattern = rf"(?://|@|(?i:host\w{{0,4}})[= ]|\s-h ?)(?:{other.host_pattern})(?![\w.-])"
         return other is not self and bool(self.ports_named(other) or re.search(pattern, self.text))
 

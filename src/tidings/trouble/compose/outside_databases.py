@@ -26,9 +26,9 @@ _SOCKET = re.compile(r"\.s\.PGSQL\.\d+|(?:mysql|mariadb|mongodb|redis|valkey).*\
 
 
 def outside_database(target: Path | Server, own_groups: Collection[int]) -> str:
-    """Return the address of a target that is a database server; otherwise an empty string.
+    """Return the target's address if the target is a database server; otherwise an empty string.
 
-    A server that the process groups of the service have started does not count.
+    A server that runs in one of the service's own process groups does not count.
     """
     if isinstance(target, Path):
         return str(target) if _SOCKET.fullmatch(target.name) and target.exists() else ""

@@ -136,7 +136,7 @@ class Project:
         return self._local_ports[service, port]
 
     def _stand_in_for_machine(self) -> None:
-        """Lead `host.docker.internal:PORT` to the service that publishes the port."""
+        """Route `host.docker.internal:PORT` to the service that publishes the port."""
         services = {
             outer: (variable_for(definition, port), self.local_port(definition.name, port))
             for definition in self.started
@@ -155,7 +155,7 @@ class Project:
         self._machine.listen([*services, *self.replaced.published])
 
     def route_instances(self, thread: HostedBroker, containers: Sequence[Container]) -> None:
-        """Lead each container to the broker's ports for the instance with its index."""
+        """Route each container to the broker ports of one instance: container i is instance i."""
         nodes, routes = thread.trouble.cluster.nodes, self.routes
         nodes.outside_ports.add(routes.outside_port)
         ports = {entry.name: nodes.ports_of(number) for number, entry in enumerate(containers)}
@@ -191,7 +191,10 @@ class Project:
                 raise error.with_advice(advice) from error
 
     def _build(self, built: Sequence[Definition]) -> None:
-        """Build under names of our own, since the user's stack may run the present images."""
+        """Build images under private names.
+
+        The user's own stack may be running the images with the original names.
+        """
         self._say(f"Building {', '.join(definition.name for definition in built)}.")
         names = {
             self.images[definition.name]: f"{self.sandbox.project}-build-{index}"
@@ -247,9 +250,10 @@ class Project:
     def plan(
         self, definition: Definition, count: int = 0, *, is_saved: bool = False
     ) -> list[Planned]:
-        """Describe a service's containers, by default as many as the file has.
+        """Describe `count` containers of a service; by default, as many as the compose file has.
 
-        The files of a container that `is_saved` are all in its own layer or in `volumes`.
+        With `is_saved`, a container keeps all its files in its own layer or in `volumes`, so that
+        they can be saved.
         """
         image, count = self.images[definition.name], count or definition.replica_count or 1
         saved = None
@@ -311,7 +315,10 @@ class Project:
 
 
 def restart_as_cluster(thread: HostedBroker, instance_count: int = 1) -> None:
-    """Empty the broker, and show it as three nodes, since jobs may ask for as many replicas."""
+    """Restart the broker without data, as a cluster of three nodes.
+
+    Jobs that create topics may ask for three replicas.
+    """
     thread.begin_trouble(BASELINE)
     thread.trouble.expect_instances(instance_count)
     thread.restart(clear_data=True, quarantine_clients=False)

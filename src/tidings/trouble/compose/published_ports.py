@@ -25,7 +25,7 @@ from tidings.trouble.supervision.protection import Protection
 
 
 class PublishedPorts:
-    """Serves the published ports that are free, and keeps a test suite away from the others."""
+    """Listens on the free published ports, and blocks connections to the ports already in use."""
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
@@ -42,7 +42,7 @@ class PublishedPorts:
         self._process: Process | None = None
 
     def publish(self, port: int, variable: str, direct_port: int, gateway: Gateway) -> None:
-        """Claim the port of a service, which `direct_port` leads to without a relay."""
+        """Publish a service's port on this machine. `direct_port` reaches it without a relay."""
 
         def target() -> tuple[str, int]:
             is_running = self._process is None or self._process.wait(0) is None
@@ -60,7 +60,10 @@ class PublishedPorts:
             self._bypasses[port] = bypass
 
     def decide_for_shell(self, target: Target) -> Decision:
-        """Keep a shell command away from other programs, and from the faults of the service."""
+        """Decide on a shell command's connection.
+
+        The command must not reach other programs, and it bypasses the relays that inject faults.
+        """
         if (
             isinstance(target, Server)
             and target.port in self._bypasses
@@ -70,7 +73,7 @@ class PublishedPorts:
         return self._is_allowed(target)
 
     def claim(self, port: int, variable: str, listen: Callable[[int], object]) -> None:
-        """Listen on a port, or warn that it leads elsewhere."""
+        """Listen on a port, or warn that another program already uses the port."""
         if is_taken(port):
             self._foreign[port] = variable
             self._say(

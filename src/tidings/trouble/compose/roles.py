@@ -122,7 +122,7 @@ def _role_of(definition: Definition) -> Role | None:
 
 
 def _role_of_command(command: str, *, is_configured: bool) -> Role | None:
-    """Return the role of a container that has Kafka's programs."""
+    """Infer the role of a container with a Kafka image from its command; None if unclear."""
     if _STARTS_CLIENT.search(command):
         return Role.SERVICE
     is_tool = USES_TOOL.search(command)
@@ -143,7 +143,10 @@ def with_role(model: Model, roles: Roles, *wanted: Role | None) -> list[Definiti
 
 
 def seems_client(definition: Definition, model: Model, roles: Roles) -> bool:
-    """Whether the file suggests that a service connects to Kafka, if only when it has a request."""
+    """Whether the compose file suggests that a service is a Kafka client.
+
+    The service's behavior may not show that, since it may connect only when it gets a request.
+    """
     # A database may share the variables of its clients through an `env_file`.
     return not is_store(definition, list(model.services.values())) and any(
         definition.names(broker) or (broker.name in definition.needs and "build" in definition.spec)
@@ -152,7 +155,10 @@ def seems_client(definition: Definition, model: Model, roles: Roles) -> bool:
 
 
 def dispensable(model: Model, roles: Roles) -> dict[str, str]:
-    """Return the services that cannot be isolated and that no test needs, each with the reason."""
+    """Return the services that can be left out, each with the reason why it cannot be isolated.
+
+    A service can be left out if it cannot be isolated and the test does not need it.
+    """
     started = with_role(model, roles, *STARTED)
 
     def is_needed(service: Definition) -> bool:

@@ -119,7 +119,10 @@ class Sandbox:
         return abandoned
 
     def _lease_with_own_python(self) -> bool:
-        """Try to run the helpers in an empty image that mounts our Python. It needs no download."""
+        """Try to run the helpers in an empty image with this process's Python mounted into it.
+
+        That avoids downloading an image. Return whether it worked.
+        """
         if sys.platform != "linux":
             return False
         else:  # noqa: RET505 -- so that both branches are type-checked

@@ -55,7 +55,7 @@ class ComposeStack:
     """A `Stack` of containers."""
 
     def __init__(self, project: Project, survey: Survey, instance_count: int) -> None:
-        """Put stand-ins before the dependencies, and plan the containers of a run."""
+        """Put a stand-in in front of each dependency, and plan the containers of a run."""
         self._project = project
         self._survey = survey
         self._ports = {name: behavior.ports for name, behavior in survey.behaviors.items()}
@@ -123,7 +123,7 @@ class ComposeStack:
         self._stand_ins[server.name].listen(ports)
 
     def _behind_relays(self, plan: Planned) -> Planned:
-        """Resolve the names of dependencies to their stand-ins, in this container only."""
+        """Return a plan in which the container resolves each dependency's name to its stand-in."""
         hosts = list(plan.spec["extra_hosts"])
         for name, stand_in in self._stand_ins.items():
             if address := stand_in.address_in(plan.spec.get("networks", ())):
@@ -247,7 +247,10 @@ class ComposeStack:
             time.sleep(CONNECT_POLL_S)
 
     def _check_dependencies(self, containers: Sequence[Container]) -> None:
-        """Raise InvalidRequest if the survey has missed a client, which then got no trouble."""
+        """Raise InvalidRequest if a supposed dependency has turned out to be a Kafka client.
+
+        The survey missed that client, so no trouble was injected into it.
+        """
         survey, clients = self._survey, self._project.routes.clients
         names = [
             name

@@ -49,9 +49,10 @@ Needs = Mapping[str, Mapping[str, bool]]
 def needs_of(
     model: Model, roles: Roles, consumers: Collection[str] = (), servers: Collection[str] = ()
 ) -> Needs:
-    """Return the `depends_on` of each service, plus the inferred dependencies without cycles.
+    """Return the `depends_on` of each service, plus inferred dependencies that add no cycle.
 
-    `consumers` wait for `servers`: their input is there at once, and a server may create tables.
+    `consumers` wait for `servers`, because a consumer finds its input immediately, and a server may
+    first have to create the tables.
     """
     started = {definition.name: definition for definition in with_role(model, roles, *STARTED)}
     needs = {
@@ -103,7 +104,7 @@ class Startup:
         ports: Mapping[str, Sequence[int]] | None = None,
         needs: Needs | None = None,
     ) -> None:
-        """After a survey, the `ports` at which each service listens and its `needs` are known."""
+        """Prepare the start. `ports` and `needs` are the results of a survey, if one was taken."""
         self.containers = containers
         self.ready_s: dict[str, float] = {}
         """When each container was first seen ready, by name."""
@@ -153,7 +154,7 @@ class Startup:
     def complete(
         self, containers: Sequence[Container], until: Callable[[], bool] | None = None
     ) -> None:
-        """Advance until the containers are ready, and `until` holds; see `advance`."""
+        """Call `advance` until the containers are ready and `until` returns true."""
         while not (self.advance(containers) and (until is None or until())):
             time.sleep(POLL_S)
 

@@ -81,9 +81,10 @@ class Survey(NamedTuple):
 def take_survey(
     project: Project, declared: Roles, thread: HostedBroker, task: Task, set_up: Callable[[], None]
 ) -> Survey:
-    """Run all services until their roles are clear, and remove their containers.
+    """Run all services until their roles are clear, and then remove their containers.
 
-    `set_up` runs the user's command, which a service that fails may be lacking.
+    `set_up` runs the user's set-up command. It is called if a service fails, because the service
+    may need that command.
 
     Raises:
         InvalidRequest: A service has failed to start.
@@ -194,8 +195,9 @@ def roles_for_requests(
 ) -> Roles:
     """Return the roles that change if the input consists of requests to `targets`.
 
-    The team's own servers are under test, although they may use an outbox, or connect to Kafka only
-    for a request. Kafka Connect is not, so that it runs when the set-up registers a connector.
+    The user's own servers are tested, even if they use an outbox, or connect to Kafka only when
+    they get a request. Kafka Connect becomes a dependency, so that it is already running when the
+    set-up command registers a connector.
     """
     servers = with_role(model, roles, Role.DEPENDENCY)
     stores = [entry for entry in servers if is_store(entry, servers, behaviors[entry.name].ports)]
@@ -269,7 +271,7 @@ def endless_writers(
 
 
 def _growing_inputs(thread: HostedBroker, task: Task) -> list[str]:
-    """Return the topics for the user's input to which the running services keep writing."""
+    """Return the input topics to which the running services keep writing records."""
     topics = thread.with_log(lambda log: log.topics())
     read = list(filter(thread.trouble.cluster.instances.is_reading, topics))
     names = [source.topic for source in task.input.topics]
@@ -287,7 +289,10 @@ def _growing_inputs(thread: HostedBroker, task: Task) -> list[str]:
 def _unprompted_records(
     roles: Roles, behaviors: Mapping[str, Behavior], growing_inputs: Callable[[], list[str]]
 ) -> Iterator[str]:
-    """Describe the services that wrote records. Raise InvalidRequest if no run could end."""
+    """Yield a note about each service that wrote records without any input.
+
+    Raises InvalidRequest if a service keeps writing to an input topic, because no run could end.
+    """
     active = [name for name, behavior in behaviors.items() if behavior.has_records]
     for name in active:
         if roles[name] is Role.OFF:
@@ -315,7 +320,7 @@ def _remarks_on(tested: Definition, behavior: Behavior) -> Iterator[str]:
 def _compared(
     project: Project, container: Container, ports: Sequence[int], notes: list[str]
 ) -> Iterator[Compared]:
-    """Yield a dependency whose tables can be read. For any other dependency, add a note."""
+    """Yield the dependency if its tables can be read. For an unreadable store, add a note."""
     definition, problem = container.definition, "Tidings cannot read such a server"
     for port in ports:
         protocol = protocol_of(definition, port, project.started)

@@ -240,7 +240,7 @@ def _set_up(
 
 
 def _forwardings(project: Project, survey: Survey) -> Iterator[tuple[Endpoint, Forwarding]]:
-    """Yield each address that a request file may have for a container."""
+    """Yield each address under which a request file may refer to a container."""
     for definition in project.started:
         name = definition.name
         for port in {*definition.published, *survey.behaviors[name].ports}:

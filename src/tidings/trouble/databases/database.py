@@ -55,8 +55,9 @@ class Database:
     def __init__(self, names: str, address: str, *, relay_variable: str = "") -> None:
         """Describe the database at `address`, which the application finds in the variables `names`.
 
-        One with a `relay_variable` is disposable: it starts anew in each run, as in a container,
-        and is read in place. The caller connects the application to it, through that relay.
+        A database with a `relay_variable` is disposable, like a database in a container. It starts
+        afresh in each run, and is read in place instead of being copied. The caller connects the
+        application to the database through that relay.
 
         Raises:
             InvalidRequest: The address is invalid, or its driver is not installed.
@@ -79,10 +80,11 @@ class Database:
         """The original's server, if each run gets a relay to it."""
 
     def check_setup(self, command: str, *, is_first: bool) -> None:
-        """Raise InvalidRequest unless a shell command evidently works on the copy.
+        """Raise InvalidRequest unless a shell command clearly uses the run's copy of the database.
 
-        No fence sees a route through a proxy, or through a daemon that is already running. Only the
-        first database gets the variables of its command-line client.
+        The command's text is checked because the fence cannot see a connection through a proxy, or
+        through a daemon that is already running. Only the first database sets the variables of its
+        command-line client, such as `PGDATABASE`.
         """
         if self.is_disposable:
             return
@@ -178,7 +180,10 @@ class RunDatabase:
 
     @property
     def variables(self) -> Mapping[str, str]:
-        """The variables that lead to the copy, including all that led to the original."""
+        """The environment variables that point to the copy.
+
+        They include every variable that pointed to the original.
+        """
         if not self.is_copy:
             return {}
         return {**self._location.variables, **self._values(None, str)}
@@ -201,16 +206,16 @@ class RunDatabase:
         return gate
 
     def shares_server(self, other: Dependency) -> bool:
-        """Whether this database is a copy on the server of a dependency."""
+        """Whether this database is on the same server as a dependency."""
         own = self.dependency
         return bool(own and own.port == other.port and is_same_host(own.host, other.host))
 
     def confine(
         self, gate: Gate, relayed: Iterable[Dependency], variables: Mapping[str, str]
     ) -> None:
-        """Let the service behind a gate write only the run's copies and the `relayed` databases.
+        """Let the service behind a gate write only to the run's copies and the `relayed` databases.
 
-        The names of those may use `variables`.
+        The names of the relayed databases may refer to `variables`.
 
         Raises:
             InvalidRequest: Code in the copy could write another database.
@@ -224,7 +229,7 @@ class RunDatabase:
             raise InvalidRequest(f"{error}. {self.remedy(error.database)}") from error
 
     def remedy(self, name: str) -> str:
-        """Say how a service can be tested that writes another database on this server."""
+        """Return advice for testing a service that writes to the database `name` on this server."""
         server = self.dependency
         assert server is not None
         if name in _SYSTEM_DATABASES.get(server.protocol, ()):
@@ -262,7 +267,7 @@ class RunDatabase:
         }
 
     def begins_transaction(self, lock: WriteLock) -> bool:
-        """Whether a lock begins a write to the copy's file."""
+        """Whether a file lock marks the start of a write transaction on this SQLite copy."""
         return self.dependency is None and begins_transaction(lock, Path(self._location.name))
 
     def is_copy_at(self, target: Path | Server) -> bool:
@@ -270,7 +275,7 @@ class RunDatabase:
         return self.dependency is None and target == Path(self._location.name).resolve()
 
     def is_original_at(self, target: Path | Server) -> bool:
-        """Whether a target is the original's file, or its server without the relay."""
+        """Whether a target is the original database's file, or the direct address of its server."""
         return self._engine.is_at(target)
 
     def begin(self) -> None:
@@ -292,9 +297,10 @@ class RunDatabase:
         }
 
     def advance_sequences(self, step: int) -> list[Column]:
-        """Skip some generated ids; return the generated columns for which that is impossible.
+        """Make each sequence skip some ids. Return the generated columns that cannot skip ids.
 
-        Each sequence skips its own amount. Steps are multiples of `SEQUENCE_GAP`; 0 skips none.
+        Each sequence skips a different amount. `step` is a multiple of `SEQUENCE_GAP`, and a step
+        of 0 skips nothing.
 
         Raises:
             InvalidRequest: The schema cannot be read.
@@ -323,7 +329,9 @@ class RunDatabase:
 
 
 def read_databases(options: Iterable[tuple[str, str]]) -> list[Database]:
-    """Return the databases for pairs of variables and an address. Several may name the same one.
+    """Return the databases of some options, each a pair of variable names and an address.
+
+    Options that name the same database are merged.
 
     Raises:
         InvalidRequest: An address is invalid, or its driver is not installed.
@@ -350,7 +358,7 @@ def changes_of(databases: Sequence[RunDatabase]) -> dict[str, list[Content]]:
 
 
 def advance_sequences_of(databases: Sequence[RunDatabase], step: int) -> list[Column]:
-    """Call `advance_sequences` of all databases. Tables are named as by `changes_of`."""
+    """Call `advance_sequences` on all databases. Table names get the prefixes of `changes_of`."""
     return [
         (_prefix_of(database, databases) + table, column)
         for index, database in enumerate(databases)

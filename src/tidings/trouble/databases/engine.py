@@ -83,7 +83,10 @@ class Engine(Protocol):
         """The user's database."""
 
     def locate(self, name: str) -> Location:
-        """Return the location of the copy with this `Location.name`, in the original's syntax."""
+        """Return the location of the copy `name`.
+
+        Its address has the same syntax as the address of the original.
+        """
 
     def gate(self) -> Gate | None:
         """Return a new gate for a relay to a copy; None if no session can leave the copy."""
@@ -92,9 +95,9 @@ class Engine(Protocol):
         """Return a value that changes with the rows of the original."""
 
     def snapshot(self, originals: Collection[str]) -> AbstractContextManager[None]:
-        """Copy the original for a search, after removing the copies of searches that have ended.
+        """Take a snapshot of the original database, and remove the leftovers of earlier searches.
 
-        `originals` are all databases on this server that gates have to protect.
+        `originals` are all databases on this server that the gates have to protect.
         """
 
     def copy(self, number: int, folder: Path) -> AbstractContextManager[Location]:
@@ -104,15 +107,17 @@ class Engine(Protocol):
         """Provide a function that reads all tables at one point in time, in any one thread."""
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:
-        """Make a copy skip generated ids by `shift_of`; return the columns that cannot.
+        """Make each sequence of a copy skip ids, by the amount from `shift_of`.
 
-        That includes the columns whose default is the number of a connection.
+        Return the generated columns that cannot skip ids. A column whose default is the connection
+        id is one of them.
         """
 
     def confine(self, location: Location, writable: Collection[str]) -> str:
-        """Let the code in a copy write only these databases; return what remains possible.
+        """Allow the routines and triggers in a copy to write only to the `writable` databases.
 
-        Call it after the set-up command, which may add such code, and before the service starts.
+        Return a description of the writes that cannot be prevented. Call this method after the
+        set-up command, which may add routines, and before the service starts.
         """
 
     def end_sessions(self, ids: Collection[bytes]) -> None:
@@ -146,16 +151,17 @@ def copies_named_in(text: str) -> set[str]:
 
 
 def shift_of(step: int, rank: int, count: int, room: int) -> int:
-    """Return the shift for one of `count` sequences, which has `room` values left; 0 if none fits.
+    """Return how many ids one of `count` sequences skips; 0 if too few ids are left.
 
-    Shifts differ for all ranks and steps. They are small, since ids may be formatted to a width.
+    `room` is the number of ids that the sequence has left. The shift differs for every rank and
+    step. It is small, because an application may format ids to a fixed width.
     """
     shift = step and step * count + rank * SEQUENCE_GAP
     return next((amount for amount in (shift, shift // 10) if 2 * amount < room), 0)
 
 
 def check_size(tables: Tables) -> None:
-    """Raise InvalidRequest if a reading has stopped at its limit."""
+    """Raise InvalidRequest if a table has more changed rows than `ROWS_MAX`."""
     for name, table in tables.items():
         if max(len(table.rows), len(table.replaced)) > ROWS_MAX:
             raise InvalidRequest(

@@ -112,7 +112,7 @@ class Sqlite:
         return Location(f"{self._prefix}{Path(name).as_posix()}{self._suffix}", name)
 
     def gate(self) -> None:
-        """Return none, since a file has no relay."""
+        """Return None, because a file has no relay."""
 
     def checksums(self, is_ignored: IsIgnored) -> object:
         """See `Engine`."""
@@ -161,7 +161,7 @@ class Sqlite:
         return str(target) in (f"{self._path.resolve()}{suffix}" for suffix in _SUFFIXES)
 
     def sessions(self) -> Collection[int]:
-        """Return none, since a file has no sessions."""
+        """Return no sessions, because a file has none."""
         return ()
 
 

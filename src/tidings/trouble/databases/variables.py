@@ -75,9 +75,10 @@ class Variables:
     def values(
         self, copy: str, port: int | None = None, adapt: Callable[[str], str] = str
     ) -> dict[str, str]:
-        """Return the values for a copy, directly or behind a relay's `port`.
+        """Return the environment variables that point to a copy, or to a relay at `port`.
 
-        They include all variables that have the original's address. `adapt` gets whole addresses.
+        The result includes every variable that has the original's address. `adapt` is applied to
+        each complete address.
         """
         location = self.engine.locate(copy)
         parts = {"address": location.address}

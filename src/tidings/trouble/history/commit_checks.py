@@ -36,7 +36,10 @@ class CommitChecks:
 
     @asynccontextmanager
     async def around(self, request: ClientRequest) -> AsyncIterator[None]:
-        """Read the sinks if that is worthwhile. The block must execute and record the commit."""
+        """Read the sinks before a commit, if a check is due.
+
+        The `with` block must execute and record the commit.
+        """
         async with self._turn:
             is_checked = self._is_due(request) and await self._read()
             yield
@@ -44,7 +47,7 @@ class CommitChecks:
                 self.note_checked()
 
     def note_checked(self) -> None:
-        """Record that the sinks were read after all commits so far had arrived."""
+        """Record that the sinks were read after the latest commit had arrived."""
         self._note(*(Event(at=self._now(), what=What.CHECKED, topic=s.name) for s in self.sinks))
 
     def _is_due(self, request: ClientRequest) -> bool:

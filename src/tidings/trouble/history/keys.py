@@ -61,7 +61,10 @@ def fields_of(content: Content) -> dict[str, Any]:
 
 
 def wrapped_in(content: Content, depth: int = WRAPPERS_MAX) -> dict[str, Content]:
-    """Return the JSON objects in a record's fields, also those in strings, as records by path."""
+    """Return the JSON objects that are nested in a record's fields, as records by field path.
+
+    JSON that is encoded in a string counts too.
+    """
     wrapped: dict[str, Content] = {}
     for name, value in fields_of(content).items() if depth else ():
         if isinstance(value, dict | str) and fields_of(inner := Content(value=text_of(value))):
@@ -71,7 +74,10 @@ def wrapped_in(content: Content, depth: int = WRAPPERS_MAX) -> dict[str, Content
 
 
 def wrapped_keys(content: Content, names: tuple[str, ...]) -> list[str]:
-    """Return the paths under which a record wraps the fields of a key; empty if it does not."""
+    """Return the paths at which a record has the key fields `names` inside a nested object.
+
+    The list is empty if no nested object has all those fields.
+    """
     for path, inner in wrapped_in(content).items():
         if None not in key_of(inner, names):
             return [f"{path}.{name.removeprefix(FIELD)}" for name in names]

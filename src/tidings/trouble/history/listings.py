@@ -111,7 +111,7 @@ class _Tracker:
 
 
 def _content_of(row: object, key_names: Sequence[str]) -> Content:
-    """Return a record that has the row's key where a promise with these key names expects it."""
+    """Convert a row to a record, and put the row's key where `key_names` will find it."""
     if isinstance(row, bytes):
         row = row.decode(errors="replace")
     if isinstance(row, Mapping):

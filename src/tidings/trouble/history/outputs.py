@@ -37,7 +37,7 @@ class Medium(Enum):
 
     @property
     def is_stream(self) -> bool:
-        """Whether an update is appended, instead of replacing the earlier value."""
+        """Whether an update is appended as a new record, instead of replacing the earlier value."""
         return self in (Medium.TOPIC, Medium.REQUESTS)
 
 
@@ -73,11 +73,11 @@ def request_events(
     body: bytes,
     status: int,
 ) -> list[Event]:
-    """Return the event of a request, if it is an output: the dependency has accepted a change.
+    """Return the event for an HTTP request if the dependency has accepted it as a change.
 
-    `variable` names the dependency, and `status` is that of its own response, whether or not the
-    application received it. Of the headers only `Idempotency-Key` is kept, since others may hold
-    credentials.
+    `variable` names the dependency. `status` is the status of the dependency's own response,
+    whether or not the application received that response. `Idempotency-Key` is the only header that
+    is kept, because other headers may hold credentials.
     """
     if method.upper() in _READING_METHODS or status not in _ACCEPTED:
         return []
@@ -89,10 +89,10 @@ def request_events(
 def input_event(
     at: float, what: What, listing: str, index: int, record: NewRecord, *, words: str = ""
 ) -> Event:
-    """Return the event of a request that is an application's input.
+    """Return the event for an HTTP request that the test sends as input.
 
-    A request appears in `SENT_REQUESTS` when it is sent, and disappears with its response. A
-    request that has failed first appears in `FAILED_REQUESTS` too.
+    A request appears in `SENT_REQUESTS` when it is sent, and disappears when its response arrives.
+    If the request has failed, it appears in `FAILED_REQUESTS` before it disappears.
     """
     records = (content_of(record.key, record.value, ()),)
     return Event(

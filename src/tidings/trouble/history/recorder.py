@@ -143,7 +143,11 @@ class Recorder:
             return self._changed.wait_for(lambda: self._steps > steps, timeout_s)
 
     def add_listing(self, listing: Listing, *, is_sink: bool, is_unused: bool) -> None:
-        """Record a source or sink outside Kafka. `is_unused` means the application has not run."""
+        """Start recording a source or sink outside Kafka.
+
+        `is_unused` means that the application has not run yet, so the present rows are not its
+        outputs.
+        """
         self.listings.append(listing)
         if is_sink:
             self.commit_checks.sinks.append(listing)

@@ -260,7 +260,10 @@ def _heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
 
 
 def _membership_heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
-    """Yield the events of a heartbeat in a newer protocol, which also joins and leaves."""
+    """Yield the events of a heartbeat in the newer group protocols.
+
+    In those protocols, a member also joins and leaves with a heartbeat.
+    """
     request, response = call.request, call.response
     yield from _heartbeat(call, api)
     if response.error_code or request.member_epoch > _JOINING_EPOCH:
@@ -290,7 +293,7 @@ def _end_transaction(call: RoundTrip) -> Iterator[Event]:
 
 
 def _init_producer(call: RoundTrip) -> Iterator[Event]:
-    """Yield the abort of a transaction that the id's previous producer may have left open."""
+    """Yield an abort, because InitProducerId aborts the previous producer's open transaction."""
     request, response = call.request, call.response
     if request.transactional_id and not response.error_code:
         yield Event(

@@ -106,7 +106,10 @@ def read_call(lines: deque[tuple[int, str]], read_file: Callable[[str], str]) ->
 
 
 def _take_command(lines: deque[tuple[int, str]]) -> str:
-    """A command continues after a backslash, within quotes, and on a line that has an option."""
+    """Remove the lines of one command from `lines`, and return the command.
+
+    A command continues after a backslash, within quotes, and on a line that starts with an option.
+    """
     parts = [START.sub("", lines.popleft()[1], count=1)]
     unclosed = _unclosed(parts[0])
     while lines and (unclosed or lines[0][1].lstrip().startswith("-")):
@@ -117,7 +120,7 @@ def _take_command(lines: deque[tuple[int, str]]) -> str:
 
 
 def _unclosed(line: str) -> str:
-    """Return the end of a line from an open quote on, or the backslash that continues the line."""
+    """Return the unfinished end of a line: an unclosed quoted string, or a final backslash."""
     line, position = line.rstrip(), 0
     while match := _PART.match(line, position):
         position = match.end()
@@ -140,7 +143,10 @@ def _words(command: str) -> Iterator[str]:
 
 
 def _literal(part: re.Match[str]) -> str:
-    """Return the value of a part of a word, unless a shell would change it."""
+    """Return the unquoted value of one part of a shell word.
+
+    Raises InvalidRequest if the part needs a shell, as `$NAME` or a pipe does.
+    """
     assert part.lastgroup is not None
     text = part[part.lastgroup]
     if part.lastgroup in ("single", "escaped"):

@@ -22,7 +22,10 @@ _CONNECTOR = "connector.class"
 
 
 def second_half(requests: Sequence[Request]) -> set[int]:
-    """Return the indexes of the later requests of each kind, and of the requests that they need."""
+    """Return the indexes of the later half of each kind of request.
+
+    The result also includes the earlier requests on which those requests depend.
+    """
     values = list(map(_values_of, requests))
     named = set[str]().union(*values)
     kinds = [_kind_of(request, named) for request in requests]

@@ -61,7 +61,7 @@ class Listeners:
         self._free_ports: set[int] = set()
 
     def expect(self, endpoint: Endpoint) -> None:
-        """Raise InvalidRequest unless a service that has yet to start can get this address."""
+        """Raise InvalidRequest unless a service of this run can later listen at an address."""
         host, port = endpoint
         if endpoint in self._forwardings:
             return

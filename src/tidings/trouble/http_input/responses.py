@@ -23,7 +23,7 @@ class Response(NamedTuple):
     body: str
 
     def select(self, selector: str) -> str | None:
-        """Return the part that a `SELECTOR` names, if the response has it."""
+        """Return the header or JSON value that a `SELECTOR` names; None if it is missing."""
         if selector.startswith("headers."):
             return self.headers.get(re.findall(r"[\w-]+", selector)[-1].lower())
         steps = _STEP.findall(selector)

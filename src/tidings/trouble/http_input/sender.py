@@ -54,7 +54,10 @@ def accepted_writes(requests: Sequence[Request], history: Sequence[Event]) -> se
 
 
 def _writes(requests: Sequence[Request]) -> set[int]:
-    """Return the requests that may write. If all requests are GET requests, all of them may."""
+    """Return the indexes of the requests that may change data.
+
+    If the file has only GET requests, all of them are assumed to change data.
+    """
     indexes = range(len(requests))
     return {i for i in indexes if requests[i].method not in _READING_METHODS} or set(indexes)
 
@@ -109,7 +112,10 @@ class Sender:
         return [f"{e[0]}:{e[1]}" for e in self._endpoints if not self._listeners.is_up(e)]
 
     def send_next(self) -> Future[None]:
-        """Begin the next request. If it certainly has not arrived, it is sent again later."""
+        """Start sending the next request.
+
+        A request that certainly did not arrive is sent again later.
+        """
         return self._thread.submit(self._send, self._left[0])
 
     def close(self) -> None:
@@ -211,7 +217,7 @@ class Sender:
 
 
 def _excerpt_of(response: Response) -> str:
-    """Return the service's reason for calling a request invalid, to follow the status."""
+    """Return the start of a 400 or 422 response's body, to be printed after the status."""
     text = " ".join(_SECRET.sub(r"\1…", response.body[:EXCERPT_CHARS_MAX]).split())
     is_invalid = response.status in (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
     return f": {text}" if is_invalid and text and text.isprintable() else ""
@@ -222,7 +228,11 @@ def _is_accepted(response: Response) -> bool:
 
 
 def _headers_of(request: Request) -> dict[str, str]:
-    """Return the headers to send. Like the IDEs, compute the length, and encode a plain login."""
+    """Return the headers to send.
+
+    As the HTTP clients of IDEs do, ignore the file's Content-Length, and encode a plain Basic
+    login.
+    """
     headers: dict[str, str] = {}
     for name, value in request.headers:
         headers[name.lower()] = ", ".join(filter(None, (headers.get(name.lower()), value)))

@@ -54,7 +54,9 @@ _SHARED = "$shared"
 
 
 def read_requests(paths: Sequence[Path], say: Callable[[str], None]) -> list[Request]:
-    """Return the requests of some files, using the first environment that points to this machine.
+    """Return the requests of the given files.
+
+    If a file has several environments, the first environment that points to this machine is used.
 
     Raises:
         InvalidRequest: A file is invalid, or a variable is undefined.
@@ -89,7 +91,7 @@ def endpoints(requests: Sequence[Request]) -> Iterator[tuple[Request, tuple[str,
 
 
 def needs_of(request: Request) -> list[tuple[int, str]]:
-    """Return the index and selector of each earlier request from which a request takes a value."""
+    """Return the references of a request to earlier responses, each as index and selector."""
     text = "\n".join((request.url, request.body, *(value for _, value in request.headers)))
     return [(int(index), selector) for index, selector in _PENDING.findall(text)]
 
@@ -100,7 +102,7 @@ def has_literal_id(request: Request) -> bool:
 
 
 def completed(request: Request, responses: Mapping[int, Response]) -> Request:
-    """Return a request with its values from earlier responses, all of which must exist."""
+    """Replace a request's references with values from earlier responses, which must all exist."""
     return _mapped(
         request, lambda text: _PENDING.sub(lambda m: responses[int(m[1])].select(m[2]) or "", text)
     )

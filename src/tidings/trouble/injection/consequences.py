@@ -74,7 +74,10 @@ class Consequences:
         self._aborted_topics: dict[int, str] = {}
 
     def watch(self, state: State, number: int, moment: Moment, effect: Effect) -> str:
-        """Start tracking an event; return the advice that applies if the client never reacts."""
+        """Start watching for the client's reaction to an event.
+
+        Return the advice that applies if the client never reacts.
+        """
         for watched in (self._writes, self._commits, self._aborted_topics):
             if len(watched) >= WATCHED_MAX:
                 del watched[next(iter(watched))]
@@ -93,7 +96,7 @@ class Consequences:
         return ""
 
     def observe(self, state: State, request: ClientRequest) -> Iterator[Consequence]:
-        """Yield the reactions to earlier events that this request shows."""
+        """Yield the client's reactions to earlier events, as far as this request reveals them."""
         if request.module == "fetch" and (self._commits or self._aborted_topics):
             yield from self._observe_fetch(state, request)
         elif request.module == "produce" and self._writes:

@@ -258,7 +258,11 @@ class _Run:
         return buffers
 
     async def _admit(self, exchange: Exchange) -> None:
-        """Prepare a fetch. A restarted process is at work even if it gets no new records."""
+        """Note that an instance is working if its fetch has records, and split a redelivery.
+
+        A restarted process counts as working even if it receives only records that were delivered
+        before.
+        """
         cluster = self.cluster
         offsets = fetches.offsets_with_records(cluster.broker.log.state, exchange.request.body)
         topics = [partition.topic for partition, _ in offsets if partition not in exchange.errors]
@@ -280,7 +284,7 @@ class _Run:
                 await broker.log.create_topic(name, broker.configs.num_partitions)
 
     async def _position(self, request: ClientRequest) -> None:
-        """Give a group offsets at the start of the requested partitions, unless it has offsets."""
+        """Commit offset 0 for each requested partition in which the group has no offset yet."""
         group_id, log = group_of(request), self.cluster.broker.log
         if not group_id or self.is_positioned is None:
             return
@@ -349,7 +353,7 @@ class Trouble:
 
     @property
     def opportunities(self) -> list[Opportunity]:
-        """The opportunities for trouble. Only a baseline run has any."""
+        """The opportunities for trouble, which are collected only in a baseline run."""
         opportunities = self._run.profile.opportunities
         if not self._run.cluster.members.subscribers:
             # An application that assigns partitions itself may know of only one.
@@ -360,7 +364,7 @@ class Trouble:
 
     @property
     def classes(self) -> list[ObservedClass]:
-        """The classes of moments. Only a baseline run has any."""
+        """The classes of moments, which are collected only in a baseline run."""
         return list(self._run.classes.observed.values())
 
     @property
@@ -408,24 +412,25 @@ class Trouble:
         self._run.cluster.close()
 
     def expect_instances(self, count: int, *, has_input_command: bool = False) -> None:
-        """Give this many instances their own ports, from the next call of `attach` on.
+        """Give each of `count` instances its own ports, from the next call of `attach` on.
 
-        An input command gets the ports after theirs, at which there is no trouble.
+        An input command gets a further set of ports, at which no trouble is injected.
         """
         self._instance_count, self._has_input_ports = count, has_input_command
 
     def position_groups(self, sources: Sequence[str], *, in_sources: bool = True) -> None:
-        """Let consumer groups find committed offsets at the start of the sources, if `in_sources`.
+        """Give new consumer groups committed offsets at the start of some topics.
 
-        A deployed group has such offsets, so `auto.offset.reset` does not apply to it. The same
-        goes for topics that are still empty, in which the application may pass records to itself.
+        A deployed group has committed offsets, so `auto.offset.reset` does not apply to it. The
+        topics are the `sources` if `in_sources` is true, and all topics that are still empty,
+        because the application may use those to pass records to itself.
         """
         state = self._run.cluster.broker.log.state
         filled = {name.topic for name in list(state.partitions) if state.end_offset(name)}
         self._run.is_positioned = lambda name: in_sources if name in sources else name not in filled
 
     def create_requested_topics(self) -> None:
-        """Create each topic that the application asks for, as its operators would have done."""
+        """Create each topic that the application asks for, as an operator would have in advance."""
         self._run.creates_topics = True
 
     def end_positioning(self) -> None:
@@ -493,7 +498,7 @@ class Trouble:
         return cluster.outages.error_of(REGISTRY_REQUESTS) is not None
 
     def draw_layout(self, sources: Sequence[Input]) -> list[Kind]:
-        """Return the kinds that shape the application's input in this run."""
+        """Draw the kinds of trouble that determine how the input is written in this run."""
         run, topic = self._run, sources[0].topic
         if run.setup.plan is None or any(run.setup.scope.exempts_topic(s.topic) for s in sources):
             return []

@@ -75,7 +75,7 @@ class Input(NamedTuple):
     """Whether several instances read the input, and may be started and stopped."""
 
     def suits(self, kind: Kind) -> bool:
-        """Whether the input can have a layout."""
+        """Whether this input can be written in the layout `kind`."""
         conditions: dict[type[Kind], bool] = {
             CompactedInput: self.has_keys,  # A compacted topic rejects records without a key.
             MorePartitions: self.may_add_partitions,
@@ -164,9 +164,10 @@ async def write_input(
 
 
 def _bad_records(source: Input, layout: Sequence[Kind], now_ms: int) -> list[RecordFields]:
-    """Return the records that a layout adds to each partition.
+    """Return the malformed or null records that a layout adds to each partition.
 
-    They share no key or id with a good record, for which a null value would be a valid deletion.
+    They share no key or id with a valid record. Otherwise a null value would be a legitimate
+    deletion of that record.
     """
     values = [value for kind in layout for value in _BAD_VALUES.get(type(kind), ())]
     if not values:
@@ -248,7 +249,7 @@ class _PartitionWriter:
         await transaction.end(is_commit=is_commit)
 
     async def _write_empty_batches(self, now_ms: int) -> None:
-        """Write the last batches of other producers, which compaction keeps even when empty."""
+        """Write empty batches, as compaction leaves them to preserve a producer's last batch."""
         removed = [_REMOVED._replace(timestamp_ms=now_ms)] * (2 if self._triggers_known_bugs else 1)
         producer_id = await self._broker.log.allocate_producer_id()
         batches = [encode_batch(removed, Compression.NONE, (producer_id, 0, 0))]

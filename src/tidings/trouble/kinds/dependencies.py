@@ -27,7 +27,7 @@ def _request(moment: Moment) -> str:
 
 
 class _BeforeOrAfter(DependencyKind):
-    """Happens before the dependency gets a request, or before the application gets the response."""
+    """Trouble that happens either before a dependency executes a request, or just after."""
 
     def __init__(self, *, is_executed: bool) -> None:
         self._is_executed = is_executed
@@ -104,7 +104,7 @@ class CutDependency(_BeforeOrAfter, FailedRequest):
 
 
 class SlowDependency(DependencyKind):
-    """One request waits, as for a lock, while those on other connections pass."""
+    """One request is delayed, as if it waited for a lock. Other connections are not affected."""
 
     name = "slow dependency"
     role = KindRole.MAY_LOSE

@@ -63,7 +63,7 @@ class SmallBatches(RequestKind):
 
 
 class SplitRedelivery(SmallBatches):
-    """Records that are delivered again arrive in other portions: see `redeliveries`."""
+    """Redelivered records are divided into polls differently than before; see `redeliveries`."""
 
     name = "split redelivery"
     is_optional = is_drawn_last = True

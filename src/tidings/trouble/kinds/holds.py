@@ -17,16 +17,16 @@ AUTO_COMMIT_S = 5.5
 
 
 async def hold_before_kill(cluster: Cluster) -> None:
-    """Wait for pending commits, so that a kill loses the records that were committed early."""
+    """Wait for pending commits, so that the kill loses any record that was committed too early."""
     with cluster.busy(), suppress(TimeoutError):
         async with asyncio.timeout(HOLD_MAX_S):
             await _await_commits(cluster, is_commit_due=cluster.commits.may_be_early)
 
 
 async def hold_until_judged(cluster: Cluster) -> None:
-    """Wait for pending commits, and record which outputs are missing after them.
+    """Wait for pending commits, and then read the sinks to record which outputs are missing.
 
-    The readings at commits cannot be relied on for that, since they are given up if they are slow.
+    The sinks are also read at each commit, but those readings are abandoned if they are slow.
     """
     recorder, commit_count = cluster.recorder, cluster.commits.finished_count
     with cluster.busy(), suppress(TimeoutError):
@@ -42,7 +42,7 @@ async def hold_until_judged(cluster: Cluster) -> None:
 
 
 async def _await_commits(cluster: Cluster, *, is_commit_due: bool = False) -> None:
-    """Wait until no commit arrives any more, and none is to be expected from a timer."""
+    """Wait until commits have stopped arriving, and no automatic commit is expected."""
     commits, relayed_count = cluster.commits, cluster.relayed_count
     is_commit_due |= not cluster.moments.has_committed
     timeout_s = AUTO_COMMIT_S

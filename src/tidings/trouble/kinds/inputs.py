@@ -50,10 +50,10 @@ class CompactedInput(_Layout):
 
 
 class EmptyBatches(CompactedInput):
-    """Compaction has emptied batches, but keeps them because they are their producers' last.
+    """Compaction has emptied batches, but keeps each because it is its producer's last batch.
 
-    Each spans one offset. Sarama before 1.46 hangs at longer ones, so those and empty transaction
-    markers are written only if the scope `triggers_known_bugs`.
+    Each empty batch spans one offset. Sarama before 1.46 hangs at longer empty batches, so longer
+    batches and empty transaction markers are written only if the scope `triggers_known_bugs`.
     """
 
     name = "empty batches"
@@ -104,7 +104,7 @@ class MorePartitions(_Layout):
 class ReturningPartition(_Layout):
     """The application scales out and back in, with a third of the input in each phase.
 
-    The first instance thus gets partitions back that another one has advanced meanwhile.
+    The first instance thus gets back partitions in which another instance has advanced meanwhile.
     """
 
     name = "returning partition"

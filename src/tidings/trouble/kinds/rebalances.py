@@ -15,9 +15,9 @@ from tidings.trouble.kinds.kind import Kind, KindRole, RequestKind
 class SecondMemberJoins(RequestKind):
     """Another instance joins the group and leaves again: see `second_member`.
 
-    Members learn of a rebalance from a heartbeat, by which time a short run would be over. So a
-    write or fetch is held back until then, as a slow broker might do. A commit is not, because it
-    shares its connection with the heartbeats.
+    Members learn of a rebalance from a heartbeat, and a short run would be over before the next
+    heartbeat. So a write or a fetch is delayed until that heartbeat, as a slow broker might delay
+    it. A commit is never delayed, because it shares its connection with the heartbeats.
     """
 
     name = "second member"
@@ -53,9 +53,10 @@ class SecondMemberJoins(RequestKind):
 
 
 class SecondMemberJoinsAmidRecords(SecondMemberJoins):
-    """The application receives records, and learns of a rebalance while it still has them buffered.
+    """The application learns of a rebalance while it still has received records in its buffer.
 
-    The fetch is held back until a heartbeat arrives, whose response then follows the records.
+    The fetch is delayed until a heartbeat arrives. The records are then sent first, and the
+    response to the heartbeat follows them.
     """
 
     def __init__(self) -> None:
@@ -78,7 +79,10 @@ class SecondMemberJoinsAmidRecords(SecondMemberJoins):
 
 
 class SecondMemberJoinsIdleGroup(Kind):
-    """A second member joins and leaves an idle group, so no later restart hides a stuck member."""
+    """A second member joins and leaves while the group is idle.
+
+    If a member gets stuck in that rebalance, no later restart can hide the bug.
+    """
 
     name = SecondMemberJoins.name
     at = At.IDLE
@@ -100,7 +104,8 @@ class SecondMemberJoinsIdleGroup(Kind):
 class EmptyRebalance(SecondMemberJoinsIdleGroup):
     """A second member joins and crashes at once, so that the rebalance moves no partition.
 
-    A cooperative consumer then gets no revocation, and may act on what an earlier one has left.
+    A cooperative consumer then gets no revocation, and may act on stale state from an earlier
+    revocation.
     """
 
     name = "empty rebalance"
@@ -118,9 +123,10 @@ class EmptyRebalance(SecondMemberJoinsIdleGroup):
 
 
 class EmptyRebalanceAmidRecords(RequestKind):
-    """The rebalance that moves no partition comes while the application holds polled records.
+    """A rebalance that moves no partition happens while the application holds polled records.
 
-    A fetch is answered just before the application learns of the rebalance, and a write just after.
+    A fetch gets its response just before the application learns of the rebalance. A write gets its
+    response just afterwards.
     """
 
     name = EmptyRebalance.name
@@ -156,7 +162,10 @@ class EmptyRebalanceAmidRecords(RequestKind):
 
 
 def _group_to_join(cluster: Cluster, moment: Moment) -> str:
-    """Return a group that is at work at this moment, preferably the client's own; else empty."""
+    """Return a group that is active at this moment, preferably the client's own group.
+
+    The result is empty if there is no suitable group.
+    """
     candidates = []
     for group_id, subscriber, group in cluster.groups():
         if group_id in cluster.second_members:

@@ -86,7 +86,10 @@ class StoppedApplication(_Restart):
 
 
 class _AfterDelivery(_Restart):
-    """Interrupts the process while it works on records, between effects that no request shows."""
+    """Interrupts the process shortly after it has received records.
+
+    This reaches the points between two effects that Tidings cannot observe as requests.
+    """
 
     how: Interruption
 

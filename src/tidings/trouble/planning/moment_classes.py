@@ -70,7 +70,7 @@ def class_of(moment: Moment) -> MomentClass:
 
 
 def describe_step(identity: MomentClass, text: str) -> str:
-    """Describe a step by the text of its requests. An input layout has no description."""
+    """Describe a step, using the text of its requests. The result is empty for an input layout."""
     if identity.at in (At.DEPENDENCY, At.REGISTRY):
         return f"a request to {identity.subject}" + (f" ({text})" if text else "")
     if identity.at is At.SQLITE:
@@ -79,7 +79,10 @@ def describe_step(identity: MomentClass, text: str) -> str:
 
 
 def foreseen_write(topic: str, kinds: Sequence[Kind]) -> ObservedClass:
-    """Return the class of the writes to a retry or dead-letter topic that a baseline left empty."""
+    """Return a class of moments for writes to a topic that stayed empty in the baseline.
+
+    Retry topics and dead-letter topics receive records only after a fault.
+    """
     identity = MomentClass(At.PRODUCE, without_random_parts(topic))
     return ObservedClass(identity, "", [Occurrence(1, 1, kinds)], is_foreseen=True)
 
@@ -98,7 +101,7 @@ class MomentClasses:
     """The classes of one run. Pass each moment to either `record` or `draw`."""
 
     def __init__(self, names: Iterable[str], kinds: Sequence[Kind]) -> None:
-        """`names` are the names of a plan's events. Only the targets among them matter."""
+        """`names` are the names of a plan's events. Names that are not targets are ignored."""
         self._targets = sorted(name for name in names if len(name) == TARGET_NAME_CHARS)
         self._kinds = kinds
         self._positions: dict[MomentClass, int] = {}
@@ -117,7 +120,10 @@ class MomentClasses:
             occurrences.append(Occurrence(first, min(last, POSITION_MAX), kinds))
 
     def draw(self, moment: Moment, fits: Callable[[Kind], bool]) -> DrawnEvent | None:
-        """Return the target that is due at a moment. If it does not fit, it waits for the next."""
+        """Return the targeted event that is due at a moment, if there is one.
+
+        A target whose kind does not fit this moment stays due, and is tried at the next moment.
+        """
         if not self._targets:
             return None
         identity, _, last = self._advance(moment)

@@ -65,9 +65,10 @@ def pairs_of(classes: Sequence[ObservedClass], opportunities: Sequence[Opportuni
 
 
 def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
-    """Keep the order of the kinds, and assign each kind to the step with the fewest faults.
+    """Reorder pairs so that each kind of trouble goes to the step with the fewest faults so far.
 
-    A service may have more pairs than its runs can hold. Its last steps would then get none.
+    The order of the kinds is kept. A service may have more pairs than fit into its runs, and
+    without this reordering its last steps would get no faults.
     """
     remaining: dict[tuple[str, str], list[Pair]] = defaultdict(list)
     for pair in pairs:

@@ -29,7 +29,7 @@ class Retries:
     def after_missed(
         self, plan: Plan, fired: Sequence[str], covered: Collection[object]
     ) -> Plan | None:
-        """Return a plan with the unfired faults of a run, except the pairs that are `covered`."""
+        """Return a plan with the faults of a run that did not fire, except the `covered` pairs."""
         faults, layouts = self._split(plan)
         missed = [n for n in faults if n not in fired and self._pair(n).key not in covered]
         if self.has_missed_all(plan, fired):
@@ -43,7 +43,7 @@ class Retries:
         return bool(faults) and set(faults).isdisjoint(fired)
 
     def after_starved(self, plan: Plan, fired: Sequence[str]) -> Plan | None:
-        """Return a plan that moves the fault which blocked the run's input to the end."""
+        """Return a plan that moves the fault which blocked the run's input to near the end."""
         faults, layouts = self._split(plan)
         culprit = next((name for name in fired if name in faults), None)
         if culprit is None:
@@ -56,7 +56,10 @@ class Retries:
         return plan.with_only((*faults, *layouts)) if faults else None
 
     def _split(self, plan: Plan) -> tuple[list[str], list[str]]:
-        """Return the faults and layouts of a plan, except faults at steps that may never occur."""
+        """Return a plan's faults and its layouts.
+
+        Faults at steps that did not occur in the baseline are left out.
+        """
         known = [name for name in sorted(plan.only or ()) if _prefix(name) in self._pairs]
         layouts = [name for name in known if self._pair(name).kind.at in LAYOUT_MOMENTS]
         return [name for name in known if name not in layouts], layouts

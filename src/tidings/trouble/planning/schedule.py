@@ -90,7 +90,10 @@ class Schedule:
         self._name_counts: dict[tuple[At, str], int] = {}
 
     def draw(self, moment: Moment, fits: Callable[[Kind], bool]) -> DrawnEvent | None:
-        """Return the first event scheduled within the moment's positions, discarding the rest."""
+        """Return the first event that is scheduled at one of the moment's positions, if any.
+
+        Further events at those positions are discarded.
+        """
         key = moment.at, moment.subject
         if key not in self._subjects:
             self._subjects[key] = self._new_subject(*key)
@@ -135,7 +138,10 @@ class _Subject:
         self._next = next(positions, None)
 
     def advance(self, last: int) -> int | None:
-        """Consume all event positions up to `last`; return the first of them, if any."""
+        """Skip all scheduled positions up to `last`.
+
+        Return the first position that was skipped, or None if no position was scheduled.
+        """
         first = None
         while self._next is not None and self._next <= last:
             first = first or self._next
@@ -144,7 +150,10 @@ class _Subject:
 
 
 def _rank(label: str, name: str) -> float:
-    """Return an exponentially distributed number, for a weighted choice by the lowest rank."""
+    """Return an exponentially distributed number that is derived from the arguments.
+
+    Dividing each number by a weight and taking the lowest gives a weighted random choice.
+    """
     digest = blake2b(f"{label} {name}".encode(), digest_size=8).digest()
     return -log1p(-int.from_bytes(digest[:6]) / 2**48)
 

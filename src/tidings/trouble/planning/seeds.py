@@ -66,7 +66,7 @@ class Profile:
 
 
 def avoid(opportunities: Sequence[Opportunity], kind: type[Kind]) -> list[Opportunity]:
-    """Return a copy in which the opportunities for `kind` are marked as avoided."""
+    """Return a copy of the opportunities in which those for `kind` are marked as avoided."""
     return [
         entry._replace(is_avoided=True) if kind in map(type, entry.kinds) else entry
         for entry in opportunities
@@ -92,7 +92,7 @@ def choose_seeds(opportunities: Sequence[Opportunity], count: int) -> list[int]:
 
 
 def _predictions(opportunities: Sequence[Opportunity]) -> Iterator[tuple[int, list[DrawnEvent]]]:
-    """Yield each usable seed with its predicted events. Avoided events disqualify a seed."""
+    """Yield each usable seed with its predicted events. Skip seeds that hit an avoided moment."""
     # Kinds and moments are drawn independently, so those that cannot happen need no prediction.
     possible = [kind for kind in KINDS if any(kind in entry.kinds for entry in opportunities)]
     moments = {kind.at for kind in possible}

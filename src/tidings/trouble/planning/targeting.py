@@ -113,7 +113,7 @@ class _Draft:
         return any(isinstance(pair.kind, kind) for pair in self.pairs)
 
     def add(self, pairs: Iterable[Pair]) -> None:
-        """Add layouts, except a layout whose only moment is taken."""
+        """Add input layouts to the run, except a layout whose moment is already in use."""
         for pair in pairs:
             if all(other.observed.identity != pair.observed.identity for other in self.pairs):
                 self.pairs.append(pair)
@@ -195,7 +195,7 @@ def _round(
 
 
 def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
-    """Put each pair into one run, as far as they fit."""
+    """Distribute the pairs over at most `runs_max` runs. Pairs that do not fit are left out."""
     backlog = [pair for pair in pairs if pair.kind.needs_backlog]
     others = [pair for pair in pairs if not pair.kind.needs_backlog]
     if backlog and others and runs_max >= BACKLOG_RUNS_MIN:
@@ -239,7 +239,10 @@ def _fails_at_once(pair: Pair) -> bool:
 
 
 def _second_faults(classes: Sequence[ObservedClass]) -> Iterator[list[str]]:
-    """Yield the targets for second faults forever: each kind in turn, alternating with none."""
+    """Yield, for one run after another, the faults at writes that only a first fault causes.
+
+    Each kind of fault gets a turn, and every other run gets no such fault.
+    """
     foreseen = [observed for observed in classes if observed.is_foreseen]
     turns: list[list[str]] = []
     for kind in foreseen[0].occurrences[0].kinds if foreseen else ():
@@ -248,7 +251,10 @@ def _second_faults(classes: Sequence[ObservedClass]) -> Iterator[list[str]]:
 
 
 def _cost(draft: _Draft, pair: Pair) -> int | None:
-    """Return how crowded a run would be for a pair; None if the pair must not join it."""
+    """Return the cost of adding a pair to a run; None if the pair must not join that run.
+
+    The cost grows with the number of events that the run already has.
+    """
     run = draft.pairs
     role, roles = pair.kind.role, Counter(other.kind.role for other in run)
     rivals = sum(other.observed.identity == pair.observed.identity for other in run)
@@ -316,10 +322,11 @@ def _third(occurrences: list[Occurrence], third: int | None) -> list[Occurrence]
 
 
 def _sequences(pairs: Sequence[Pair], rng: random.Random) -> Iterator[Targets]:
-    """Yield runs with one fault early on, and another after the application has recovered.
+    """Yield runs with an early fault, and a second fault after the application has recovered.
 
-    The second fault hits the last records, which late input holds back until then, or the pause
-    before them. Partitions that leave and return come first, since they leave the most state.
+    The second fault hits either the last records, which `LateInput` holds back until then, or the
+    pause before those records. Runs in which partitions leave and return come first, because they
+    leave the most state behind.
     """
     faults = [pair for pair in pairs if pair.kind.role in _FAULT_ROLES]
     faults = [pair for pair in faults if not pair.observed.identity.is_startup]

@@ -47,7 +47,7 @@ class Link(msgspec.Struct, frozen=True):
 
 
 class Reference(msgspec.Struct, frozen=True):
-    """A column with generated ids, which refer to the rows that have these ids in a target."""
+    """A column of generated ids that refer to the rows of a target column, like a foreign key."""
 
     column: str
     targets: tuple[Column, ...]
@@ -125,7 +125,10 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def has_listed_values(self) -> bool:
-        """Whether rows are compared by more than their key, which a redelivery may change."""
+        """Whether any table or listing has columns besides its key.
+
+        A redelivery may change the values in those columns.
+        """
         return any(len(o.columns) > 1 and not medium_of(o.name).is_stream for o in self.outputs)
 
     def only(self, names: Collection[str]) -> "Baseline":

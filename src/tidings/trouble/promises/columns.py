@@ -22,7 +22,10 @@ _WORD = re.compile(r"[01]|[^\d\x00]*")
 
 
 def find_link(output: Output, samples: Sequence[Results], keys: Collection[str]) -> Link | None:
-    """Return the column that copies a field of `keys`, or else the most distinctive input field."""
+    """Return the link from an output column to the input field that the column copies.
+
+    A field in `keys` is preferred, and otherwise the field with the most distinct values.
+    """
     ranked, sample = [], max(samples, key=lambda sample: len(sample.rows[output.name]))
     is_uniform = sample.flow.promise.source != SENT_REQUESTS  # Requests differ in their fields.
     count_min = len({record.content for record in sample.inputs}) if is_uniform else 0
@@ -48,7 +51,10 @@ def find_positions(name: str, sample: Results) -> dict[str, int]:
 
 
 def follows_input(output: Output, column: str, full: Results, partial: Results | None) -> bool:
-    """Whether a column changes with the input. `partial` lacks the first records of `full`."""
+    """Whether a column's values depend on the input.
+
+    `full` are the results of the whole input, and `partial` those without the first records.
+    """
     values = full.values(output.name, column)
     fields = copied_fields([full, partial or full], output.name, column)
     if column in output.generated or leaf_of(column) in map(leaf_of, fields):
@@ -66,7 +72,10 @@ def follows_input(output: Output, column: str, full: Results, partial: Results |
 
 
 def with_running_totals(output: Output, full: Results, partial: Results) -> Output:
-    """Find the columns of a stream that have other values if earlier records are left out."""
+    """Return the output with its running totals marked.
+
+    A running total is a column of a stream whose values change if earlier records are left out.
+    """
     changed = _spoilers(output, [full, partial], lambda rows, fewer: fewer <= rows)
     own = [c for c in output.columns if not copied_fields([full, partial], output.name, c)]
     running = [column for column in own if column in changed]
@@ -90,7 +99,10 @@ def _counts_up(output: Output, sample: Results, column: str, without: Sequence[s
 
 
 def with_batching(output: Output, samples: Sequence[Results]) -> Output:
-    """Explain disagreements of baselines by batching. Other disputed columns are `unstable`."""
+    """Return the output with the columns marked in which baselines disagree because of batching.
+
+    Any other column in which they disagree is marked as `unstable`.
+    """
     if agree(output, samples):
         return output
     varying = _spoilers(output, samples, lambda first, *others: all(o == first for o in others))
@@ -126,7 +138,7 @@ def agree(output: Output, samples: Sequence[Results]) -> bool:
 
 
 def _spoilers(output: Output, samples: Sequence[Results], holds: Callable[..., bool]) -> list[str]:
-    """Return the columns that must be left out for the samples' rows to meet a condition."""
+    """Return the columns that must be ignored so that the samples' rows satisfy `holds`."""
     spoilers, link = list(output.columns), output.link and output.link.column
     copies = [column for column in spoilers if copied_fields(samples, output.name, column)]
     for column in sorted(spoilers, key=lambda column: (column != link, column not in copies)):
@@ -145,7 +157,7 @@ def _without(columns: Sequence[str], omitted: Sequence[str]) -> list[str]:
 
 
 def _is_size(values: Sequence[str]) -> bool:
-    """Whether each value may be the number of rows in its batch."""
+    """Whether a column could hold batch sizes: each value n repeats a multiple of n times."""
     runs = [(number_of(value) or 0, len(list(run))) for value, run in groupby(values)]
     return all(size >= 1 and not count % size for size, count in runs)
 

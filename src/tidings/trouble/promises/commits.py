@@ -108,9 +108,9 @@ def _judge_late(
 ) -> None:
     """Find records that were processed before the last commit, but remained uncommitted.
 
-    The application is not to blame for a record that was delivered again since its output, nor if
-    it tried to commit the record later and failed, nor if its process ended before it could.
-    Nor is it late if another member has committed the record: a member that rejoins its group may
+    Such a record is not a violation if it was delivered again after its output, if the application
+    later tried to commit it and failed, or if the process ended before it could commit. It is not a
+    violation either if another member has committed the record: a member that rejoins its group may
     still finish and commit older records, which only causes redeliveries.
     """
     promise, events, last = flow.promise, flow.events, commits[-1]
@@ -145,13 +145,13 @@ def _judge_late(
 
 
 def _has_parallel_output(flow: Flow, matched: Matched, *, before: int) -> bool:
-    """Whether an input had an output in each of the parallel sinks at an event."""
+    """Whether an input had an output in every parallel sink before the event `before`."""
     outputs = flow.parallel_outputs.get(matched.key, ())
     return {o.topic for o in outputs if o.visible < before} == set(flow.promise.parallel_sinks)
 
 
 def _last_deliveries(events: Sequence[Event], commit: Commit) -> dict[int, int]:
-    """Return the index of the last fetch before a commit, for each offset from that commit on."""
+    """For each offset that a commit does not cover, return the index of its last earlier fetch."""
     return {
         offset: index
         for index, event in enumerate(events[: commit.event])

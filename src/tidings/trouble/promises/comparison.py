@@ -32,7 +32,7 @@ class Mismatch(NamedTuple):
 
 
 def key_of(output: Output, row: Row, without: Collection[str] = ()) -> RowKey:
-    """Return the part of a row that is compared."""
+    """Return the columns and values of a row that take part in the comparison."""
     return frozenset(
         (column, value if value in output.generated.get(column, (value,)) else PRESENT)
         for column, value in row.items()
@@ -41,7 +41,10 @@ def key_of(output: Output, row: Row, without: Collection[str] = ()) -> RowKey:
 
 
 def reduced(output: Output, rows: Sequence[Row]) -> Sequence[Row]:
-    """Return the sums of subtotals, or the final values of running totals; otherwise the rows."""
+    """Return the rows to compare.
+
+    Subtotals are replaced by their sums, and running totals by their final values.
+    """
     if output.has_updates:
         return list({key_of(output, row, output.running): row for row in rows}.values())
     groups: dict[RowKey, list[Row]] = defaultdict(list)

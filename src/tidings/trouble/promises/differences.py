@@ -78,7 +78,10 @@ class Differences:
         self.all = [] if is_skipped else list(self._find())
 
     def _in_layout(self, output: Output) -> Output:
-        """Leave out the columns with partitions and offsets, which depend on the run's layout."""
+        """Exclude the partition and offset columns of an output, if this run has moved records.
+
+        Those columns depend on how the run's input was laid out.
+        """
         moved, inputs = [], self.results.inputs
         # In a partition without gaps, a count of records cannot be told from an offset.
         is_spread = self.letters or any(r.offset != index for index, r in enumerate(inputs))
@@ -154,7 +157,10 @@ class Differences:
         return is_final and (inputs <= self.unhandled if inputs else self.has_other_input)
 
     def _rows_without_input(self, output: Output) -> Iterator[Difference]:
-        """Yield the results of records that never reached the source. A listing may miss some."""
+        """Yield a difference for each row whose input record never reached the source topic.
+
+        Sources outside Kafka are not checked, because a listing may miss short-lived records.
+        """
         complete = {key_of(output, row) for row in output.rows}
         is_certain = set(map(medium_of, self._flow.promise.origins)) == {Medium.TOPIC}
         for row in self._actual(output.name) if is_certain else ():
@@ -200,7 +206,7 @@ class Differences:
         return next((reason for applies, reason in reasons if applies), "")
 
     def is_doubtful(self, entry: DeadLetter) -> bool:
-        """Whether an apparent dead letter may be a wrong result, such as a refused order."""
+        """Whether an apparent dead letter could be a wrong result, such as a refused order."""
         name = entry.letter.topic
         if self._rules.ignores(name) or name in (*self._flow.promise.sinks, FAILED_REQUESTS):
             return False
@@ -211,7 +217,11 @@ class Differences:
 
 
 def _findings(differences: Sequence[Difference]) -> Iterator[Difference]:
-    """Merge the differences in the items of one list, and the missing outputs of one input."""
+    """Merge related differences, so that each is reported once.
+
+    Differences are related if they concern the items of one list, or the missing outputs of one
+    input.
+    """
     lists: dict[object, list[Difference]] = {}
     for index, entry in enumerate(differences):
         is_item = entry.item_of is not None and not entry.doubt

@@ -55,14 +55,17 @@ class Flow:
     def handovers(self, key: Key) -> list[LoggedRecord]:
         """Return the intermediate records that may still lead to an input's output.
 
-        These are its copies in transit, and its outputs in parallel sinks, as with an outbox. The
-        input may be committed as soon as one of them exists.
+        These records are the input's copies in transit, and its outputs in parallel sinks, as with
+        an outbox. The input may be committed as soon as one such record exists.
         """
         parallel = self.parallel_outputs.get(key, ())
         return [*self.transit.candidates(key), *parallel, *self._traces.handovers(key)]
 
     def missing(self) -> Iterator[tuple[Matched, LoggedRecord]]:
-        """Yield the inputs that need an output and have none, or without sinks, are unconsumed."""
+        """Yield the inputs that need an output and have none.
+
+        If the promise has no sinks, yield the inputs that were not consumed.
+        """
         optional = self._superseded()
         for matched in self.matches:
             for record, outputs in matched.pairs():
@@ -71,7 +74,7 @@ class Flow:
                     yield matched, record
 
     def is_lost(self, matched: Matched, record: LoggedRecord) -> bool:
-        """Whether the application will get neither an input nor its copies in transit again."""
+        """Whether the application has committed past an input and all of its copies in transit."""
         return all(map(self.has_passed, (record, *self.transit.candidates(matched.key))))
 
     def is_settled(self, record: LoggedRecord) -> bool:

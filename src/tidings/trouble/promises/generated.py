@@ -31,9 +31,10 @@ def is_time(values: Collection[str]) -> bool:
 def find_generated(
     output: Output, samples: Sequence[Results], unshifted: Collection[Column]
 ) -> dict[str, list[str]]:
-    """Return the columns in which baselines share no values, apart from the values of old rows.
+    """Return the generated columns, in which different baselines have no new value in common.
 
-    Small integers count only in the `unshifted` columns, whose schema shows that they are ids.
+    Each column is returned with the shared values, which belong to old rows. A column of small
+    integers counts only if it is in `unshifted`, since then the schema shows that it holds ids.
     """
     generated: dict[str, list[str]] = {}
     inputs = set.intersection(*(set(chain(*sample.fields.values())) for sample in samples))
@@ -64,7 +65,10 @@ def add_row_numbers(
     full: Results,
     partial: Results | None,
 ) -> None:
-    """Mark as generated the ids of unshiftable sequences, and the columns that follow them."""
+    """Mark the ids of sequences that cannot skip ids as generated.
+
+    The columns that copy those ids are marked too.
+    """
     for name, column in unshifted if full.flow.promise.source == SENT_REQUESTS else ():
         if name in outputs:  # Requests are few, so both runs may have the same ids.
             outputs[name].generated.setdefault(column, [])
@@ -83,7 +87,10 @@ def add_row_numbers(
 
 
 def add_references(outputs: Mapping[str, Output], samples: Sequence[Results]) -> None:
-    """Link each generated id to the columns in which it originates, preferably a primary key."""
+    """Link each column of generated ids to the column where the ids originate.
+
+    A primary key is preferred as the origin.
+    """
     values = {
         (name, column): [set(sample.values(name, column)) for sample in samples]
         for name, output in outputs.items()
@@ -117,7 +124,7 @@ def _is_primary_key(column: Column, sample: Results) -> bool:
 def follow(
     outputs: Mapping[str, Output], rows: Mapping[str, Sequence[Row]], source: Column, target: Column
 ) -> dict[RowKey, set[RowKey | None]]:
-    """Return the row that each row refers to by id, or None if no row has that id."""
+    """Map each row of `source` to the rows of `target` that have its id; None for an unknown id."""
     owners: dict[str | None, set[RowKey | None]] = defaultdict(set)
     for row in rows[target[0]]:
         owners[row.get(target[1])].add(key_of(outputs[target[0]], row))

@@ -105,7 +105,11 @@ def _differ(baseline: Baseline, flow: Flow, earlier: Flow) -> bool:
 
 
 def _has_stages(flow: Flow, baseline: Baseline) -> bool:
-    """Whether an output followed the last commit, or records passed through a topic or a table."""
+    """Whether the application works in stages, so that outputs may follow the last commit.
+
+    That is assumed if an output did follow the last commit, or if records passed through an
+    intermediate topic or table.
+    """
     commits = {
         (e.topic, e.partition, e.first): i
         for i, e in reversed(list(enumerate(flow.events)))
@@ -121,7 +125,7 @@ def _has_stages(flow: Flow, baseline: Baseline) -> bool:
 
 
 def _learn_commits(lesson: Lesson, baseline: Baseline, flows: Sequence[Flow]) -> None:
-    """Require the order of outputs and commits that all baselines keep."""
+    """Add to the promise any order between outputs and commits that all baselines keep."""
     passed = [flow.has_passed(r) for flow in flows for r in flow.inputs if not r.is_withdrawn]
     commits = Commits.AWAITED if all(passed) else Commits.OPTIONAL
     promise = lesson.promise = replace(lesson.promise, commits=commits)
@@ -160,7 +164,10 @@ def _most_equal(output: Output) -> tuple[int, str]:
 
 
 def _repeats(baseline: Baseline) -> Iterator[Conflict]:
-    """Find the effects that a baseline repeats despite `once`. Items of one list may be equal."""
+    """Yield a conflict for each output that a baseline repeats although `once` was promised.
+
+    Equal items within one list are not repeats.
+    """
     for output in baseline.outputs:
         (count, row), has_items = _most_equal(output), "[]" in "".join(output.columns)
         if count > 1 and output.is_per_record and output.counts_repeats and not has_items:
@@ -168,7 +175,10 @@ def _repeats(baseline: Baseline) -> Iterator[Conflict]:
 
 
 def _unfinished_work(flow: Flow) -> Iterator[Conflict]:
-    """Find the records at which a baseline got stuck, so that no run may omit their outputs."""
+    """Yield a conflict if a baseline got stuck at records that have no output and no commit.
+
+    Otherwise later runs would be allowed to omit the outputs of those records.
+    """
     promise = flow.promise
     if not promise.offsets or not any(map(flow.has_passed, flow.inputs)):
         return

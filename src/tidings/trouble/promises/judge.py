@@ -133,7 +133,7 @@ def _judge_offsets(flow: Flow, source: str, verdict: Verdict) -> None:
 
 
 def _has_given_up(flow: Flow) -> bool:
-    """Whether the application has marked a row as failed after trouble, as an outbox does."""
+    """Whether the application has marked a row as failed after a fault, as an outbox relay may."""
     troubles = (index for index, event in enumerate(flow.events) if event.what is What.TROUBLE)
     first_trouble = next(troubles, len(flow.events))
     return any(
@@ -164,7 +164,7 @@ def _remark_on_start(flow: Flow, verdict: Verdict) -> None:
 
 
 def _remark_on_topics(promise: Promise, events: Sequence[Event], verdict: Verdict) -> None:
-    """Name the topics that clients used instead, in case the source or sink is misspelled."""
+    """Add a remark if the source or sink seems misspelled, because clients used other topics."""
     read = [name for name in topics_with(What.FETCHED, events) if name not in promise.sinks]
     written = [name for name in topics_with(What.PRODUCED, events) if name not in promise.sources]
     if read and promise.source != SENT_REQUESTS and not set(promise.sources) & set(read):

@@ -35,7 +35,10 @@ class Evidence(NamedTuple):
 
 
 def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
-    """Return what every run must end with. If the inputs differ, the promise gets no baseline."""
+    """Learn from the baselines which results every run must have.
+
+    If the baselines had unrelated inputs, the promise gets no baseline to compare with.
+    """
     samples = [Results(Flow(stated, history), rules) for history in evidence.histories]
     partial = Results(Flow(stated, evidence.partial), rules) if evidence.partial else None
     fields = () if rules.has_fixed_input else _generated_fields(samples)
@@ -81,7 +84,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
 
 
 def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
-    """Return a promise that expects the rows of another baseline, such as a reordered baseline."""
+    """Return a promise that expects the rows in `history`, such as a reordered baseline's."""
     assert promise.baseline is not None
     results = Results(Flow(promise, history), promise.baseline.rules)
     known = {output.name: output for output in promise.baseline.outputs}
@@ -97,10 +100,10 @@ def expecting(promise: Promise, history: Sequence[Event]) -> Promise:
 
 
 def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
-    """Return the fields in which the baselines' inputs differ; None if the records are unrelated.
+    """Return the input fields that differ between baselines; None if the inputs are unrelated.
 
-    A service that turns requests into records adds ids and timestamps. The remaining fields must
-    still tell each record from the others.
+    A service that turns requests into records adds ids and timestamps, which differ. The remaining
+    fields must still identify each record.
     """
     first = samples[0].fields
     others = [sample.fields for sample in samples[1:]]

@@ -58,7 +58,7 @@ def match(
 ) -> list[Matched]:
     """Group inputs and outputs by key, in the order of each key's first input.
 
-    Outputs whose key no input has are ignored, since other applications may write to the sink.
+    An output is ignored if no input has its key, because other applications may write to the sink.
     """
     outputs_by_key: dict[Key, list[LoggedRecord]] = defaultdict(list)
     for output in sorted(outputs, key=lambda record: (record.event, record.location)):
@@ -101,7 +101,10 @@ def _distinct(records: Sequence[LoggedRecord]) -> list[LoggedRecord]:
 def _match(
     key: Key, records: list[LoggedRecord], outputs: list[LoggedRecord], updated: Collection[str]
 ) -> Matched:
-    """`updated` are the listings in which a record may replace an earlier record of its key."""
+    """Assign the outputs of one key to the inputs with that key.
+
+    `updated` are the listings in which a record may replace an earlier record with the same key.
+    """
     committed = {record.content for record in records if not record.is_withdrawn}
     inputs: list[LoggedRecord] = []
     copies: list[LoggedRecord] = []
@@ -132,8 +135,8 @@ def _find_fingerprint(
 ) -> Fingerprint | None:
     """Return a function that distinguishes inputs with the same key; None if none is reliable.
 
-    It is certain if all inputs differ, and each output has the value of one of them or all of its
-    fields. Sharing only some fields is enough if there are fewer outputs than inputs, or if each
+    A function is reliable if all inputs differ, and each output has the value or all the fields of
+    one input. Sharing only some fields is enough if there are fewer outputs than inputs, or if each
     input has an output.
     """
     input_fields = [fields_of(record.content) for record in inputs]

@@ -29,9 +29,10 @@ class _Pair(NamedTuple):
 
 
 def judge_order(flow: Flow, verdict: Verdict, sink: str = "") -> None:
-    """Add the outputs that overtook others, or a note if no two outputs have an order.
+    """Add a violation for each output that overtook the output of an earlier input.
 
-    With `sink`, only the outputs in that topic count.
+    If no two outputs have a required order, add a note instead. If `sink` is given, only the
+    outputs in that topic count.
     """
     promise = flow.promise
     if len({record.location[:2] for record in flow.transit.opaque}) > 1:

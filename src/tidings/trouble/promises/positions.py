@@ -94,7 +94,7 @@ class GroupPositions:
         return self._first_fetched.get(record.partition, 0) > record.offset
 
     def has_abandoned(self, record: LoggedRecord) -> bool:
-        """Whether a consumer without committed offsets went on after a record when it restarted."""
+        """Whether a consumer without committed offsets skipped a record when it was restarted."""
         resumed = (self._resumed or {}).get(record.partition, 0)
         return not self.has_groups and resumed > record.offset
 

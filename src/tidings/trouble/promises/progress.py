@@ -97,7 +97,7 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
 
 
 def _progress_of_results(flow: Flow, *, is_running: bool) -> Progress | None:
-    """Return the progress of an application whose outputs differ from the baseline; else None."""
+    """Return the application's progress if its outputs differ from the baseline; otherwise None."""
     baseline = flow.promise.baseline
     if baseline is None or baseline.ends_at_stop:
         return None
@@ -124,7 +124,7 @@ def _has_uncommitted_work(flow: Flow) -> bool:
 
 
 def _may_be_held(flow: Flow, key: Key) -> bool:
-    """Whether a record may wait for a listener that starts late, or for an outbox relay."""
+    """Whether a record may be waiting for a listener that starts late, or for an outbox relay."""
     return key in flow.transit.unread or key in flow.parallel_outputs
 
 

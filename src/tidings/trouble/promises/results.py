@@ -77,7 +77,10 @@ class Results:
 
     @cached_property
     def fields(self) -> dict[str, dict[str, list[LoggedRecord]]]:
-        """The distinct input records, by field and value."""
+        """An index of the distinct input records.
+
+        `fields[field][value]` lists the records in which that field has that value.
+        """
         fields: dict[str, dict[str, list[LoggedRecord]]] = defaultdict(dict)
         for record in {record.content: record for record in self.inputs}.values():
             for field, value in dict.fromkeys(chain(*map(dict.items, rows_of(record)))):
@@ -86,7 +89,11 @@ class Results:
 
     @cached_property
     def positions(self) -> list[Counter[str]]:
-        """The partitions, offsets and next offsets of all inputs, then of each partition's last."""
+        """The numbers that a column would hold if it stored the positions of the inputs.
+
+        There are six counters. The first three count the partitions, the offsets and the next
+        offsets of all inputs. The other three count the same for the last input of each partition.
+        """
         last = {record.location[:2]: record for record in self.inputs}.values()
         return [
             Counter(map(str, numbers))
@@ -103,7 +110,10 @@ class Results:
 
 
 def copied_fields(samples: Sequence[Results], name: str, column: str) -> list[str]:
-    """Return the fields of the input that have all values of a column, in all samples."""
+    """Return the input fields that a column may copy: those that contain all of its values.
+
+    This must hold in every sample.
+    """
     values = [(sample.fields, set(sample.values(name, column))) for sample in samples]
     return [
         f for f in samples[0].fields if all(v <= known.get(f, {}).keys() for known, v in values)

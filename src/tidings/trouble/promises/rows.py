@@ -60,7 +60,10 @@ def rows_without(record: LoggedRecord, columns: Collection[str]) -> list[Row]:
 
 
 def facts_of(record: LoggedRecord) -> set[Fact]:
-    """Return the values of a record other than its headers, for recognizing its copies."""
+    """Return a record's field names and values, without its headers.
+
+    These facts are used to recognize copies of the record.
+    """
     return {
         (leaf_of(column), value)
         for row in rows_of(record)

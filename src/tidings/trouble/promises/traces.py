@@ -40,5 +40,5 @@ class Traces:
             records.sort(key=lambda record: (record.event, record.location))
 
     def handovers(self, key: Key) -> list[LoggedRecord]:
-        """Return the other records in which the application may keep an input, such as an inbox."""
+        """Return the intermediate records that may hold an input, such as the rows of an inbox."""
         return [*self._mentions.get(key, ()), *self._unknown]

@@ -65,7 +65,7 @@ class Transit:
             records.sort(key=lambda record: record.event)
 
     def candidates(self, key: Key) -> list[LoggedRecord]:
-        """Return the records in transit that are, or may be, copies of the inputs with a key."""
+        """Return the records in transit that are, or may be, copies of the inputs with this key."""
         return [*self.copies.get(key, ()), *self.opaque]
 
 
@@ -82,7 +82,10 @@ def _first_delivery(promise: Promise, events: Sequence[Event]) -> int:
 
 
 def _keys(promise: Promise, content: Content) -> Iterator[Key]:
-    """Yield the keys that a copy may have. Repartitioning moves a field into the record key."""
+    """Yield the keys that a record in transit may have.
+
+    Repartitioning moves a field into the record key, so the record key is tried too.
+    """
     for names in (promise.key, promise.keys_of_sink, (RECORD_KEY,)):
         if not is_missing(key := key_of(content, names)):
             yield key

@@ -74,7 +74,10 @@ def judge_uncommitted(
 def _chances(
     events: Sequence[Event], group: str, commits: Mapping[int, Sequence[Commit]]
 ) -> list[int]:
-    """Return the indexes of the events at which a group could have committed more, in order."""
+    """Return the indexes of the events at which a group had a chance to commit, in order.
+
+    These events are the commits of new offsets, and the orderly departures of members.
+    """
     # Automatic commits repeat their offsets. Only the first shows that a commit was due.
     advances = {
         (partition, commit.offset): commit.event

@@ -102,7 +102,7 @@ class Verdict(msgspec.Struct, kw_only=True):
             self.violations.append(violation)
 
     def note_timeout(self, timeout_s: float, option: str) -> None:
-        """Remark that the judge gave up waiting, if more time could have changed the verdict."""
+        """Add a remark about a timeout, if waiting longer could have changed the verdict."""
         is_pending = self.counts.keys() & {Breach.UNPROCESSED, Breach.LATE}
         may_change = is_pending or (self.may_catch_up and Breach.LOST in self.counts)
         if may_change and not self.has_given_up:

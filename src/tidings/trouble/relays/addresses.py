@@ -112,9 +112,9 @@ class Dependency(NamedTuple):
         return f"Dependency({self.variable}, {write_address(self.host, self.port)})"
 
     def value(self, port: int | None, variables: Mapping[str, str], host: str = HOST) -> str:
-        """Return the variable's value for a relay at `port`, or with None for the server itself.
+        """Return the address of a relay at `port`, or the server's own address if `port` is None.
 
-        A URL's path and a database's name may use `variables`.
+        References to `variables` are expanded in a URL's path and in the database name.
         """
 
         def render(part: _Part) -> str:
@@ -244,7 +244,7 @@ class _Setting(NamedTuple):
 def _settings(
     pattern: re.Pattern[str], text: str, position: int, unquoted: Callable[[str], str]
 ) -> list[_Setting]:
-    """Return the settings from a position on; empty if there is any other text."""
+    """Parse the settings from `position` on. Return no settings if any other text follows."""
     settings = []
     while match := pattern.match(text, position):
         key = match[1].lower().replace(" ", "")
@@ -290,7 +290,10 @@ def _read_ado(variable: str, target: str) -> Dependency | None:
 def _from_settings(
     variable: str, text: str, settings: Sequence[_Setting], protocol: str, *, is_libpq: bool
 ) -> Dependency | None:
-    """Return the dependency of `KEY=VALUE` settings. The relay's port is added if need be."""
+    """Return the dependency that `KEY=VALUE` settings describe.
+
+    If the settings have no port, the relayed address gets a port setting.
+    """
 
     def last_of(keys: Sequence[str]) -> str:
         return next((entry.value for entry in reversed(settings) if entry.key in keys), "")

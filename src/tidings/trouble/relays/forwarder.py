@@ -31,7 +31,10 @@ class Forwarder:
         return int(server.sockets[0].getsockname()[1])
 
     async def adopt(self, client: socket.socket, server: socket.socket) -> None:
-        """Begin to forward between two sockets. Their TLS is never passed on unread."""
+        """Start forwarding between two connected sockets.
+
+        If the client uses TLS, the relay always terminates it, and never passes it through.
+        """
         serve = partial(self._serve, 0, server)
         protocol = asyncio.StreamReaderProtocol(asyncio.StreamReader(), serve)
         await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, client)

@@ -67,7 +67,7 @@ class Gate:
         """Whether any client has accepted, and any has rejected, the relay's certificate."""
 
     def forbids(self, database: str) -> bool:
-        """Whether a database is missing from the databases that a service may write."""
+        """Whether a service must not write to a database."""
         return self.writable is not None and database not in self.writable
 
 
@@ -87,15 +87,18 @@ class Session(ABC):
 
     @abstractmethod
     async def log_in(self, *, passes_tls: bool) -> bool:
-        """Relay the login; return False if the connection continues with TLS that is not ours."""
+        """Relay the login.
+
+        Return False if the connection continues with TLS that the relay cannot read.
+        """
 
     @abstractmethod
     async def _read_checked(self) -> bytes:
-        """Return the client's next message, unless it has to be refused."""
+        """Read and return the client's next message, or refuse the message if it is forbidden."""
 
     @abstractmethod
     def note_response(self, data: bytes) -> bytes:
-        """Look for an error in a chunk from the server; return the bytes for the client."""
+        """Look for errors in a chunk from the server; return the bytes to send to the client."""
 
     async def read(self) -> bytes:
         """Return the messages that the client has sent together; nothing if it sends no more."""
@@ -109,7 +112,10 @@ class Session(ABC):
         return bytes(data)
 
     async def _end_tls(self) -> None:
-        """Encrypt both connections. The server has agreed to that."""
+        """Terminate the client's TLS at the relay, and start TLS with the server.
+
+        The server must already have agreed to use TLS.
+        """
         try:
             await self._client.start_tls(relay_context())
             # Some clients verify the certificate only after the handshake.
@@ -130,7 +136,10 @@ class Session(ABC):
             raise
 
     def _visit(self, original: str) -> None:
-        """Refuse an original, unless the caller may make the session read-only instead."""
+        """Note that the session uses an original database; refuse that unless reads are allowed.
+
+        The caller must then make the session read-only.
+        """
         if not self._gate.allows_reading:
             self._refuse(original)
         self._visited = original
@@ -148,7 +157,7 @@ NewSession = Callable[[Gate, Channel, Channel], Session]
 
 
 def bounded(size_bytes: int) -> int:
-    """Return the size of a message, unless no server would accept it."""
+    """Return a message size unchanged, or abort the connection if no server would accept it."""
     if not 0 < size_bytes <= MESSAGE_BYTES_MAX:
         raise ConnectionAbortedError
     return size_bytes

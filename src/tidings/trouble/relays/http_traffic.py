@@ -66,7 +66,7 @@ class HttpTraffic:
 
     @property
     def expects_more(self) -> bool:
-        """Whether the client is in the middle of a request, and will go on without a response."""
+        """Whether the client is still sending a request, and is not waiting for `100 Continue`."""
         parser = self._requests
         return (
             not self.error and parser is not None and not parser.they_are_waiting_for_100_continue

@@ -72,7 +72,7 @@ class Link:
         return True
 
     async def forward_request(self) -> None:
-        """Send the request to the server, unless trouble has dealt with it."""
+        """Send the current request to the server, unless a fault has already consumed it."""
         request, self.request = self.request, b""
         self._is_server_busy |= bool(request)
         self._server.write(request)
@@ -109,13 +109,20 @@ class Link:
         return self._client.has_peer_left
 
     async def abandon(self) -> None:
-        """Close the client's connection, and see whether the server accepts its last request."""
+        """Close the client's connection.
+
+        If an HTTP request is pending, wait for the response, so that the history shows whether the
+        server accepted the request.
+        """
         self._client.close()
         if self.http.is_http and self._is_server_busy:
             await self._withhold_response()
 
     async def execute(self) -> None:
-        """Forward the request, and wait for the response. The client gets no more responses."""
+        """Forward the request, and wait for the response.
+
+        Neither this response nor any later response reaches the client.
+        """
         await self.round_trip(self.request)
 
     async def round_trip(self, request: bytes) -> bytes:

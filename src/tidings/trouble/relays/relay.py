@@ -68,7 +68,11 @@ class Relay(Forwarder):
         *,
         follows_delivery: bool,
     ) -> None:
-        """With `follows_delivery`, trouble spares a process until it has received records."""
+        """Create a relay.
+
+        With `follows_delivery`, no trouble is injected into a process until it has received
+        records.
+        """
         super().__init__(dependency)
         self.cluster = cluster
         self.unread_requests = ""
@@ -112,7 +116,7 @@ class Relay(Forwarder):
             self._server_sessions[instance] |= link.server_sessions
 
     async def take_server_sessions(self, instance: int) -> set[bytes]:
-        """Return the `Session.server_sessions` of an instance whose process has ended."""
+        """Remove and return the server's session ids for an instance whose process has ended."""
 
         def open_links() -> list[Link]:
             links = [link for link, owner in self._links.items() if owner == instance]
@@ -175,7 +179,10 @@ class Relay(Forwarder):
         return self.cluster.outages.error_of(self.dependency.variable) is not None
 
     def _refuses(self, instance: int, shape: RequestShape) -> bool:
-        """Whether a request falls into an outage that spares new connections."""
+        """Whether a request must fail because of an outage.
+
+        Requests that set up a connection never fail.
+        """
         if self.cluster.outages.error_of(RequestsOf(self.dependency.variable)) is not None:
             return shape.key not in self._startup_shapes
         is_startup = instance not in self.cluster.instances.working
@@ -184,7 +191,11 @@ class Relay(Forwarder):
         return False
 
     def _moment_of(self, instance: int, link: Link) -> Moment | None:
-        """Return a moment if a request is new, or closely follows a new request, like a COMMIT."""
+        """Return the moment for a request, or None if no trouble may be injected into the request.
+
+        A request is a moment if it is new, or if it closely follows a new request, as a COMMIT
+        does. Heartbeats and repeated polls are thus left out.
+        """
         command, request = mongodb_command(link.request)[0], link.http.latest
         is_heartbeat = command.lower() in MONGODB_GREETINGS
         if is_heartbeat or self._is_collector or (request and is_telemetry(request)):

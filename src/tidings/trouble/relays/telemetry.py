@@ -36,7 +36,10 @@ def is_telemetry(request: HttpRequest) -> bool:
 
 
 def is_grpc_collector(dependency: Dependency, first: bytes, latest: bytes) -> bool:
-    """Whether two chunks of a connection show OTLP over gRPC, which may compress all its text."""
+    """Whether a connection carries OpenTelemetry over gRPC, judging by its first and latest chunks.
+
+    The port counts too, because gRPC may compress all recognizable text.
+    """
     port = _OTLP_GRPC_PORT
     has_port = dependency.port == port or dependency.variable.endswith(f"_{port}")
     return first.startswith(_HTTP2_PREFACE) and (has_port or bool(_OTLP_GRPC.search(latest)))

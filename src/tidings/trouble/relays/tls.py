@@ -79,7 +79,7 @@ class Tls:
 
     @cached_property
     def relay_root(self) -> str:
-        """A file with the certificates in `root`, and the certificate of the relay's authority."""
+        """The path of a CA file with the certificates in `root` and the relay's CA certificate."""
         authority = _identity()[0]
         descriptor, name = tempfile.mkstemp(".pem", dir=authority.parent)
         with os.fdopen(descriptor, "wb") as file:

@@ -72,11 +72,11 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
 
 
 def faults_of(violation: Violation, events: Sequence[Event]) -> list[int]:
-    """Return the indexes of the faults that may have touched a record without outputs.
+    """Return the indexes of the faults that may have affected a record that has no output.
 
-    Those are the faults between the commit before the record and the commit after it. Where the
-    history does not rule out an earlier or a later fault, that fault is included too. Faults that
-    the client library usually handles count only if there is no other.
+    These are the faults between the commit before the record and the commit after it. An earlier or
+    later fault is included too, unless the history rules it out. Faults that the client library
+    usually handles are included only if there is no other fault.
     """
     troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
     begin, last = _turn_of(violation, events), max(_related(violation, events))
@@ -98,7 +98,10 @@ def faults_of(violation: Violation, events: Sequence[Event]) -> list[int]:
 
 
 def _turn_of(violation: Violation, events: Sequence[Event]) -> int:
-    """Return the index of the event after which a record was next: its write, or a commit."""
+    """Return the index of the event that made a record the next one to be processed.
+
+    That event is the write of the record, or the last commit before the record.
+    """
     turn = origin_of(violation, events) or 0
     topic, partition, offset = violation.locations[0]
     for index, event in enumerate(events):
@@ -112,7 +115,10 @@ def _turn_of(violation: Violation, events: Sequence[Event]) -> int:
 
 
 def _related(violation: Violation, events: Sequence[Event]) -> list[int]:
-    """Return the proof, and the fetches, first commits and rows of the violation's records."""
+    """Return the indexes of the events that concern a violation.
+
+    These are the events that prove it, and the fetches, first commits and rows of its records.
+    """
     locations = dict.fromkeys(violation.locations)
     passed: set[tuple[str, str, int]] = set()
     related = dict.fromkeys((*violation.events, *_rows_about(violation, events)))
@@ -133,7 +139,7 @@ def _related(violation: Violation, events: Sequence[Event]) -> list[int]:
 
 
 def highlights_of(violation: Violation, events: Sequence[Event], story: Sequence[int]) -> list[int]:
-    """Return a story's key events: the faults, and the events that made their effect final."""
+    """Return a story's key events: the faults, and the events that made the damage permanent."""
     is_missing = violation.kind in (Breach.LOST, Breach.UNPROCESSED)
     has_input = is_missing or len(violation.locations) > 1
     first = dict.fromkeys(violation.locations[:1] if has_input else ())
@@ -144,7 +150,11 @@ def highlights_of(violation: Violation, events: Sequence[Event], story: Sequence
 
 
 def _rows_about(violation: Violation, events: Sequence[Event]) -> list[int]:
-    """Return the changes of the rows that have the most telling value of the first record."""
+    """Return the indexes of the row changes that concern the violation's first record.
+
+    A row concerns the record if it contains the value that best distinguishes the record from the
+    other records of its topic.
+    """
     topics, location = Topics(events), violation.locations[:1]
     tables = [name for name in topics.names if medium_of(name) is Medium.TABLE]
     siblings = topics.records_of(location[0][0]) if location and tables else []
@@ -193,9 +203,10 @@ def describe_loss(verdicts: Sequence[Verdict], events: Sequence[Event]) -> str:
 
 
 def bystanders(verdicts: Sequence[Verdict], events: Sequence[Event]) -> Collection[int]:
-    """Return the positions, among a run's faults, of those that touched no record in question.
+    """Return the positions, in a run's list of faults, of the faults that affected no lost record.
 
-    If anything is wrong besides records without outputs, every fault may matter.
+    If the run has any violation besides missing outputs, every fault may matter, and the result is
+    empty.
     """
     losses = _losses(verdicts, events)
     if not losses or len(losses) < sum(len(verdict.violations) for verdict in verdicts):

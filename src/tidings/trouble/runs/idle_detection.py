@@ -86,7 +86,7 @@ def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) ->
 
 
 def _last_result_s(flow: Flow) -> float:
-    """Return when an output last received new values of the input, for example from an outbox."""
+    """Return the last time at which an output received input values that it did not have before."""
     inputs = set(chain.from_iterable(map(facts_of, flow.inputs)))
     first_times_s: dict[object, float] = {}
     for name in flow.topics.names:
@@ -98,9 +98,10 @@ def _last_result_s(flow: Flow) -> float:
 
 
 def _last_removal_s(flow: Flow, last_input_s: float) -> float:
-    """Return when a row that the input created was last deleted, as when an outbox is drained.
+    """Return the last time at which a row that the input had created was deleted.
 
-    A heartbeat cannot keep that up, since it replaces only its own later rows.
+    An outbox relay deletes such rows. Rows that were created long after the input do not count, so
+    a heartbeat that replaces its own rows cannot delay this time forever.
     """
     return max(
         (
@@ -203,7 +204,10 @@ class Waiter:
         return self.timed_out_after_s is not None
 
     def _read_listings(self) -> bool:
-        """Read the listings, and return whether that worked. Lasting errors are reported later."""
+        """Read the listings, and return whether that succeeded.
+
+        If an error persists, the final reading reports it.
+        """
         started_s, is_read = self._now_s(), False
         with suppress(InvalidRequest):
             self._recorder.read_listings()

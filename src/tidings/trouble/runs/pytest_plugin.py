@@ -110,7 +110,7 @@ def _replayed_plan(config: pytest.Config) -> "Plan | None":
 
 
 def _runs_of(item: pytest.Item) -> int:
-    """Return the number of runs of a test; 0 if it runs without trouble."""
+    """Return how many times a test runs; 0 if the test runs without trouble."""
     mark = item.get_closest_marker(MARK)
     override = item.config.getoption("kafka_trouble")
     if mark is None:

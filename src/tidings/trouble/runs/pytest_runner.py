@@ -130,7 +130,10 @@ class TroubleRunner:
         return Run(plan, has_failed, seen.events, details, seen.opportunities)
 
     def _subtest_failures(self) -> dict[Any, int]:
-        """Return pytest's count of failed subtests by test, to which only one run may add."""
+        """Return pytest's counts of failed subtests, by test.
+
+        Only one of a test's runs may add to the test's count.
+        """
         key = getattr(sys.modules.get("_pytest.subtests"), "failed_subtests_key", None)
         counts: dict[Any, int] = {} if key is None else self._item.config.stash.get(key, {})
         return counts

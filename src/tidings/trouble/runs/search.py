@@ -46,7 +46,7 @@ class Run(NamedTuple, Generic[T]):
     """The classes of moments of a baseline run, if the runner collects them."""
 
     def fails_like(self, other: "Run[T]") -> bool:
-        """Whether this run failed, and shares a symptom with another run."""
+        """Whether this run has failed, and has a symptom in common with the run `other`."""
         return self.has_failed and (not other.symptoms or bool(self.symptoms & other.symptoms))
 
     @property
@@ -95,8 +95,9 @@ def shrink_with_short_waits(
 ) -> Finding[T]:
     """Shrink a failure with `run_briefly`, which gives up on an idle application early.
 
-    Such a run mistakes a long backoff for a hang. So if the smallest run has timed out, `run` has
-    to confirm it, or else the failure is shrunk again with `run` alone.
+    A brief run can mistake a long backoff for a hang. So if the smallest run has timed out, `run`
+    has to confirm the failure. If `run` does not confirm it, the failure is shrunk again with `run`
+    alone.
     """
     finding = Search(run_briefly, now_s).shrink(first)
     smallest, tally = finding.smallest, finding.tally
@@ -162,7 +163,10 @@ class Search(Generic[T]):
         return Finding(first, smallest, tally, control_tally, not self._is_cut_short)
 
     def _run(self, plan: Plan) -> Run[T]:
-        """Run a plan. Only the failure that is being shrunk counts as a failure."""
+        """Run a plan.
+
+        The run counts as failed only if it fails like the run that is being shrunk.
+        """
         assert self._first is not None
         run = self._run_plan(plan)
         return run._replace(has_failed=run.fails_like(self._first))

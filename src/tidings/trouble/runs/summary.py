@@ -106,7 +106,7 @@ def _heading(original_count: int, count: int, *, is_minimal: bool) -> str:
 
 
 def _advice(finding: Finding[Any], verdicts: Sequence[Verdict]) -> list[str]:
-    """Return the advice of the events, except advice about violations that did not occur."""
+    """Return the advice of a finding's events, omitting advice on violations that did not occur."""
     breaches = {breach for verdict in verdicts for breach in verdict.counts}
     irrelevant: list[str] = []
     if breaches and Breach.REPEATED not in breaches:

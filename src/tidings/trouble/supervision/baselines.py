@@ -60,7 +60,7 @@ class BaselineFailed(Exception):
 
 
 class NotRun(Exception):
-    """Judging a run again with other options would need a baseline that was not run."""
+    """Raised if judging a run with other options would need a baseline that was never run."""
 
 
 class _Job(NamedTuple):
@@ -119,10 +119,10 @@ class Baselines:
         self._pool.shutdown()
 
     def ignoring(self, names: Sequence[str]) -> "Baselines | None":
-        """Return what these baselines would have shown with further `--ignore` options.
+        """Return a copy of these baselines, relearned with additional `--ignore` options.
 
-        The copy raises NotRun instead of running a baseline. Returns None if the options leave
-        nothing to compare.
+        The copy raises NotRun instead of running a new baseline. The result is None if the options
+        leave nothing to compare.
         """
         assert self.task.rules is not None
         other = copy.copy(self)
@@ -150,7 +150,10 @@ class Baselines:
     # Before the first run -----------------------------------------------------------------------
 
     def prepare(self, plan: Plan) -> Run[Result]:
-        """Run the baselines that a plan needs; return the plain baseline, or the plan's own run.
+        """Run the baselines that are needed to judge a plan.
+
+        Return the plain baseline. If no baselines are needed, run the plan itself and return that
+        run.
 
         Raises:
             BaselineFailed: No plan can be judged.
@@ -192,7 +195,10 @@ class Baselines:
         return self._learn_beside(variation)
 
     def _learn_beside(self, variation: Variation | None) -> Run[Result]:
-        """Run the other baselines. If neighbors may have spoiled them, run them again alone."""
+        """Run the remaining baselines, possibly at the same time.
+
+        If overlapping may have spoiled their results, run the baselines again one at a time.
+        """
         first, learned, order = self.samples[0], self.learned, self.order
         try:
             run = self._learn_rest(variation)
@@ -267,7 +273,10 @@ class Baselines:
         return others
 
     def _first_run(self, plan: Plan, variation: Variation | None) -> Run[Result]:
-        """Run with the whole input at the start, which shows where the application begins."""
+        """Perform the first run, with the whole input written in advance.
+
+        This run shows at which offset the application starts reading.
+        """
         role = self._role(variation)._replace(watches_start=True)
         run = self._run(self.task, plan, role)
         if run.details.end is End.SKIPPED_INPUT:
@@ -331,9 +340,9 @@ class Baselines:
                 self.samples.pop()  # It shows the bug again, rather than excusing it.
 
     def history_of(self, order: Order) -> Sequence[Event] | None:
-        """Run a baseline with these records in this order; None if its results are incomplete.
+        """Run a baseline with the records of `order`, and return its history.
 
-        This is the only thread-safe method.
+        The result is None if the baseline is incomplete. This is the only thread-safe method.
         """
         run = self._paced(order, Ticket(Priority.BASELINE))
         if run.details.has_overlapped and not _is_usable(run):
@@ -341,7 +350,10 @@ class Baselines:
         return run.details.history if _is_usable(run) else None
 
     def subjects_differing_in(self, history: Sequence[Event]) -> set[str]:
-        """Return the subjects in which a run differs from the baselines, apart from repeats."""
+        """Return the outputs and columns in which a run differs from the baselines.
+
+        Repeated rows do not count as differences.
+        """
         return {
             subject
             for part in self.promise.parts
@@ -377,7 +389,7 @@ class Baselines:
         return any(f"{name}.".startswith(f"{output}.") for name in self.order_dependent)
 
     def _half(self) -> Order | None:
-        """Return the order of the baseline with fewer records, if there can be one."""
+        """Return the order for a baseline with half of the input; None if there is none."""
         assert self.task.rules is not None
         half = self.task.input.second_half(self.order)
         return half if self.task.rules.has_fixed_input and half != self.order else None
@@ -400,7 +412,7 @@ class Baselines:
             self._partial = runs[-1].details.history if _is_usable(runs[-1]) else ()
 
     def _begin_spares(self) -> None:
-        """Use spare room for the two baselines that most services turn out to need."""
+        """Start two baselines that most services turn out to need, at the lowest priority."""
         orders = filter(None, (self.order, self._half()))
         self._spares = [self._begin(order, Priority.SPARE) for order in orders]
 
@@ -410,7 +422,11 @@ class Baselines:
         self._spares = [job for job in self._spares if job.order == but]
 
     def _job_for(self, order: Order) -> _Job:
-        """Return a valid baseline that was begun in advance, or else begin a new baseline."""
+        """Return the job that runs a baseline with this order.
+
+        A job that was started in advance is reused, unless what has been learned since makes it
+        invalid.
+        """
         for job in [job for job in self._spares if job.order == order]:
             self._spares.remove(job)
             then, now = job.learned, self.learned
@@ -458,7 +474,11 @@ class Baselines:
         )
 
     def _run(self, task: Task, plan: Plan, role: Role, ticket: Ticket | None = None) -> Run[Result]:
-        """Run a task without comparing its results. A run that reveals sinks is judged by them."""
+        """Run a task without comparing its results with a baseline.
+
+        If the run's role is to learn the sinks, the run is judged by the sinks that it has
+        revealed.
+        """
         learned, promise = self.learned, self.learned.promise
         if self.samples:  # An application that never commits everything need not be awaited again.
             promise = replace(self.stated, commits=self.promise.commits)
@@ -495,7 +515,7 @@ def _has_new_ids(output: Output) -> bool:
 
 
 def _has_results(baseline: Baseline, result: Result) -> bool:
-    """Whether an output has a stable column, or else a row for each record."""
+    """Whether any output has something to compare: a stable column, or a row for each input."""
     input_count = min((verdict.inputs for verdict in result.verdicts), default=0)
     return any(
         set(output.columns) - {*output.generated, *output.unstable}
@@ -506,9 +526,9 @@ def _has_results(baseline: Baseline, result: Result) -> bool:
 
 
 def _has_all_rows(promise: Promise | None, history: Sequence[Event]) -> bool:
-    """Whether a baseline has the rows of an earlier baseline.
+    """Whether a history has all rows of the promise's baseline.
 
-    If those rows may change late, their values must match too.
+    If the application works in stages, rows may still change, so their values must match too.
     """
     if promise is None or promise.baseline is None or not promise.baseline.outputs:
         return False

@@ -72,14 +72,17 @@ _RunShell = Callable[[str], list[str]]
 class CommandRunner:
     """Runs a task once for each plan, on as many brokers at a time as `neighbors` allows.
 
-    The first run, and the baselines before it, show what the options do not say. They must finish
-    before other runs begin. The resources must be `opened`.
+    The first run and its baselines reveal the facts that the options leave open, such as the
+    sources, so they must finish before other runs begin. The resources must be `opened`.
     """
 
     def __init__(
         self, task: Task, resources: Resources, *brokers: HostedBroker, is_automatic: bool = False
     ) -> None:
-        """With `is_automatic`, runs overlap only if they cannot meet. Call `close` in the end."""
+        """Create a runner. Call `close` when it is no longer needed.
+
+        With `is_automatic`, runs overlap only if they share no port, file or server.
+        """
         self.resources = resources
         self.neighbors = Neighbors(
             brokers, task.application.instance_count, is_automatic=is_automatic
@@ -112,9 +115,10 @@ class CommandRunner:
         return self.examiner.run(plan, Ticket(Priority.ALONE, _name_of(plan), has_short_waits))
 
     def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result], None, None]:
-        """Yield the runs of some plans. Closing the iterator cancels the rest.
+        """Run the plans and yield the runs. Closing the iterator cancels the remaining runs.
 
-        With `--jobs` they come in order, and otherwise as soon as they have a verdict.
+        With `--jobs`, runs are yielded in the order of the plans. Otherwise each run is yielded as
+        soon as it has a verdict.
         """
         neighbors, left = self.neighbors, deque(plans)
         if neighbors.capacity == 1 or neighbors.obstacle:
@@ -188,7 +192,11 @@ class CommandRunner:
                 return amended(run, has_overlapped=turn.has_overlapped)
 
     def _has_lacked_privileges(self, result: Result) -> bool:
-        """Whether a run has failed because of a fence that served only to watch its footprint."""
+        """Whether a run has failed for lack of privileges, under a fence that it can do without.
+
+        A fence blocks `sudo`. If there is no database to protect, the fence only watches the run's
+        footprint.
+        """
         is_watched = self.neighbors.is_watching and not self.resources.databases
         if not (is_watched and result.failure and blocks_sudo()):
             return False
@@ -390,7 +398,7 @@ def _record(
 
 
 def _checked(result: Result, task: Task, broker: HostedBroker, run_shell: _RunShell) -> Result:
-    """Run the user's check, unless the run has already failed by more than a difference."""
+    """Run the user's `--check` command, unless the run has already failed for certain."""
     may_pass = not result.failure or result.has_only_differences or result.has_only_repeats
     if task.check and may_pass and result.end is not End.CANCELLED:
         try:
@@ -402,7 +410,10 @@ def _checked(result: Result, task: Task, broker: HostedBroker, run_shell: _RunSh
 
 
 def _foreseen_writes(task: Task, baseline: Result) -> list[ObservedClass]:
-    """Return the writes to the topics that are read or named as sinks, but were left empty."""
+    """Return a class of moments for the writes to each topic that the baseline left empty.
+
+    Only topics that the application reads, or that the user has named as sinks, are considered.
+    """
     assert task.promise is not None
     read = [event.topic for event in baseline.history if event.what is What.FETCHED]
     written = {event.topic for event in baseline.history if event.what is What.PRODUCED}

@@ -156,7 +156,7 @@ class Deployment:
 
     @property
     def is_busy(self) -> bool:
-        """Whether an instance is paused, about to be restarted, or behind the other services."""
+        """Whether an instance is paused, starting or about to restart, or a job is unfinished."""
         return bool(self._rolling or self.is_starting or self._has_unfinished_jobs) or any(
             instance.is_interrupted or instance.paused_s is not None
             for instance in self.instances.values()
@@ -164,7 +164,7 @@ class Deployment:
 
     @property
     def is_starting(self) -> bool:
-        """Whether one of several services has yet to start, or may yet begin to read."""
+        """Whether any service has yet to start, or has started and may still begin to consume."""
         return bool(self._waiting) or any(entry.is_starting for entry in self.instances.values())
 
     def continue_interruptions(self, is_work_done: Callable[[], bool]) -> None:
@@ -197,7 +197,11 @@ class Deployment:
                 self._watch_start(instance, service)
 
     def _watch_start(self, instance: Instance, service: Service) -> None:
-        """Wait for an instance to consume, even if the reader of the input has already finished."""
+        """Update whether an instance is still starting.
+
+        The start ends when the instance fetches, or seems not to be a consumer. The run waits for
+        every consumer, even if the service that reads the input has already finished.
+        """
         elapsed_s = self.now_s() - instance.started_s
         wait_s = ROLL_WAIT_S if service.is_consumer else FIRST_FETCH_WAIT_S
         if service.is_consumer is None and service.is_listening():
@@ -278,7 +282,10 @@ class Deployment:
             instance.process.stop(DISCONNECT_TIMEOUT_S)
 
     def restart(self, number: int, words: str) -> None:
-        """Restart an instance that ended as `words` says. Its sessions and all outages end."""
+        """Restart an instance, and end its sessions and all outages.
+
+        `words` describes how the instance's process has ended.
+        """
         self._log(number, f"{words}; restarting it")
         read = self._cluster.instances.topics_of(number) if self._services[number].name else ()
         sources = [source.topic for source in self._run.input.topics if source.topic in read]

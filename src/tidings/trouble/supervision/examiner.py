@@ -46,7 +46,11 @@ class Examiner:
     """Runs plans, and judges them. Several threads may call `run`."""
 
     def __init__(self, baselines: Baselines, histories: _Histories | None = None) -> None:
-        """An examiner that gets the `histories` of another examiner confirms no differences."""
+        """Create an examiner.
+
+        If it reuses the `histories` of another examiner, it runs no baselines to confirm
+        differences.
+        """
         self.baselines = baselines
         self._doubts: Doubts = {}
         self._lock = threading.Condition(threading.Lock())
@@ -62,12 +66,15 @@ class Examiner:
         return self._doubts | self.baselines.doubts | self.baselines.neighbor_doubts
 
     def ignoring(self, names: Sequence[str]) -> "Examiner | None":
-        """Return an examiner for `passes`; see `Baselines.ignoring`."""
+        """Return an examiner with additional `--ignore` options; see `Baselines.ignoring`."""
         baselines = self.baselines.ignoring(names)
         return None if baselines is None else Examiner(baselines, self._histories)
 
     def passes(self, run: Run[Result]) -> bool | None:
-        """Whether a finished run passes without a doubt; None if that needs another baseline."""
+        """Whether a finished run passes without any doubt.
+
+        The result is None if the answer needs a baseline that was never run.
+        """
         earlier, self._doubts = self._doubts, {}
         try:
             run = rejudged(run, self.baselines.promise)
@@ -165,7 +172,7 @@ class Examiner:
         return run
 
     def _explained(self, run: Run[Result]) -> Run[Result]:
-        """Judge a run by the most similar baseline."""
+        """Judge a run again, by the baseline whose order and omissions are closest to the run's."""
         baselines, history = self.baselines, run.details.history
         promise, inputs = baselines.promise, baselines.task.input.selectable
         if not (promise.baseline or Baseline()).rules.has_fixed_input or not any(
@@ -199,7 +206,10 @@ class Examiner:
         return run
 
     def _promise_for(self, order: Order) -> Promise | None:
-        """Return the promise with the results of some records in an order, if that run passes."""
+        """Return a promise that expects the results of a baseline with `order`.
+
+        The result is None if that baseline is incomplete.
+        """
         baselines = self.baselines
         if order == baselines.order:
             return baselines.promise
@@ -240,9 +250,10 @@ class Examiner:
 
 
 def _has_only_losses(promise: Promise, history: Sequence[Event]) -> bool:
-    """Whether a run differs only by lacking the rows of known inputs.
+    """Whether a run's only differences are missing rows of known inputs.
 
-    No fresh baseline can excuse that: a baseline that lacks such a row is itself in conflict.
+    A fresh baseline could not excuse such a difference, because a baseline that lacked the row
+    would itself be a failure.
     """
     if promise.baseline is None or not promise.baseline.rules.fails_any_column:
         return False
@@ -253,7 +264,7 @@ def _has_only_losses(promise: Promise, history: Sequence[Event]) -> bool:
 
 
 def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:
-    """Return a doubt if requests lead only to records that the application consumes itself."""
+    """Return a doubt if the application itself consumes all outputs of the requests."""
     outputs = [o.name for o in (promise.baseline or Baseline()).outputs if not o.precedes_input]
     doubt = (
         f"the application reads {', '.join(outputs)}, but no result of that could be seen. If it "
@@ -263,14 +274,17 @@ def _unseen_results(promise: Promise, stages: Sequence[str]) -> Doubts:
 
 
 def _doubting(run: Run[Result], subjects: Iterable[str], reason: str) -> Run[Result]:
-    """Return a run whose differences in some subjects are only doubts."""
+    """Judge a run again, treating its differences in `subjects` as doubts instead of violations."""
     (promise,) = run.details.promises
     uncertain = dict.fromkeys(subjects, reason) | (promise.baseline or Baseline()).uncertain
     return rejudged(run, promise.with_baseline(uncertain=uncertain))
 
 
 def _omissions(promise: Promise, result: Result) -> Iterator[set[Content]]:
-    """Yield the sets of dead letters and failed requests that may have had no effect."""
+    """Yield each set of inputs that may have had no effect.
+
+    The candidates are the inputs that became dead letters, and the requests that failed.
+    """
     unhandled: dict[Content, None] = {}
     absent = set()
     for differences in (Differences(Flow(part, result.history)) for part in promise.parts):

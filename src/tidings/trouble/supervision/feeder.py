@@ -49,9 +49,11 @@ class Feeder:
         *,
         awaits_reader: bool = False,
     ) -> None:
-        """Create the topics, and write the input in a variation, or as the run's plan draws it.
+        """Create the topics, and write the input.
 
-        With `awaits_reader`, all records are held back for `pace`, and the plan has no say.
+        `variation` determines how the input is written. Without a variation, the run's plan does.
+        With `awaits_reader`, the plan is ignored, and all records are held back until `pace` writes
+        them.
         """
         self._reader_deadline_s = inf if awaits_reader else 0.0
         self._thread = thread
@@ -116,9 +118,10 @@ class Feeder:
     def pace(
         self, now_s: float, has_committed_all: Callable[[], bool], *, is_cautious: bool
     ) -> None:
-        """Write the next paced records, or if `is_cautious` only one, when they are due.
+        """Write the next paced records if they are due. If `is_cautious`, write only one record.
 
-        In a baseline they follow the commit of the previous ones, so that their order is certain.
+        In a baseline, records are written after the previous records have been committed, so that
+        the order of processing is certain.
         """
         if not self._paced or not self._has_readers():
             return
@@ -165,7 +168,7 @@ async def _create_topic(log: EmbeddedLog, topic: str, count: int) -> None:
 
 
 async def _as_created(log: EmbeddedLog, source: Input) -> Input:
-    """Return the input with its topic's partition count, if a set-up has created the topic."""
+    """Return the input with its topic's actual partition count, if the topic already exists."""
     if source.topic not in await log.topics():
         return source
     partition_count = len(await log.offsets(source.topic))

@@ -108,7 +108,7 @@ class _FencedShell(Shell):
         return self._thread.with_log(lambda _: relay.listen())
 
     def foresee(self, command: str) -> None:
-        """Before a command runs, turn off each protection that it evidently cannot work with."""
+        """Before a command runs, turn off each protection that would clearly break the command."""
         if _REMOTE.search(command):
             self._note_remote(command)
         if _PRIVILEGED.search(command) and self._is_fenced and blocks_sudo():

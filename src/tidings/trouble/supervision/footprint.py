@@ -38,7 +38,10 @@ class Footprints:
     """What the runs of one search have touched. It is thread-safe."""
 
     def __init__(self, on_obstacle: Callable[[str], None]) -> None:
-        """`on_obstacle` gets the reason why runs could meet, before the call takes effect."""
+        """`on_obstacle` is called with the reason why runs could interfere with each other.
+
+        It is called before the system call in question takes effect.
+        """
         self.on_obstacle = on_obstacle
         self._lock = threading.Lock()
         self._ports: set[int] = set()
@@ -100,7 +103,7 @@ class Footprint:
         self.note_obstacle = search.on_obstacle
 
     def port_of(self, port: int) -> int:
-        """Return the port at which this run listens if it asks for a fixed port."""
+        """Return the private port that replaces a fixed port of the application in this run."""
         with self._lock:
             if self._moves_ports and port not in (*self.ports, *self.ports.values()):
                 if (own := self._search.new_port()) is None:
@@ -110,7 +113,11 @@ class Footprint:
             return self.ports.get(port, port)
 
     def decide(self, target: Target, is_own_port: Callable[[int], bool]) -> Decision:
-        """Allow a call, perhaps with another port. `is_own_port` knows the run's own servers."""
+        """Allow a system call, possibly with another port.
+
+        Report an obstacle if the call could affect other runs. `is_own_port` tells whether a port
+        belongs to one of the run's own servers.
+        """
         match target:
             case Binding(0, _):
                 pass

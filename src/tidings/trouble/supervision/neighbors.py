@@ -89,7 +89,7 @@ class Neighbors:
 
     @property
     def is_open(self) -> bool:
-        """Whether runs overlap automatically, rather than because of `--jobs`."""
+        """Whether runs are currently allowed to overlap automatically, without `--jobs`."""
         return self._is_open and self.is_watching
 
     @property
@@ -98,7 +98,7 @@ class Neighbors:
         return [turn.ticket.name for turn in list(self._running)]
 
     def open(self) -> None:
-        """Let runs overlap, unless the baseline that has just ended has shared something."""
+        """Allow runs to overlap, unless the baseline has used a resource that runs would share."""
         self._is_open = True
 
     def close(self, obstacle: str) -> None:
@@ -117,7 +117,10 @@ class Neighbors:
         return ticket.is_cancelled or self._is_stopped
 
     def note_verdict(self, ticket: Ticket) -> None:
-        """Note that a run needs no further baselines, which new runs would otherwise delay."""
+        """Note that a run has its verdict.
+
+        New runs wait for that, so that they do not delay the baselines which the verdict may need.
+        """
         with self._changed:
             self._unjudged.discard(ticket)
             self._changed.notify_all()

@@ -66,7 +66,7 @@ class Orders:
         return list(dict.fromkeys(orders))
 
     def contrary(self) -> Order:
-        """Return a legal order that is far from the order of the files."""
+        """Return a valid order that is as different as possible from the order in the files."""
         ranks = {record.location: rank for rank, record in enumerate(self._records.values())}
         return self._sorted(lambda record: (-ranks[record.location],))
 

@@ -147,7 +147,10 @@ class Phases:
     def _wait(
         self, quiet_s: float, idle_timeout_s: float | None, until: Callable[[], object] = bool
     ) -> Generator[End | None, None, Waiter]:
-        """Wait until the application is done or idle. End the run if it never finished a start."""
+        """Wait until the application is done or idle.
+
+        End the run if the application has never finished starting.
+        """
         application, readiness = self._application, self._readiness
         waiter = Waiter(
             self._work.due_promises(),

@@ -52,7 +52,7 @@ class Protection:
         )
 
     def settle(self, run: Callable[[], T]) -> T:
-        """Perform a run, and repeat it each time that it gives up a measure."""
+        """Perform a run, and repeat the run whenever it has had to give up a protective measure."""
         while True:
             with suppress(_Outdated):
                 return run()
@@ -71,7 +71,10 @@ class Protection:
         return gate
 
     def review(self, gate: Gate, database: RunDatabase, client: str, *, had_kill: bool) -> None:
-        """Act on what a gate has seen. A client that is killed may seem to reject a certificate.
+        """Act on what a gate has observed during a run.
+
+        `had_kill` means that a client was killed. Its aborted handshake may look like a rejected
+        certificate.
 
         Raises:
             InvalidRequest: The client has asked for an original, or has written another database.

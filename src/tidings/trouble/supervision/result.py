@@ -109,7 +109,10 @@ class Result(NamedTuple):
 
     @property
     def has_only_repeats(self) -> bool:
-        """Whether repeats are the run's only violations. In a baseline, they may be intended."""
+        """Whether the run's only violations are repeated outputs.
+
+        In a baseline, the application may repeat outputs by design.
+        """
         return self.symptoms == {Breach.REPEATED.value}
 
     def verdicts_by(self, promise: Promise) -> list[Verdict]:
@@ -154,7 +157,10 @@ class Result(NamedTuple):
 
     @property
     def symptoms(self) -> frozenset[str]:
-        """The symptoms that another run must share with this run to count as the same failure."""
+        """The run's symptoms.
+
+        Another run has the same failure if it shares at least one of these symptoms.
+        """
         if self.failure != "broke its promise":
             return frozenset({self.failure})
         # Unprocessed records accompany many violations, since a broken run is ended early.
@@ -162,7 +168,10 @@ class Result(NamedTuple):
 
     @property
     def symptom(self) -> str:
-        """The failure, with the violations in place of a broken promise."""
+        """A short description of the failure.
+
+        For a broken promise, the description lists the kinds of violations.
+        """
         if self.failure == "broke its promise":
             return ", ".join(breach.value for breach in self.breaches)
         return self.failure

@@ -22,9 +22,10 @@ _IGNORE = "--ignore"
 def second_opinion(
     examiner: Examiner, seeds: Collection[Sequence[Run[Result]]]
 ) -> tuple[Doubts, str]:
-    """Return all doubts of a search without failures, and the effect of their `--ignore` options.
+    """Return the doubts of a search without failures, and a sentence on their `--ignore` options.
 
-    `seeds` has the runs of each seed, which count as one.
+    The sentence says how the search would have ended with those options. `seeds` has the runs of
+    each seed, and all runs of one seed count as a single outcome.
     """
     doubts = examiner.doubts
     for _ in range(ROUNDS_MAX):

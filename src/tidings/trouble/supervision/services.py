@@ -77,7 +77,10 @@ class Stack(Protocol):
     """By service name: why a store is not compared, if its writes pass no relay."""
 
     def await_connectors(self) -> list[str]:
-        """Wait for the connectors that the set-up registered; return a hint for each faulty one."""
+        """Wait for the connectors that the set-up command has registered.
+
+        Return a hint for each connector that is not running.
+        """
 
     def running(self, thread: HostedBroker, log: Path) -> AbstractContextManager[object]:
         """Provide the stack for one run, on an empty broker, with its output in the file `log`.
@@ -87,7 +90,7 @@ class Stack(Protocol):
         """
 
     def advance(self) -> bool:
-        """Start the jobs that have waited for a service; return whether any is unfinished."""
+        """Start the jobs whose services are now ready; return whether any job is unfinished."""
 
     def is_ready(self) -> bool:
         """Whether all services are ready for a test suite, and all jobs have finished."""

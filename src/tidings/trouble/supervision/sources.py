@@ -25,7 +25,7 @@ _REMEDY = "Name the topic of each input file, as in --input TOPIC=FILE, or use -
 
 
 def has_subscribed(events: Sequence[Event], now_s: float) -> bool:
-    """Whether an application without input has had the time to show which topics it reads."""
+    """Whether an application without input has had enough time to reveal which topics it reads."""
     first_fetches = {e.topic: e.at for e in reversed(events) if e.what is What.FETCHED}
     if topics_read(events):
         joins = {e.group: e.at for e in reversed(events) if e.what is What.JOINED}
@@ -67,10 +67,10 @@ def has_skipped_stage(events: Sequence[Event]) -> bool:
 
 
 def choose_sources(topics: Sequence[str], file_names: Sequence[str]) -> list[str]:
-    """Return the topic of each input file, or without files, that of an input command.
+    """Return the topic for each input file, or without files, the topic for an input command.
 
-    Among several topics, a file goes to the one with its name. The caller must then check that the
-    application writes the others itself.
+    If the application reads several topics, each file goes to the topic with the file's name. The
+    caller must then check that the application itself writes the remaining topics.
 
     Raises:
         InvalidRequest: The sources are ambiguous, or there are none.

@@ -194,7 +194,7 @@ class Supervisor:
         return elapsed_s - restarts_s >= self._application.time_limit_s
 
     def _idle_steps(self) -> Iterator[End | None]:
-        """Keep a command without promises running until it exits, or its role is fulfilled."""
+        """Keep a command without promises running until it exits, or until `Role.until` holds."""
         until, earliest_s = self._role.until, 0.0
         while until is None:
             yield None

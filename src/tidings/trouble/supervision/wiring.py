@@ -115,7 +115,7 @@ class Wiring:
         )
 
     def _end_sessions(self, number: int) -> None:
-        """Skip the timeout after which a server would abort the transactions of a dead process."""
+        """Abort the open transactions of a dead process, without waiting for a server's timeout."""
         for relay in self.relays:
             variable = relay.dependency.variable
             if ids := self._thread.with_log(partial(_take_sessions, relay, number)):
@@ -148,7 +148,10 @@ class Wiring:
         return [*hints, self.guard.hint] if self.guard.hint else hints
 
     def unread_stores(self) -> dict[str, str]:
-        """Return why the writes to a dependency are not in the history, by its `--ignore` name."""
+        """Return the dependencies whose writes are not in the history, each with the reason.
+
+        The keys are the names that `--ignore` accepts.
+        """
         compared = {database.relay_variable for database in self.databases}
         used = {relay.dependency.variable for relay in self.relays if relay.connection_count}
         # A service on the host may have failed to reach its database, or have used another one.
@@ -167,7 +170,10 @@ class Wiring:
         }
 
     def note_first_request(self) -> None:
-        """Set the databases' errors so far apart, since a migration may look for its tables."""
+        """Separate the database errors of the start-up from later errors.
+
+        During start-up, a migration may cause harmless errors while it looks for its tables.
+        """
         for variable, gate in self._gates().items():
             self._errors_at_start[variable], gate.database_error = gate.database_error, ""
 

@@ -70,7 +70,10 @@ class Work:
         return min(progress_of(promise, events) for promise in self.due_promises())
 
     def due_promises(self) -> Sequence[Promise]:
-        """Return what the application can have done by now. A baseline's results need all input."""
+        """Return the promises that the application can have fulfilled by now.
+
+        The comparison with a baseline is left out until the whole input has been delivered.
+        """
         if not (self.feeder.is_holding_back or self.delivery.is_pending):
             return self.promises
         return [

@@ -128,7 +128,7 @@ def refuse(broker: Broker, peer: Peer, pending: Pending, code: ErrorCode) -> Buf
 
 
 def note_rejected_batches(broker: Broker, peer: Peer, pending: Pending, body: Entity) -> None:
-    """Keep an idempotent producer's later batches from overtaking those of a rejected request."""
+    """Record a rejected Produce request, so that later idempotent batches cannot overtake it."""
     if pending.api.module == "produce":
         for topic in body.topic_data:
             name = named_topic(broker.log.state, topic, "name")

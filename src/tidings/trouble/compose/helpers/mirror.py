@@ -16,7 +16,9 @@ COPIED_BYTES_MAX = 4 * 1024**3
 
 
 def mirror(source: Path, target: Path, skipped: str = "", bytes_max: int = COPIED_BYTES_MAX) -> int:
-    """Return the number of bytes copied. Sockets, devices and the name `skipped` are left out.
+    """Make `target` a copy of `source`, and return the number of bytes copied.
+
+    Sockets, devices and files with the name `skipped` are not copied.
 
     Raises:
         OSError: A file cannot be copied, or more than `bytes_max` would be.

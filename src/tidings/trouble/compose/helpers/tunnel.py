@@ -56,7 +56,11 @@ class Tunnel:
         connect: Callable[[str, int], Awaitable[Connection]],
         answer: Callable[[Any], Awaitable[object]] | None = None,
     ) -> None:
-        """`connect` opens the local side for a peer and a port. Only one end has `answer`."""
+        """Create one end of a tunnel.
+
+        `connect` opens the local connection for a peer and a port. `answer` handles the other end's
+        requests, and is given to only one of the two ends.
+        """
         self._incoming, self._outgoing = pipes
         self._connect = connect
         self._answer = answer
@@ -148,7 +152,7 @@ class Tunnel:
     async def _exchange(
         self, id_: int, stream: _Stream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Copy in both directions, until both have ended or the tunnel's other end has closed."""
+        """Copy data in both directions, until both directions have ended or the tunnel closes."""
         is_receiving = True
 
         async def send() -> None:
@@ -194,7 +198,11 @@ class _StandIn:
             return await asyncio.open_connection(host, port, family=socket.AF_INET)
 
     async def _answer(self, request: Any) -> object:  # noqa: ANN401 -- JSON
-        """Listen on exactly a list of ports, or try a host and port. Return an error, if any."""
+        """Handle a request, and return an error message or an empty string.
+
+        `listen` sets the ports on which this end listens. `probe` tries to connect to a host and
+        port.
+        """
         try:
             if "listen" not in request:
                 (await self._connect(*request["probe"]))[1].close()

@@ -94,7 +94,10 @@ class Command:
         return encode(body, codec_options=_RAW) if self.used else section
 
     def _stage(self, stage: Mapping[str, Any], database: str) -> Mapping[str, Any]:
-        """The server accepts `$out` and `$merge` only in the outermost pipeline."""
+        """Rewrite the output of an `$out` or `$merge` stage; return any other stage unchanged.
+
+        Nested pipelines are not searched, because the server rejects these stages in them.
+        """
         for operator in ("$out", "$merge"):
             if (output := stage.get(operator)) is None:
                 continue

@@ -64,7 +64,7 @@ class MongoSession(Session):
         return parsed.message
 
     def _check_legacy(self, message: bytes) -> None:
-        """Take any request of a driver from before MongoDB 3.6 for a write."""
+        """Treat every request of a driver older than MongoDB 3.6 as a write, and check it."""
         if message[12:16] != _KILL_CURSORS:
             namespace = message[_NAMESPACE_OFFSET : message.find(b"\0", _NAMESPACE_OFFSET)]
             names = [namespace.partition(b".")[0], *_NAMES_OUTPUT.findall(message)]

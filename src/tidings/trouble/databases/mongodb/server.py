@@ -161,7 +161,7 @@ class Mongodb:
             return read(is_ignored)
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:  # noqa: ARG002
-        """Do nothing: object ids differ between runs by themselves."""
+        """Do nothing, because object ids already differ between runs."""
         return []
 
     def databases(self) -> list[str]:
@@ -198,12 +198,15 @@ class Mongodb:
         return any(target.is_at(*member) for member in self._members)
 
     def sessions(self) -> Collection[int]:
-        """Return none, since a connection belongs to no database."""
+        """Return no sessions, because a MongoDB connection does not belong to a database."""
         return ()
 
 
 def _direct(server: Dependency) -> Dependency:
-    """Return an address whose driver stays at one host, and logs in alike for every database."""
+    """Return an address that connects directly to one host, without replica set discovery.
+
+    The address also names its `authSource`, so that the login works for a copy of the database.
+    """
     start, _, query = server.value(None, {}).partition("?")
     dropped = re.compile("(?i)(?:replicaSet|directConnection)=|$")
     options = [option for option in query.split("&") if not dropped.match(option)]

@@ -81,7 +81,10 @@ class MysqlSession(Session):
         return True
 
     def _without_compression(self, greeting: bytes) -> bytes:
-        """Note the nonce of a greeting. Compressed statements could not be checked."""
+        """Return the server's greeting with compression disabled, and remember its nonce.
+
+        The gate could not check compressed statements.
+        """
         start = greeting.find(b"\0", 5) + 5
         if greeting[4:5] == _FAILED or len(greeting) < start + 39:
             return greeting
@@ -121,7 +124,7 @@ class MysqlSession(Session):
         self._client.write(response)
 
     def _note_switch(self, payload: bytes) -> bytes:
-        """Return the plug-in that the server asks for, if it does."""
+        """Return the authentication plug-in that the server switches to; empty if there is none."""
         if not payload.startswith(_SWITCH):
             return b""
         plugin, _, nonce = payload[1:].partition(b"\0")
@@ -203,7 +206,7 @@ class MysqlSession(Session):
         return b"".join(packets)
 
     def _check_statement(self) -> None:
-        """Refuse a statement that could write a database which the server leaves open."""
+        """Refuse a statement that could write to a protected database which grants do not cover."""
         gate, statement = self._gate, self._statement
         if self._is_restricted:
             names = self._catalog.exposed

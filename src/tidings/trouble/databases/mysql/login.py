@@ -45,7 +45,7 @@ class Login(NamedTuple):
         return ", ".join(f"{self.name}@{quoted(host)}" for host in self.hosts)
 
     def allow(self, session: Session, database: str) -> None:
-        """Let the login write a database, if the session's user may grant that."""
+        """Grant the login write access to a database, if the session's user is allowed to do so."""
         patterns = [_literal_pattern(database)]
         if COPY_NAME.fullmatch(database):
             # A user whose own rights come from a pattern may be unable to grant an escaped name.
@@ -87,9 +87,9 @@ class Logins(NamedTuple):
 
 
 def create_logins(server: Dependency, search: str, originals: Collection[str]) -> Logins | None:
-    """Create the command login of a search whose snapshot exists.
+    """Create the login for a search's commands. The search's snapshot must already exist.
 
-    Returns None unless the user may create both that login and the logins of services.
+    Return None unless the user may create both that login and the logins for services.
     """
     with closing(Session(server)) as session:
         names = [name for name in session.column("show databases") if not name.startswith(PREFIX)]

@@ -43,7 +43,7 @@ class Program(NamedTuple):
         return f"{self.kind.lower()} {self.name}"
 
     def reached(self, databases: Collection[str]) -> Iterator[str]:
-        """Yield each of these databases that the program's text could write."""
+        """Yield those of the `databases` to which the program could write, judging by its SQL."""
         text = self.definition if self.kind == "VIEW" else re.sub(r"(?i)^\s*begin\b", "", self.body)
         return (name for name in databases if reaches(text, name))
 
@@ -54,7 +54,7 @@ class Program(NamedTuple):
 
 
 def read_programs(session: Session, source: str, target: str) -> list[Program]:
-    """Return the programs of `source`, the session's database, as they have to be in `target`."""
+    """Return the programs of the session's database `source`, rewritten for the copy `target`."""
     listed = [row for query in _LISTINGS for row in session.fetch(query)]
     objects = {name.lower() for name in session.column(_OBJECTS)} if listed else set()
     programs = []

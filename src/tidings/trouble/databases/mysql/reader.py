@@ -44,7 +44,10 @@ _IMAGES = {"insert": ["new"], "update": ["old", "new"], "delete": ["old"]}
 
 
 class Reader:
-    """Reads the database `name`, which must still equal its `snapshot` if it has one."""
+    """Reads the tables of the database `name`.
+
+    If a `snapshot` is given, the database must still equal the snapshot when the reader is created.
+    """
 
     def __init__(self, session: Session, name: str, snapshot: str) -> None:
         self._session = session
@@ -117,7 +120,10 @@ class Reader:
         return [msgspec.json.encode(row, enc_hook=str).decode() for row in objects]
 
     def _logged_rows(self, table: str, key: Sequence[str]) -> list[str] | None:
-        """Return the sources of changed rows in copy and snapshot; None after a truncation."""
+        """Return FROM clauses for a table's changed rows: one for the copy, one for the snapshot.
+
+        Return None if the table seems to have been truncated, which the triggers do not log.
+        """
         columns, log, former = ", ".join(key), f"{self._logs}.{table}", f"{self._snapshot}.{table}"
         untouched = f"select {columns} from {former} where ({columns}) not in (select * from {log})"
         if not self._session.fetch(f"select 1 from ({untouched} limit 1) k natural join {table}"):
@@ -148,7 +154,10 @@ class Reader:
         return set(self._session.fetch(query))
 
     def _checksum(self, table: str) -> str:
-        """Return an expression for a row's checksum, which a new column of nulls leaves equal."""
+        """Return an SQL expression for the checksum of a row.
+
+        Adding a column of nulls to the table does not change the checksum.
+        """
         self._session.fetch(f"select * from {table} limit 0")
         values = (
             f"concat(x'{name.encode().hex()}', cast({quoted(name)} as binary))"

@@ -174,7 +174,11 @@ class Mysql:
         return ""
 
     def _checked(self, program: Program, databases: Collection[str]) -> Program:
-        """Return a program whose text cannot write some databases that the server leaves open."""
+        """Return a version of a program that cannot write to any of the `databases`.
+
+        These are the protected databases that grants do not cover. A view becomes read-only. For
+        any other program that could write to them, an error is raised.
+        """
         for name in program.reached(databases):
             if program.kind == "VIEW":
                 return program.read_only()

@@ -39,7 +39,7 @@ class _Token(NamedTuple):
 
 
 def reaches(text: str, database: str) -> bool:
-    """Whether one of some statements switches to a database, or could change it."""
+    """Whether any statement in `text` switches to `database`, or could change that database."""
     text, database = text.lower(), database.lower()
     # Most statements need no closer look, even if a table has the name of its database.
     name = re.escape(database.replace("`", "``"))
@@ -57,7 +57,7 @@ def reaches(text: str, database: str) -> bool:
 
 
 def requalified(text: str, source: str, target: str, objects: Collection[str]) -> str:
-    """Return a text in which `source.NAME` is `target.NAME`, for lowercase names in `objects`."""
+    """Replace `source.NAME` with `target.NAME` in SQL, for each lowercase NAME in `objects`."""
     tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "comment"]
     names = [(match["name"] or match["word"] or "").replace("``", "`").lower() for match in tokens]
     for index in reversed(range(len(tokens) - 2)):
@@ -68,7 +68,7 @@ def requalified(text: str, source: str, target: str, objects: Collection[str]) -
 
 
 def only_reads(text: str) -> bool:
-    """Whether some statements evidently leave the session's default database unchanged."""
+    """Whether no statement in `text` can change the session's default database."""
     tokens = [match for match in _TOKEN.finditer(text.lower()) if match.lastgroup != "comment"]
     groups = groupby((match["word"] or "" for match in tokens), lambda word: word == ";")
     statements = [list(words) for is_end, words in groups if not is_end]
@@ -129,7 +129,7 @@ def _is_in_query(words: Sequence[str], index: int) -> bool:
 
 
 def _is_database(words: Sequence[str], index: int) -> bool:
-    """Whether a name follows USE, or DROP, ALTER or CREATE OR REPLACE DATABASE."""
+    """Whether the word at `index` is a database name after USE, DROP, ALTER or OR REPLACE."""
     if words[index - 1] == "exists":
         index -= 2
     is_changed = words[index - 2] in ("drop", "alter", "replace")
@@ -137,7 +137,7 @@ def _is_database(words: Sequence[str], index: int) -> bool:
 
 
 def _in_expression(words: Sequence[str]) -> Iterator[bool]:
-    """Yield for each word whether the name of a table cannot stand there."""
+    """Yield for each word whether it is inside an expression, and so cannot be a table name."""
     clauses = [""]
     for index, word in enumerate(words):
         is_function = word in ("replace", "insert", "truncate") and words[index + 1] == "("

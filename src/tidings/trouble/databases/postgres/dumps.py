@@ -27,7 +27,9 @@ _NEWER_SETTING = b"\nSET transaction_timeout"
 
 
 def copy_by_dump(original: Mapping[str, str], target: str, server_version: int) -> None:
-    """Fill an empty database from the one that libpq's variables `original` name.
+    """Copy a database into the empty database `target`, with pg_dump and psql.
+
+    `original` has the libpq environment variables that identify the source database.
 
     Raises:
         InvalidRequest: No suitable programs are installed, or they have failed.

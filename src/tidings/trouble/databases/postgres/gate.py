@@ -77,9 +77,10 @@ def _text_and_code(statement: str) -> tuple[str, str]:
 
 
 def server_change(statement: str, roles: Collection[str]) -> str:
-    """Return the first words of a command that changes what all databases share, if there is one.
+    """Return the first words of a command that changes the whole server; otherwise "".
 
-    Creating one of the existing `roles` changes nothing. Migrations often try that.
+    Creating one of the existing `roles` does not count, because it changes nothing. Migrations
+    often try that.
     """
     text, code = _text_and_code(statement)
     for match in _ON_SERVER.finditer(text if _RUNS_STRINGS.search(code) else code):
@@ -91,7 +92,7 @@ def server_change(statement: str, roles: Collection[str]) -> str:
 
 
 def reaches(statement: str, original: Original) -> bool:
-    """Whether a statement could change a database from a session on another database."""
+    """Whether a statement that runs in another database could change the `original` database."""
     text, code = _text_and_code(statement)
     name = rf"{re.escape(original.name)}(?![\w$-])"
     if _CONNECTS.search(code) and re.search(rf"(?:dbname[\s=']+|://[^/']*/){name}", text):
@@ -184,7 +185,11 @@ class PostgresSession(Session):
         return message
 
     async def _answer_scram(self) -> None:
-        """Log in for the client, whose own proof would be bound to the relay's certificate."""
+        """Ask the client for its password, and perform the SCRAM exchange with the server.
+
+        The client's own proof cannot be forwarded, because it would be bound to the relay's
+        certificate.
+        """
         self._client.write(postgres_message(b"R", _PASSWORD))
         password = (await _read_message(self._client))[5:-1].decode(errors="replace")
 

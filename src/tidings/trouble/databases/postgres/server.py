@@ -168,7 +168,7 @@ class Postgres:
         return closing(session)
 
     def _administer(self) -> closing[Session]:
-        """Connect to another database than the original, if the user may."""
+        """Connect to the database `postgres` if the user may, and otherwise to the original."""
         if self._server.database != "postgres":
             with suppress(InvalidRequest):
                 return self._connect("postgres")
@@ -314,7 +314,10 @@ class Postgres:
             return unshifted + [tuple(row) for row in session.fetch(_CONNECTION_COLUMNS)]
 
     def _advance_transaction_ids(self, session: Session, location: Location, step: int) -> None:
-        """Make transaction ids look generated on a new server too, where they have three digits."""
+        """Use up transaction ids, so that they differ between runs and are recognized as generated.
+
+        On a new server, transaction ids would have only three digits, and be the same in each run.
+        """
         (current,) = session.column("select txid_current()")
         # The user's server never repeats an id, whereas a disposable one starts anew in each run.
         is_shared = location.name.startswith(self._name)

@@ -81,7 +81,10 @@ def read_tables(client: Redis, prefix: str, is_ignored: IsIgnored) -> Tables:
 
 
 def _family(key: str) -> str:
-    """Return the start of a key, up to its id. Without any digits, its last part is the id."""
+    """Return the name of a key's family: the parts of the key before its id.
+
+    If no part has any digits, the last part is taken to be the id.
+    """
     parts = re.split("[:./]", key)
     names = list(takewhile(_NAME.fullmatch, parts[:-1] or parts))
     if len(names) < len(parts) - 1 and _NAME.fullmatch(parts[-1]):  # as in order:17:status

@@ -118,7 +118,10 @@ class RequestDelivery(Delivery):
         self._sender.close()
 
     def is_serving(self) -> bool:
-        """Whether the current start has been complete for a moment. Poll this until it is."""
+        """Whether the application has started and warmed up.
+
+        Poll this method until it returns True.
+        """
         now_s = self._recipient.now_s()
         has_started = self._recipient.has_started() and not self._sender.missing_listeners()
         since_s = min(self._serving_since_s, now_s) if has_started else inf

@@ -39,13 +39,16 @@ class Recipient(NamedTuple):
 
 
 class Course(Protocol):
-    """The ways in which a delivery can wait during a run. A restart only prolongs a wait."""
+    """The ways in which a delivery can wait during a run. A wait continues across a restart."""
 
     def await_reader(self) -> Steps:
         """Wait until the application reads its sources, if they are topics."""
 
     def await_turn(self) -> Generator[End | None, None, End | None]:
-        """Wait until the application can take an input. After a timeout, return the run's end."""
+        """Wait until the application can take an input.
+
+        After a timeout, return the reason to end the run.
+        """
 
     def await_condition(self, is_met: Callable[[], bool]) -> Steps:
         """Wait for a condition, and keep reading the listings meanwhile."""
@@ -71,7 +74,7 @@ class Delivery:
         return ()
 
     def is_serving(self) -> bool:
-        """For a direct input, whether the application's current start is complete."""
+        """Whether the application has finished starting. This matters only for a direct input."""
         return True
 
     def steps(self, course: Course) -> Steps:  # noqa: ARG002 -- for subclasses
@@ -97,7 +100,7 @@ class InputSource:
 
     @property
     def selectable(self) -> Sequence[Input]:
-        """The inputs whose records a baseline can receive in any selection and any order."""
+        """The inputs of which a baseline can receive any subset of the records, in any order."""
         return self.topics
 
     @property
@@ -119,7 +122,7 @@ class InputSource:
         raise NotImplementedError
 
     def second_half(self, order: Order) -> Order:
-        """Return an order without the first half of each source."""
+        """Return the order without the first half of each source's records."""
         topics = [[entry for entry in order if entry[0] == topic] for topic in dict(order)]
         kept = {entry for entries in topics for entry in entries[len(entries) // 2 :]}
         return tuple(entry for entry in order if entry in kept)
@@ -131,7 +134,7 @@ class InputSource:
         *,
         are_disputed: bool,  # noqa: ARG002
     ) -> Collection[int] | None:
-        """Return `Learned.essential_inputs` if the input names generated ids; otherwise None.
+        """Return `Learned.essential_inputs` if the input refers to generated ids; otherwise None.
 
         Args:
             plain: The history of a baseline with the databases' own ids.
