@@ -1,11 +1,12 @@
 """Recognizes client libraries, for trouble that would fail every application on one of them.
 
 Reporting a library's open bug in every project would hide the project's own bugs. Trouble therefore
-avoids the bugs below, unless its scope `triggers_known_bugs`. A failed run names those that it hit.
+avoids the bugs below, unless its scope `triggers_known_bugs`. A failed run names the known bugs
+that it hit.
 
-A library is recognized by the software name in its ApiVersions request. Some send none, but ask for
-a combination of API versions that no other does. Applications choose their `client.id` freely, so
-it says nothing.
+A library is recognized by the software name in its ApiVersions request. Some libraries send no
+name, but ask for a combination of API versions that no other library uses. The `client.id` is no
+evidence, because applications choose it freely.
 """
 
 import re

@@ -1,7 +1,8 @@
 """Detects a member that has been told about a rebalance, keeps polling, and never rejoins.
 
-Its group can assign no partitions until the rebalance timeout expires, by default after five
-minutes. A member that is merely slow or blocked does not count: it repeats no commits.
+The member's group can assign no partitions until the rebalance timeout expires, by default after
+five minutes. A member that is merely slow or blocked does not count, and is recognized because it
+repeats no commits.
 """
 
 from dataclasses import dataclass

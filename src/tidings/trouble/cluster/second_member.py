@@ -1,8 +1,8 @@
 """A second instance of the application, which joins its consumer group and leaves again.
 
-It subscribes as the application does and receives partitions from the application's own assignor,
-or from the broker's. It reads and commits nothing, like an instance that is stopped right after it
-started. The application thus sees two ordinary rebalances.
+The second member subscribes as the application does and receives partitions from the application's
+own assignor, or from the broker's assignor. It reads and commits nothing, like an instance that is
+stopped right after it started. The application thus sees two ordinary rebalances.
 """
 
 import asyncio

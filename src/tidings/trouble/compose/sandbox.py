@@ -1,8 +1,8 @@
-"""Owns what one command creates in the engine, and removes it and what killed commands have left.
+"""Owns a command's containers, networks, volumes and images, and removes abandoned ones too.
 
-Everything has the project's label, and images begin with its name. The first container, the
-*lease*, runs for as long as our pipe to it is open. A project whose lease has ended is abandoned,
-whichever machine or user has started it.
+Every resource has the project's label, and the names of images begin with the project's name. The
+first container, the *lease*, runs for as long as our pipe to it is open. A project whose lease has
+ended is abandoned, whichever machine or user has started it.
 """
 
 import io

@@ -1,8 +1,8 @@
 """Starts containers in the order of their dependencies.
 
-Compose would do that too, but it waits for the interval of each health check. A service is also
-spared some races that Kafka's slow start used to hide: it waits until the servers that it depends
-on accept connections, and until the jobs have finished.
+Compose would do that too, but it waits for the interval of each health check. This module also
+spares a service some races that Kafka's slow start would hide: the service starts only when the
+servers that it depends on accept connections, and when the jobs have finished.
 """
 
 import time

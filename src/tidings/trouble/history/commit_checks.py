@@ -1,6 +1,7 @@
 """Reads the sinks outside Kafka when a commit arrives, to show which outputs were still missing.
 
-Commits take turns, so that none is recorded between a reading and the event that concludes it.
+Commits are handled one at a time, so that no other commit is recorded between a reading and its
+`CHECKED` event.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Tables and requests in a history: their names, which are invalid for topics, and their events."""
+"""The names and events of tables and HTTP requests in a history. No topic can have those names."""
 
 import re
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
 """Parses the `curl` lines of a request file. They are never run.
 
-A shell would split a line into words, and `shlex` could do that too. But it would split
-`{{placeholders}}`, and would not tell which `$` or `|` the shell would have acted on.
+`shlex` could split a line into words as a shell does. But `shlex` would also split
+`{{placeholders}}`, and would not report which `$` or `|` the shell would have acted on.
 """
 
 import base64

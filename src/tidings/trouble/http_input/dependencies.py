@@ -1,7 +1,8 @@
 """Selects about half of a file's requests, without leaving out any that the others depend on.
 
 A request depends on an earlier request explicitly, by taking a value from its response, or
-implicitly, by naming what it has created. Where that is unclear, the earlier request is kept.
+implicitly, by naming an entity that the earlier request has created. Where that is unclear, the
+earlier request is kept.
 """
 
 import re

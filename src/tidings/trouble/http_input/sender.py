@@ -1,7 +1,8 @@
 """Sends the requests of one run in order, and records the outcome of each request.
 
-In the history, the requests form a listing, which a request leaves when its response arrives. A
-failed request also appears in a second listing, and may then have all of its results or none.
+In the history, the requests form a listing, and a request leaves that listing when its response
+arrives. A failed request also appears in a second listing. A run is then correct if it has all
+results of that request, or none of them.
 """
 
 import base64

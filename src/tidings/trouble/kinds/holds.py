@@ -1,4 +1,4 @@
-"""Holds a request until the application has committed what it will without the response."""
+"""Delays a request until the application has made every commit that does not need the response."""
 
 import asyncio
 from contextlib import suppress

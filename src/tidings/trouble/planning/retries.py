@@ -1,4 +1,4 @@
-"""Plans faults again that a run was meant to have, but did not.
+"""Plans another run for the faults that were planned for a run, but did not fire.
 
 A target does not fire if an earlier fault has cut the run's work short, or if the run has fewer
 moments of its class than the baseline. A fault that hits a request of the set-up, such as the

@@ -1,21 +1,21 @@
 """Plans runs that try each fault at each step of the application's work.
 
-Random seeds suit runs of a second. A service on the JVM takes ten, so its few runs must not be
-spent on its start, or on the same fault twice. The baseline shows the `moment_classes`, and each
+Random seeds suit runs of a second. A service on the JVM takes ten seconds, so its few runs must not
+be spent on its start, or on the same fault twice. The baseline shows the `moment_classes`, and each
 class with each kind that fits it is one of the `pairs`. One *round* of runs covers every pair once,
 the most promising first. Further runs take turns: *sequences* of two faults in a fixed order,
 random seeds, which combine events freely, and new rounds at other positions.
 
 Events can hide each other: a restart delivers a record again that was about to be lost. So pairs
-that the application has to handle get a run of their own if there are enough runs. Otherwise those
-that repeat records come early in a run, and those that may lose records come late. Input with
-copies of records is never combined with a fault.
+that the application has to handle get a run of their own if there are enough runs. Otherwise the
+faults that repeat records come early in a run, and the faults that may lose records come late.
+Input with copies of records is never combined with a fault.
 
-Faults meet the input of production rather than that of the baseline: most runs have several
-partitions, and about half split redeliveries. A few failed requests always come early, while the
-application still holds unprocessed records of other partitions.
+The input of these runs resembles production more than the baseline's input does: most runs have
+several partitions, and about half of the runs split redeliveries. A few failed requests always come
+early, while the application still holds unprocessed records of other partitions.
 
-Error handling has steps that no baseline shows, such as the write to a dead-letter topic. Those
+Error handling has steps that no baseline shows, such as the write to a dead-letter topic. The steps
 that can be foreseen get a second fault in every other run in which a dependency fails.
 """
 

@@ -1,8 +1,9 @@
 """Pairs each input with its outputs.
 
 An output belongs to an input with the same key. If several inputs share a key, the other fields
-that inputs and outputs have in common may tell them apart. Otherwise only their numbers count,
-or in a table with one row for each key, not even that: a baseline then says how the row ends.
+that inputs and outputs have in common may tell them apart. Otherwise only the numbers of inputs and
+outputs are compared. If the sink is a table with one row for each key, the numbers mean nothing,
+and the row's final value is compared with a baseline instead.
 """
 
 from collections import Counter, defaultdict

@@ -1,9 +1,10 @@
 """Checks that outputs with the same key are in the order of their inputs.
 
 Two inputs are ordered if they are in one partition and have the same record key or, lacking that,
-the same promise key. Only the first output of each counts, because an application that returns to
-its committed offset writes some outputs again. Outputs in different partitions are not ordered,
-and neither are records that took different paths, as when one passed through a retry topic.
+the same promise key. Only the first output of each input counts, because an application that
+returns to its committed offset writes some outputs again. Outputs in different partitions are not
+ordered, and neither are records that took different paths, as when one of them passed through a
+retry topic.
 """
 
 from collections import defaultdict

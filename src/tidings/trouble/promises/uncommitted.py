@@ -1,10 +1,11 @@
 """Finds processed records that a supervised application never commits.
 
-`commits` compares a partition's last commit with the outputs before it. That misses a partition
-without any commit, and work after the last one. A missing commit may also be on its way, so these
-are judged only if a supervisor has waited for the application and then stopped it, and only if the
-application had the chance: it committed something else later, or left its group in good order.
-Records whose commit trouble may have prevented are not judged.
+`commits` compares a partition's last commit with the outputs before it. That check misses a
+partition without any commit, and any work after the last commit. This module judges those records.
+A missing commit may still be on its way, so two conditions apply. A supervisor must have waited for
+the application and then stopped it. The application must also have had a chance to commit: it
+committed something else later, or left its group in an orderly way. Records whose commit trouble
+may have prevented are not judged.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""What a relay to a database does besides forwarding: it ends TLS, and reads every request.
+"""What a relay to a database does besides forwarding: it terminates TLS, and reads every request.
 
 Each engine has its own subclasses. A gate passes on only whole messages that it has checked, so
 the way in which a client splits its writes makes no difference.

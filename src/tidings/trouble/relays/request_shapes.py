@@ -1,12 +1,13 @@
 """Reduces a relayed request to its shape: what it does, without its values.
 
 Requests with one shape are one step of the application's work, and need each fault only once. The
-shape also tells the user where a fault happened. Reports are published by CI systems, so its text
-has no literals, and nothing of a login. If the protocol is unknown, a login could look like
-anything: the text is then at most the first word, and not of a connection's first request.
+shape also tells the user where a fault happened. Reports are published by CI systems, so a shape's
+text contains no literals and no credentials. If the protocol is unknown, a login cannot be
+recognized. The text is then at most the request's first word, and is empty for the first request of
+a connection.
 
-The readers see single TCP chunks, and do not reassemble them. What they cannot parse has the shape
-of an unknown protocol.
+The readers see single TCP chunks, and do not reassemble them. A chunk that they cannot parse gets
+the shape of an unknown protocol.
 """
 
 import re

@@ -1,6 +1,7 @@
 """Recognizes the requests for traces, metrics, logs and service discovery.
 
-Their libraries drop data at a crash by design. So they are not results, and get no faults.
+Telemetry libraries lose data in a crash by design. So these requests do not count as results, and
+no faults are injected into them.
 """
 
 import re

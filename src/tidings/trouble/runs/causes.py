@@ -1,8 +1,8 @@
 """Groups failed runs by cause, so that one bug does not hide the other bugs.
 
-The first failure is shrunk, and the kinds of its remaining events are a cause. A later failure has
-that cause if its run passes without these kinds. Otherwise, the rest of its events are shrunk in
-turn.
+The first failure is shrunk, and the kinds of its remaining events form a cause. A later failure has
+the same cause if its run passes without these kinds. Otherwise the later failure is shrunk without
+these kinds, which gives another cause.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,9 +1,9 @@
 """Keeps an application away from the user's databases, and makes sure that it uses their copies.
 
-The application runs behind a fence, which denies it the originals' files and servers. Where no
-fence is possible, it gets no input until it has connected to the copies. A user who turns the fence
-off accepts a risk: an application that has yet to connect then gets one record at a time, and the
-originals are examined after each.
+The application runs behind a fence, which denies access to the files and servers of the original
+databases. Where no fence is possible, the application gets no input until it has connected to the
+copies. A user who turns the fence off accepts a risk: an application that has yet to connect then
+gets one record at a time, and the originals are examined after each record.
 """
 
 import time

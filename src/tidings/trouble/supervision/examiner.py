@@ -1,7 +1,7 @@
 """Judges each run by the baselines, and runs more baselines to explain a difference.
 
-A run is right if its results equal the results of any baseline that it could have been: a baseline
-with the same order of records, and without the dead letters that have no results.
+A run is correct if its results equal those of any matching baseline. A baseline matches if it
+processes the records in the same order as the run, and omits the dead letters that have no results.
 """
 
 import threading

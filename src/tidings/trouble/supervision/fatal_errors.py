@@ -1,9 +1,9 @@
 """Recognizes an application that has given up, but whose process keeps running.
 
 Kafka Connect fails a task by design after an error that it does not retry, and Kafka Streams shuts
-down its client. Both say so, and rely on an operator or a health check to restart them. That is the
-same valid reaction as exiting, unlike hanging in silence. Nodemon, with which many compose files
-start a service, likewise outlives its crash.
+down its client. Both log the failure, and rely on an operator or a health check to restart them.
+That is the same valid reaction as exiting, unlike hanging in silence. Nodemon, with which many
+compose files start a service, likewise outlives its crash.
 """
 
 import re

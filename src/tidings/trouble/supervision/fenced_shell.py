@@ -1,8 +1,9 @@
 """Keeps the user's shell commands away from the originals of a run's databases.
 
-Commands take the route of the services, without faults: their variables name a relay, and they
-start behind a fence. Since they may have work to do in another database, the fence leads a direct
-connection to the server through that relay, instead of denying it.
+Commands reach a database in the same way as services do, but get no faults: their variables name a
+relay, and they start behind a fence. A command may have work to do in another database, so the
+fence redirects a direct connection to the server through that relay, instead of denying the
+connection.
 """
 
 import re

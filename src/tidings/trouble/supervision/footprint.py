@@ -1,4 +1,4 @@
-"""Watches what an application touches, as evidence of whether two of its runs could meet.
+"""Watches what an application touches, to find out whether two of its runs could interfere.
 
 The `fence` shows each file that a process writes, each server that it connects to, and each address
 that it listens on. A run may use its own folder, its broker, its relays, and temporary files with

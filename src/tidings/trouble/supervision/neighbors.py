@@ -1,9 +1,9 @@
 """Decides when a run may begin, and whether it has *neighbors*: runs that overlap it.
 
-With `--jobs`, the user has said that runs cannot meet, and a run only waits for a broker.
-Otherwise a search begins with one run at a time, and watches the `footprint` of each. Once a whole
-baseline has shared nothing, runs overlap as far as the machine has room. If one of them then
-touches something that is shared, all that overlap begin again, one at a time.
+With `--jobs`, the user has said that runs cannot interfere with each other, and a run only waits
+for a broker. Otherwise a search begins with one run at a time, and watches the `footprint` of each
+run. Once a whole baseline has used no shared resource, runs overlap as far as the machine has room.
+If a run then uses a shared resource, all overlapping runs are repeated, one at a time.
 """
 
 import threading

@@ -1,7 +1,8 @@
 """Reconstructs the order in which a run has processed its input, so that a baseline can repeat it.
 
 The broker sees fetches, outputs and commits, but not the processing between them, so there may be
-several candidates. Each keeps the order of a key, or without keys, that of a partition.
+several candidates. Each candidate keeps the records of a key in order. If the records have no keys,
+it keeps the records of a partition in order.
 """
 
 from bisect import bisect

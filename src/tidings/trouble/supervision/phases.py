@@ -1,7 +1,7 @@
 """The course of one run: the start, the input, a first pause, and the rest of the work.
 
 A generator describes the run from start to end. Every wait is for something that the history shows,
-and a restart in the middle only prolongs the current one.
+and a restart in the middle only prolongs the current wait.
 """
 
 from collections.abc import Callable, Generator, Iterator

@@ -1,4 +1,4 @@
-"""The ways in which runs without trouble differ, and what else a run may have to show."""
+"""The variations between runs without trouble, and the purposes of a run besides its verdict."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

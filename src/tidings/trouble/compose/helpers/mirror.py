@@ -1,7 +1,8 @@
 """Makes one file tree equal to another, with owners and modes. Unchanged files are not copied.
 
-As a program, it answers each JSON line of arguments for `mirror` with a line that has an error or
-is empty. It runs as root in a container, because the files belong to the users of other containers.
+When run as a program, this module reads the arguments for `mirror` as lines of JSON. It answers
+each with an error message, or with an empty line. It runs as root in a container, because the files
+belong to the users of other containers.
 """
 
 import json

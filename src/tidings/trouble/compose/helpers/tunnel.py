@@ -1,7 +1,8 @@
 """Carries many TCP connections over one pair of pipes, in both directions.
 
-One end is Tidings. The other is this module as a program in a container, on its standard input and
-output. There it listens for the other containers, and connects to them on Tidings' behalf.
+One end is Tidings. The other end is this module, which runs as a program in a container and uses
+its standard input and output as the pipes. That program listens for the other containers, and
+connects to them on Tidings' behalf.
 """
 
 import asyncio

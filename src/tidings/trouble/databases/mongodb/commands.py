@@ -1,4 +1,4 @@
-"""Finds the databases that a MongoDB command writes, and leads it from originals to copies."""
+"""Finds the databases to which a MongoDB command writes, and redirects the command to copies."""
 
 from collections.abc import Mapping
 from typing import Any

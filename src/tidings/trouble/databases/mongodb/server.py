@@ -1,7 +1,7 @@
 """Scratch copies of a MongoDB database.
 
-The mark is a collection in the search's snapshot, which stands for the runs' copies too. A search
-is alive while the server has a connection that is named after its snapshot.
+A special collection marks a snapshot as belonging to Tidings. That mark also covers the runs'
+copies. A search is alive while the server has a connection that is named after its snapshot.
 """
 
 import re

@@ -1,8 +1,9 @@
 """Confines the clients of a relay to the copies of their run on MySQL.
 
-A client logs in as itself. Before it learns of its success, the relay changes the session's user
-to the search's own login. That holds wherever the client has its user and password from.
-The server then refuses what the client may not write. Only without that login are statements read.
+A client logs in with its own user. Before the client learns that the login has succeeded, the relay
+changes the session's user to the search's own login. This works wherever the client gets its user
+and password from. The server then refuses any write that the client may not make. The gate inspects
+statements only where the grants of that login cannot protect a database.
 """
 
 import asyncio

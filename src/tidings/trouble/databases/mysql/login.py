@@ -1,4 +1,4 @@
-"""The MySQL logins of a search, which may read the user's databases, but write only some."""
+"""The MySQL logins of a search, which may read the user's databases, but write to only a few."""
 
 import hashlib
 import re

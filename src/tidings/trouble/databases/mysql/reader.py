@@ -1,7 +1,8 @@
-"""Reads the tables of a MySQL database. Of a large one, only the difference from its snapshot.
+"""Reads the tables of a MySQL database, or for a large table, its changes since the snapshot.
 
-Triggers log the primary keys of changed rows. Where they are not allowed or could miss a change,
-the server computes a checksum for each of many buckets of rows, and those that differ are read.
+Triggers log the primary keys of changed rows. Where triggers are not allowed or could miss a
+change, the server divides the rows into many buckets, and computes a checksum for each bucket. Only
+the buckets whose checksums differ are read.
 """
 
 # ruff: noqa: S608 -- identifiers cannot be parameters, and are quoted instead

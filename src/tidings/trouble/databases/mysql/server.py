@@ -1,8 +1,8 @@
 """Scratch copies of a MySQL or MariaDB database.
 
 A database cannot have a comment, and an additional table in a run's copy would make Flyway refuse
-it. The mark is therefore a table in the search's snapshot, which stands for the runs' copies too. A
-search is alive while it holds the named lock of its snapshot.
+the copy. So a table in the search's snapshot marks the snapshot as belonging to Tidings, and that
+mark also covers the runs' copies. A search is alive while it holds the named lock of its snapshot.
 """
 
 # ruff: noqa: S608 -- identifiers cannot be parameters, and are quoted instead

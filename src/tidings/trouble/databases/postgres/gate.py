@@ -1,8 +1,8 @@
 """Confines the clients of a relay to the copies of their run on PostgreSQL.
 
 The server confines a session to the database of its login, and a service's session on any other
-database is read-only. What remains are the few statements that act on the whole server, and those
-that make it connect to itself.
+database is read-only. The gate therefore has to check only the few statements that act on the whole
+server, and the statements that make the server connect to itself.
 """
 
 import re

@@ -1,7 +1,7 @@
 """Scratch copies of a PostgreSQL database.
 
-A copy's mark is its comment. A search is alive while the server has a session that is named after
-its snapshot.
+A comment on a copy marks the copy as belonging to Tidings. A search is alive while the server has a
+session that is named after its snapshot.
 """
 
 import os

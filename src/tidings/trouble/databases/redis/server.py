@@ -1,7 +1,8 @@
 """Scratch copies of a Redis server.
 
-Each is a private server with all databases of the original, since FLUSHALL and SELECT would leave
-a spare database number. A location's name is its port.
+Each copy is a private server with all databases of the original. A spare database number on the
+user's server would not do, because FLUSHALL and SELECT reach other numbers. The name of a location
+is the server's port.
 """
 
 import shutil
