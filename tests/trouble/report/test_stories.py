@@ -5,9 +5,11 @@ import re
 
 from tests.support.trouble.histories import SOURCE, History
 from tidings.trouble.history import Content, What
+from tidings.trouble.history.outputs import SENT_REQUESTS
 from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.report import render_report
+from tidings.trouble.report.sentences import sentence_of
 from tidings.trouble.report.stories import bystanders, describe_loss
 
 
@@ -44,6 +46,12 @@ def test_story_has_the_row_of_a_lost_record_and_highlights_the_fault_and_the_com
         "a kill",
         "committed offset 2 of orders/0 for billing",
     ]
+
+
+def test_request_is_the_subject_of_its_step() -> None:
+    request = Content(key="POST at orders.http:3")
+    (event,) = History().add(What.APPEARED, topic=SENT_REQUESTS, records=(request,)).events[-1:]
+    assert sentence_of(event) == "the requests: POST at orders.http:3 was sent"
 
 
 def loss_among_faults(*kinds: str) -> tuple[list[Verdict], list]:

@@ -20,6 +20,12 @@ def is_of_table(event: Event) -> bool:
     return event.topic.startswith(TABLE_PREFIX)
 
 
+def sentence_of(event: Event) -> str:
+    """Return an event as one line: its actor, and then its action."""
+    has_own_subject = event.what is What.TROUBLE or _is_input_request(event)
+    return f"{actor_of(event)}{':' if has_own_subject else ''} {action_of(event)}"
+
+
 def actor_of(event: Event) -> str:
     """Return the actor of an event, usually a client id."""
     if event.what is What.TROUBLE:
@@ -74,7 +80,7 @@ def action_of(event: Event) -> str:
             return f"transaction not committed: {offsets(event)} of {partition}"
         case What.COMPACTED:
             return f"{event.topic} is compacted"
-        case What.APPEARED | What.DISAPPEARED if event.topic in (SENT_REQUESTS, FAILED_REQUESTS):
+        case What.APPEARED | What.DISAPPEARED if _is_input_request(event):
             return f"{event.records[0].key} {event.words or 'was sent'}"
         case What.APPEARED | What.DISAPPEARED if is_of_table(event):
             verb = "had" if event.what is What.APPEARED else "no longer had"
@@ -103,6 +109,10 @@ def label_of(event: Event) -> str:
     if event.first < 0 or event.what is What.TROUBLE or is_of_table(event):
         return ""
     return str(event.first) if event.first >= event.last else f"{event.first}-{event.last}"
+
+
+def _is_input_request(event: Event) -> bool:
+    return event.topic in (SENT_REQUESTS, FAILED_REQUESTS)
 
 
 def _in_transaction(event: Event) -> str:

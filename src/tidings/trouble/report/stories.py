@@ -21,7 +21,7 @@ from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.records import Topics
 from tidings.trouble.promises.rows import facts_of
 from tidings.trouble.promises.verdict import Breach
-from tidings.trouble.report.sentences import action_of, actor_of
+from tidings.trouble.report.sentences import sentence_of
 
 EVENTS_MAX = 24
 """The maximum number of events in a story. The events closest to the violation are kept."""
@@ -194,9 +194,7 @@ def describe_loss(verdicts: Sequence[Verdict], events: Sequence[Event]) -> str:
     for violation in _losses(verdicts, events)[:1]:
         steps = steps_of(violation, events, story_of(violation, events)).values()
         lines = dict.fromkeys(
-            f"{actor_of(event)}{':' if event.what is What.TROUBLE else ''} {action_of(event)}"
-            for event in steps
-            if event.what not in (What.JOINED, What.LEFT)
+            sentence_of(event) for event in steps if event.what not in (What.JOINED, What.LEFT)
         )
         return "\n  ".join((f"What happened to the first {violation.kind.value} record:", *lines))
     return ""
