@@ -160,7 +160,8 @@ async def await_coordinators(target: Target, groups: Sequence[str]) -> None:
         for group in groups:
             while True:
                 await connection.ask("find_coordinator", key=group, key_type=0)
-                response = await connection.ask("offset_fetch", group_id=group, topics=[])
-                if response.error_code == ErrorCode.none:
+                query = {"group_id": group, "topics": []}
+                response = await connection.ask("offset_fetch", groups=[query])
+                if response.groups[0].error_code == ErrorCode.none:
                     break
                 await asyncio.sleep(POLL_INTERVAL_S)
