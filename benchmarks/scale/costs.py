@@ -49,7 +49,7 @@ HEADINGS = ("s", "CPU s", "MB", "others wait, ms")
 
 
 def _format(figure: float) -> str:
-    return f"{figure:,.0f}" if figure >= 100 else f"{figure:.2g}"
+    return f"{figure:,.0f}" if figure >= 10 else f"{figure:.2g}"
 
 
 class Report:
