@@ -138,7 +138,7 @@ class Recorder:
         return self._steps
 
     def wait(self, steps: int, timeout_s: float) -> bool:
-        """Wait until there are more than `steps` steps; return whether there are."""
+        """Wait until the history has more than `steps` steps; return False after a timeout."""
         with self._changed:
             return self._changed.wait_for(lambda: self._steps > steps, timeout_s)
 

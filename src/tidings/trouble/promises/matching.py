@@ -85,7 +85,11 @@ def match(
 
 
 def key_of_output(promise: Promise, content: Content) -> Key:
-    """Return an output's key. A dead letter is a copy of its input, which may be wrapped."""
+    """Return the key that links an output to its input.
+
+    An output without the sink's key may be a dead letter, which is a copy of its input. The input's
+    key is then looked up in the output, and in any JSON object nested in the output.
+    """
     key = key_of(content, promise.keys_of_sink)
     if not is_missing(key) or not (promise.other_sinks or promise.parallel_sinks):
         return key
