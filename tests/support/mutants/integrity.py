@@ -100,7 +100,7 @@ INTEGRITY_MUTANTS = [
     Mutant(
         "running brokers do not hurry for a starting one",
         "kafka/cluster/presence.py",
-        "if loop.time() < self._hurry_until:",
+        "if self._loop.time() < self._hurry_until:",
         "if False:",
         test="tests/deployment/test_admission.py::test_broker_joins_within_one_and_a_half_seconds",
     ),
