@@ -174,7 +174,10 @@ async def fill_with_waiting_commits(stores: PostgresStores, administrator: Any) 
 
 
 @pytest.mark.extended
-def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
+def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup, monkeypatch) -> None:
+    # A read that times out is replaced while its process may still exist. So the server's timeout
+    # is short here, and the client's timeout is too long for a busy machine to reach.
+    monkeypatch.setattr(limits, "LOCK_SHARE", TIMEOUT_S / limits.OVERDUE_S)
     counts: list[int] = []
 
     async def call_impatiently(stores: PostgresStores, number: int) -> None:
@@ -194,7 +197,7 @@ def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup) -> None:
                     await calls[number % len(calls)]()
 
     async def main() -> None:
-        async with setup.open() as stores, setup.administrator() as locker:
+        async with setup.open(timeout_s=LONG_TIMEOUT_S) as stores, setup.administrator() as locker:
             await locker.execute("BEGIN; LOCK tidings.journal, tidings.cell, tidings.blob")
             async with setup.administrator() as observer, asyncio.TaskGroup() as tasks:
                 callers = [tasks.create_task(call_impatiently(stores, n)) for n in range(20)]
