@@ -198,6 +198,9 @@ def test_locked_tables_do_not_exceed_the_process_bound(setup: Setup, monkeypatch
 
     async def main() -> None:
         async with setup.open(timeout_s=LONG_TIMEOUT_S) as stores, setup.administrator() as locker:
+            # The server is shared, and a process of the previous test may not have woken up yet.
+            while await process_ids(locker, "wait_event_type = 'Lock'"):
+                pass
             await locker.execute("BEGIN; LOCK tidings.journal, tidings.cell, tidings.blob")
             async with setup.administrator() as observer, asyncio.TaskGroup() as tasks:
                 callers = [tasks.create_task(call_impatiently(stores, n)) for n in range(20)]
