@@ -161,7 +161,7 @@ def shift_of(step: int, rank: int, count: int, room: int) -> int:
 
 
 def check_size(tables: Tables) -> None:
-    """Raise InvalidRequest if a table has more changed rows than `ROWS_MAX`."""
+    """Raise InvalidRequest if more than `ROWS_MAX` rows of a table would have to be read."""
     for name, table in tables.items():
         if max(len(table.rows), len(table.replaced)) > ROWS_MAX:
             raise InvalidRequest(

@@ -179,9 +179,9 @@ class Relay(Forwarder):
         return self.cluster.outages.error_of(self.dependency.variable) is not None
 
     def _refuses(self, instance: int, shape: RequestShape) -> bool:
-        """Whether a request must fail because of an outage.
+        """Whether a request must fail because of an outage that spares new connections.
 
-        Requests that set up a connection never fail.
+        Requests that set up a connection do not fail in such an outage.
         """
         if self.cluster.outages.error_of(RequestsOf(self.dependency.variable)) is not None:
             return shape.key not in self._startup_shapes

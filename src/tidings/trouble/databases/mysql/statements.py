@@ -68,7 +68,7 @@ def requalified(text: str, source: str, target: str, objects: Collection[str]) -
 
 
 def only_reads(text: str) -> bool:
-    """Whether no statement in `text` can change the session's default database."""
+    """Whether no statement in `text` can write to the session's default database."""
     tokens = [match for match in _TOKEN.finditer(text.lower()) if match.lastgroup != "comment"]
     groups = groupby((match["word"] or "" for match in tokens), lambda word: word == ";")
     statements = [list(words) for is_end, words in groups if not is_end]
