@@ -1,5 +1,6 @@
 """A machine has room if a CPU is idle, or if our own processes need little."""
 
+import os
 import subprocess
 import sys
 from itertools import count
@@ -28,7 +29,7 @@ def test_room(monkeypatch, *, idle_s, demand_s, own_s, available_bytes, has_room
         patch.setattr(headroom.time, "perf_counter", iter([0, 1, 1]).__next__)
         patch.setattr(headroom.time, "process_time", count(0, own_s).__next__)
         patch.setattr(headroom, "_idle_s", count(0, idle_s).__next__)
-        patch.setattr(headroom, "_demands_s", lambda: [("thread", next(demands_s))])
+        patch.setattr(headroom, "_demands_s", lambda: [(7, next(demands_s))])
         patch.setattr(headroom, "cpu_count", lambda: 2)
         patch.setattr(headroom, "read_memory_limit", lambda: None)
         patch.setattr(headroom, "_available_bytes", lambda: available_bytes)
@@ -37,18 +38,19 @@ def test_room(monkeypatch, *, idle_s, demand_s, own_s, available_bytes, has_room
 
 
 @pytest.mark.real
-@pytest.mark.skipif(not Path("/proc/self/schedstat").exists(), reason="it needs Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 def test_demand_includes_descendants_and_no_other_process() -> None:
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as child:
-        ids = {path.parent.parent.name for path, _ in headroom._demands_s()}
+        ids = dict(headroom._demands_s())
         child.communicate(b"\n")
-    assert str(child.pid) in ids
-    assert str(headroom.os.getppid()) not in ids
+    assert child.pid in ids
+    assert os.getppid() not in ids
 
 
-def test_waiting_for_a_cpu_is_no_demand(monkeypatch, tmp_path: Path) -> None:
-    thread = tmp_path / str(headroom.os.getpid()) / "task" / "1"
-    thread.mkdir(parents=True)
-    (thread / "schedstat").write_text("2000000000 9000000000 7")
-    monkeypatch.setattr(headroom, "Path", lambda _proc, *names: Path(tmp_path, *names))
-    assert list(headroom._demands_s()) == [(thread, 2.0)]
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
+def test_demand_is_user_time_and_system_time(monkeypatch, tmp_path: Path) -> None:
+    process, ticks = tmp_path / str(os.getpid()), os.sysconf("SC_CLK_TCK")
+    process.mkdir()
+    (process / "stat").write_text(f"5 (a) b) R 1 5 5 0 -1 0 9 9 9 9 {2 * ticks} {ticks} 7 7 20")
+    monkeypatch.setattr(headroom, "Path", lambda _proc: tmp_path)
+    assert list(headroom._demands_s()) == [(os.getpid(), 3.0)]

@@ -72,7 +72,7 @@ class Headroom:
             return False
         own_s, idle_s, earlier_s = self._own_s, self._idle_s, self._demands_s
         self.restart()
-        demand_s = sum(now_s - earlier_s.get(path, 0) for path, now_s in self._demands_s.items())
+        demand_s = sum(now_s - earlier_s.get(id_, 0) for id_, now_s in self._demands_s.items())
         demand, weight = demand_s / elapsed_s, 0.5 ** (elapsed_s / DEMAND_HALF_LIFE_S)
         self._mean_demand = weight * self._mean_demand + (1 - weight) * demand
         is_light = 0 < max(demand, self._mean_demand) <= DEMAND_PER_CPU_MAX * cpu_count()
@@ -95,21 +95,22 @@ def _idle_s() -> float:
     return idle_s
 
 
-def _demands_s() -> Iterator[tuple[Path, float]]:
-    """Yield how long each thread of this process or a descendant has used a CPU."""
-    children: dict[str, list[Path]] = defaultdict(list)
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError, IndexError):  # It has ended.
-            parent = (process / "stat").read_bytes().rpartition(b")")[2].split()[1]
-            children[parent.decode()].append(process)
-    left = [Path("/proc", str(os.getpid()))]
+def _demands_s() -> Iterator[tuple[int, float]]:
+    """Yield the id of this process and of each descendant, and how long it has used the CPUs."""
+    children: dict[int, list[int]] = defaultdict(list)
+    used_s: dict[int, float] = {}
+    if sys.platform == "linux":
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError, IndexError):  # It has ended.
+                fields = (process / "stat").read_bytes().rpartition(b")")[2].split()
+                parent_id, user_ticks, system_ticks = (int(fields[i]) for i in (1, 11, 12))
+                children[parent_id].append(int(process.name))
+                used_s[int(process.name)] = (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
+    left = [os.getpid()]
     while left:
-        process = left.pop()
-        left += children.pop(process.name, ())
-        with suppress(OSError, ValueError):
-            for thread in (process / "task").iterdir():
-                used_ns, _, _ = map(int, (thread / "schedstat").read_bytes().split())
-                yield thread, used_ns / 1e9
+        process_id = left.pop()
+        left += children.pop(process_id, ())
+        yield process_id, used_s.get(process_id, 0.0)
 
 
 def _available_bytes() -> int:

@@ -68,8 +68,10 @@ def serving_programs(port: int, names: Collection[str]) -> set[str]:
 def _listeners(port: int) -> dict[str, int] | None:
     """Return the user of each socket that listens on a port; None where that is unknown."""
     tables = [path.read_text("utf-8") for path in Path("/proc/net").glob("tcp*")]
-    rows = (line.split() for table in tables for line in table.splitlines()[1:])
-    listening = (row for row in rows if (row[1][-4:], row[3]) == (f"{port:04X}", _LISTENING))
+    # The tables also have thousands of closed connections, which are not worth splitting.
+    suffix = f":{port:04X}"
+    rows = (line.split() for table in tables for line in table.splitlines() if suffix in line)
+    listening = (row for row in rows if row[1].endswith(suffix) and row[3] == _LISTENING)
     return {f"socket:[{row[9]}]": int(row[7]) for row in listening} if tables else None
 
 

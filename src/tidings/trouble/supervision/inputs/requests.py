@@ -35,6 +35,9 @@ WARM_UP_S = 1.0
 FIRST_WARM_UP_S = 5.0
 """The same in the first run, which does not know yet which consumers to wait for."""
 
+PROBE_INTERVAL_S = 0.5
+"""How often the ports of a starting service are checked. Each check lists all TCP sockets."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class RequestInput(DirectInput):
@@ -94,6 +97,7 @@ class RequestDelivery(DirectDelivery):
         super().__init__(source, recipient)
         self._warm_up_s = WARM_UP_S if recipient.learned.timing.start_s else FIRST_WARM_UP_S
         self._serving_since_s = inf
+        self._next_probe_s = -inf
         self._sender = Sender(
             source.requests,
             self.indexes,
@@ -122,6 +126,9 @@ class RequestDelivery(DirectDelivery):
         Poll this method until it returns True.
         """
         now_s = self.recipient.now_s()
+        if now_s < self._next_probe_s:
+            return False
+        self._next_probe_s = now_s + PROBE_INTERVAL_S
         has_started = self.recipient.has_started() and not self._sender.missing_listeners()
         since_s = min(self._serving_since_s, now_s) if has_started else inf
         is_warm = now_s >= since_s + self._warm_up_s
