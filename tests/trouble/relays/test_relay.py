@@ -4,7 +4,7 @@ import asyncio
 import math
 import random
 from contextlib import closing, suppress
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -13,7 +13,10 @@ from tidings.trouble.cluster.model import Cluster, Interruption
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.cluster.scope import UNLIMITED
 from tidings.trouble.kinds import dependencies
+from tidings.trouble.relays import link
 from tidings.trouble.relays.addresses import HOST, read_dependency
+from tidings.trouble.relays.channel import Channel
+from tidings.trouble.relays.deadlocks import postgres_message
 from tidings.trouble.relays.relay import REPEATS_MAX, Relay
 
 
@@ -121,3 +124,29 @@ def test_repeated_polling_is_not_progress() -> None:
 def test_large_request_passes_unchanged() -> None:
     request = random.Random(1).randbytes(3_000_000)
     assert asyncio.run(relay_requests([request]))[1] == [request]
+
+
+@pytest.mark.parametrize(
+    ("statement", "timeout_s", "step"),
+    [
+        pytest.param(b"delete from outbox", 600, "BEGIN; delete from outbox", id="pipelined"),
+        pytest.param(b"", 0.001, "BEGIN", id="client awaits the response"),
+    ],
+)
+def test_step_of_a_begin_does_not_depend_on_packets(monkeypatch, statement, timeout_s, step):
+    monkeypatch.setattr(link, "STATEMENT_TIMEOUT_S", timeout_s)
+    begin = postgres_message(b"Q", b"BEGIN\0")
+    rest = statement and postgres_message(b"Q", statement + b"\0")
+
+    async def read() -> link.Link:
+        client = asyncio.StreamReader()
+        connection = link.Link(Channel(client, Mock()), Mock(), None, print)
+        client.feed_data(postgres_message(b"", b"\0\3\0\0user\0shop\0\0"))
+        await connection.read_request()
+        client.feed_data(begin)
+        asyncio.get_running_loop().call_soon(client.feed_data, rest)
+        await connection.read_request()
+        return connection
+
+    connection = asyncio.run(read())
+    assert (connection.shape.key, connection.request) == (step, begin + rest)

@@ -1,6 +1,7 @@
 """One relayed connection, with the operations that kinds of trouble apply to its requests."""
 
 import asyncio
+import re
 from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
@@ -19,6 +20,11 @@ RESPONSE_TIMEOUT_S = 2.0
 
 BODY_TIMEOUT_S = 0.5
 """How long the start of an HTTP request waits for the rest, which a client may stream."""
+
+STATEMENT_TIMEOUT_S = 0.01
+"""How long PostgreSQL's BEGIN waits for a statement that the client sends without a response."""
+
+_BEGIN = re.compile(rb"Q\0\0\0.BEGIN(?: READ ONLY)?\0", re.DOTALL)
 
 
 class Link:
@@ -53,6 +59,10 @@ class Link:
         data = await self._requests.read()
         if not data:
             return False
+        # The JDBC driver writes BEGIN and the first statement separately. Timing must not decide
+        # whether they are one step or two, since a plan names the steps of the baseline.
+        if _BEGIN.fullmatch(data) and await self._has_statement():
+            data += await self._requests.read()
         self.shape = self._shapes.read(data)
         self.first_chunk = self.first_chunk or data
         self.may_have_written = self.may_have_written or self._shapes.may_write(data, self.shape)
@@ -70,6 +80,12 @@ class Link:
                     chunks.append(data)
         self.request = b"".join(chunks)
         return True
+
+    async def _has_statement(self) -> bool:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(STATEMENT_TIMEOUT_S):
+                await self._client.peek(1)
+        return self._client.has_more
 
     async def forward_request(self) -> None:
         """Send the current request to the server, unless a fault has already consumed it."""
