@@ -33,10 +33,17 @@ def plan(*names: str) -> Plan:
     return Plan(7, frozenset(names))
 
 
-def test_missed_fault_is_planned_again_unless_another_run_has_had_it() -> None:
+def test_missed_fault_is_planned_earlier_unless_another_run_has_had_it() -> None:
     first, fired = plan(at(CUT, 2), at(WRITE, 9), at(LAYOUT, 1)), [at(LAYOUT, 1), at(CUT, 2)]
-    assert RETRIES.after_missed(first, fired, {CUT.key}) == plan(at(WRITE, 9), at(LAYOUT, 1))
+    assert RETRIES.after_missed(first, fired, {CUT.key}) == plan(at(WRITE, 4), at(LAYOUT, 1))
     assert RETRIES.after_missed(first, fired, {CUT.key, WRITE.key}) is None
+
+
+def test_missed_fault_stays_within_its_backlog() -> None:
+    backlog = pair_of("late backlog", 1)
+    retries, fired = Retries([CUT, WRITE, backlog]), [at(backlog, 1), at(CUT, 1)]
+    again = retries.after_missed(plan(*fired, at(WRITE, 5)), fired, {CUT.key})
+    assert again == plan(at(backlog, 1), at(WRITE, 5))
 
 
 def test_run_without_any_of_its_faults_gets_them_earlier() -> None:

@@ -32,7 +32,7 @@ from tidings.trouble.planning.pairs import pairs_of
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise, progress
 from tidings.trouble.runs import idle_detection
-from tidings.trouble.supervision import database_guard, feeder, phases, sources
+from tidings.trouble.supervision import commands, database_guard, feeder, phases, sources
 
 pytestmark = pytest.mark.real
 
@@ -160,6 +160,38 @@ def test_fault_that_has_not_fired_is_planned_again(position: int, status: int) -
     runs = re.findall(r"(?m)^seed 1:\w+, ([^,]+),", Path("runs/search.log").read_text())
     assert runs == (["no trouble"] * 3 if status else ["no trouble", "1 event"])
     assert result.exit_code == status, result.output
+
+
+@pytest.mark.extended
+def test_run_counts_as_tested_if_any_attempt_has_had_a_fault() -> None:
+    def plans(baseline, *_, **__) -> list[Plan]:
+        pairs = pairs_of(baseline.classes, baseline.opportunities)
+        step = next(pair.observed for pair in pairs if KILL_BEFORE_COMMIT in pair.variants)
+        reached = target_name(step.identity, KILL_BEFORE_COMMIT, 1)
+        unreached = target_name(step.identity, kind_named("lost commit"), 255)
+        return [Plan(1).with_only([reached, unreached]), Plan(2).with_only([unreached])]
+
+    with patch.object(session, "plans_after", plans):
+        options = "--runs=3", "--partitions=1"
+        result = short_form(*options, step="send(order); commit(order)", source="orders=")
+    assert "1 of 3 runs had none of the planned faults" in result.output
+
+
+@pytest.mark.extended
+def test_third_baseline_does_not_wait_for_the_generated_ids_of_the_first(monkeypatch) -> None:
+    run, were_complete = commands.CommandRunner._run, []
+
+    def recorded(self, *arguments):
+        result, role = run(self, *arguments), arguments[-1]
+        were_complete.append(role.is_complete(result.details.history))
+        return result
+
+    monkeypatch.setattr(commands.CommandRunner, "_run", recorded)
+    step = "order.set_value(json.dumps(json.loads(order.value()) | {'token': os.urandom(9).hex()})"
+    step += ".encode()); send(order); commit(order)"
+    # With an ignored output, the service may have an outbox, so values are awaited too.
+    result = short_form("--runs=1", "--ignore=outbox", step=step, source="orders=")
+    assert were_complete == [False, False, True], result.output
 
 
 @pytest.mark.extended

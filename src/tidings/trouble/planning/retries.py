@@ -8,6 +8,7 @@ creation of an account, does fire, but leaves nothing for the run to test.
 from collections.abc import Collection, Iterable, Sequence
 
 from tidings.trouble.cluster.moments import LAYOUT_MOMENTS
+from tidings.trouble.kinds.inputs import LateBacklog
 from tidings.trouble.kinds.kind import KindRole
 from tidings.trouble.planning.moment_classes import target_name
 from tidings.trouble.planning.pairs import Pair
@@ -38,12 +39,17 @@ class Retries:
     def after_missed(
         self, plan: Plan, fired: Sequence[str], covered: Collection[object]
     ) -> Plan | None:
-        """Return a plan with the faults of a run that did not fire, except the `covered` pairs."""
+        """Return a plan with the faults of a run that did not fire, except the `covered` pairs.
+
+        The faults come earlier, because the budget may not allow another attempt after this one.
+        """
         faults, layouts = self._split(plan)
         missed = [n for n in faults if n not in fired and self._pair(n).key not in covered]
+        has_backlog = any(isinstance(self._pair(name).kind, LateBacklog) for name in layouts)
         if self.has_missed_all(plan, fired):
-            # No other fault was in the way, so the run did not get as far as their positions.
-            missed = [_moved(name, 1 + _position(name) // 3) for name in faults]
+            missed = list(map(_earlier, faults))
+        elif not has_backlog:  # Otherwise an earlier fault would precede the backlog.
+            missed = list(map(_earlier, missed))
         return plan.with_only((*missed, *layouts)) if missed else None
 
     def most_valuable(self, plans: Iterable[Plan], count: int) -> list[Plan]:
@@ -92,6 +98,10 @@ def _prefix(name: str) -> str:
 
 def _position(name: str) -> int:
     return int(name[-2:], 16)
+
+
+def _earlier(name: str) -> str:
+    return _moved(name, 1 + _position(name) // 3)
 
 
 def _moved(name: str, position: int) -> str:

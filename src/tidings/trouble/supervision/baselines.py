@@ -320,7 +320,8 @@ class Baselines:
 
     def _investigate(self, *, needs_half: bool) -> Lesson:
         """Run further baselines to explain the differences between the first two baselines."""
-        lesson = self._lesson()
+        # Unless they know the generated columns, the next baselines wait in vain for equal rows.
+        lesson = self._adopt_samples()
         outputs = lesson.promise.baseline.outputs if lesson.promise.baseline else ()
         has_totals = any(medium_of(o.name).is_stream and not o.is_per_record for o in outputs)
         needs_half |= has_totals or bool(self.learned.samples[-1].details.unshifted)

@@ -110,7 +110,8 @@ class Session:
         self._failures: list[Run[Result]] = []
         self._shown_doubts: set[tuple[str, ...]] = set()
         self._kept_runs: dict[int, list[Run[Result]]] = defaultdict(list)
-        self._untested_seeds: set[int] = set()
+        # Whether any attempt at a seed has had one of its faults.
+        self._is_tested: dict[int, bool] = defaultdict(bool)
 
     @property
     def _task(self) -> Task:
@@ -164,9 +165,8 @@ class Session:
                     self._forecast.begin(0, 0)
                     return []
                 if self._task.is_short_form and not run.has_failed:
-                    self._untested_seeds.discard(run.plan.seed)
-                    if retries.has_missed_all(run.plan, run.names):
-                        self._untested_seeds.add(run.plan.seed)
+                    has_fired = not retries.has_missed_all(run.plan, run.names)
+                    self._is_tested[run.plan.seed] |= has_fired
                     if _is_starved(run.details, baseline.details):
                         after_starved.append(retries.after_starved(run.plan, run.names))
                         # Later faults have met only the requests that were bound to fail.
@@ -285,8 +285,8 @@ class Session:
         kinds = Counter(event.kind for event in self._events)
         self._out.say(f"Trouble that occurred: {describe_kinds(kinds)}.")
         runs = counted(len(self._cases), "run")
-        if self._untested_seeds:
-            self._out.say(f"{len(self._untested_seeds)} of {runs} had none of the planned faults.")
+        if untested_count := list(self._is_tested.values()).count(False):
+            self._out.say(f"{untested_count} of {runs} had none of the planned faults.")
         details = f"What was tried, and what was not: {self._out.path}"
         if not self._runner.examiner.doubts:
             self._out.say(f"{runs} passed. {details}")
