@@ -238,6 +238,21 @@ def test_no_run_starts_while_a_likely_failure_is_examined(is_likely_to_fail, job
     assert len(jobs) == job_count
 
 
+@pytest.mark.parametrize(("suspects", "has_short_waits"), [(["a"], True), (["a", "b"], False)])
+def test_one_run_both_confirms_and_shrinks_a_failure(monkeypatch, suspects, has_short_waits):
+    monkeypatch.setattr(plan_queue, "_suspects", lambda _: suspects)
+    runs = []
+
+    def run(plan: Plan, ticket: Ticket) -> Run:
+        runs.append((plan.only, ticket.has_short_waits))
+        return Run(plan, True, [], Mock(has_overlapped=ticket.priority is Priority.ORDINARY))
+
+    queue = plan_queue.PlanQueue(Mock(run=run), Mock(), Neighbors(["a", "b"], 1, is_automatic=True))
+    (failure,) = queue.run_all([Plan(1).with_only("abc")])
+    assert queue.run_suspect(failure).has_failed
+    assert runs == [({"a", "b", "c"}, False), ({"a"}, has_short_waits)]
+
+
 def test_footprint_allows_only_what_no_other_run_can_reach(monkeypatch, tmp_path) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (tmp_path / "old-1234").mkdir()

@@ -195,6 +195,17 @@ def test_third_baseline_does_not_wait_for_the_generated_ids_of_the_first(monkeyp
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize(("field", "needs_half"), [("id", False), ("count", True)])
+def test_loss_needs_half_of_the_input_only_if_the_output_may_be_a_total(field, needs_half) -> None:
+    step = f"order.set_value(order.value().replace(b'id', b'{field}')); commit(order); send(order)"
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        options = "--seed=1", "--partitions=1", "--idle-timeout=2"
+        result = short_form(*options, step=step, source="orders=")
+    assert f"lost: invoices lacks {{{field}: 1}}" in result.output
+    assert ("with fewer records" in Path("runs/search.log").read_text()) == needs_half
+
+
+@pytest.mark.extended
 def test_crash_at_a_missing_topic_names_the_option() -> None:
     result = short_form(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
     assert "add --topic NAME" in result.output

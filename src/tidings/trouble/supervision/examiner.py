@@ -9,13 +9,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations, islice, product, starmap
 
 from tidings.trouble.history.events import Content, Event
-from tidings.trouble.history.outputs import NO_EFFECT
+from tidings.trouble.history.outputs import NO_EFFECT, medium_of
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.baseline import Baseline, subject_of
 from tidings.trouble.promises.differences import Differences
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.learning import expecting
+from tidings.trouble.promises.rows import leaf_of
 from tidings.trouble.promises.verdict import Breach, Doubts, ignoring
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.baselines import BaselineFailed, Baselines, NotRun
@@ -160,7 +161,9 @@ class Examiner:
             return run
         if run.has_failed and not run.details.has_only_differences:
             return run if was_learned else rejudged(run, baselines.stated)
-        baselines.complete()
+        is_loss = was_learned and _has_only_losses(baselines.promise, run.details.history)
+        if not is_loss or _may_have_totals(baselines.promise):
+            baselines.complete()
         run = rejudged(run, baselines.promise)
         if any(self._open_count(run)) and not was_learned and run.details.end is not End.IDLE:
             run = self._execute(baselines.task, run.plan, ticket)  # It was not awaited.
@@ -298,6 +301,16 @@ def _has_only_losses(promise: Promise, history: Sequence[Event]) -> bool:
     return bool(differences) and all(
         d.kind is Breach.LOST and d.inputs and not d.doubt for d in differences
     )
+
+
+def _may_have_totals(promise: Promise) -> bool:
+    """Whether half of the input could show that a stream has totals, which may skip an update.
+
+    A count can equal the ids of the input by chance, but it does not also have their name.
+    """
+    outputs = (promise.baseline or Baseline()).outputs
+    links = [output.link for output in outputs if medium_of(output.name).is_stream]
+    return any(link is None or leaf_of(link.column) != leaf_of(link.field) for link in links)
 
 
 def _doubting(run: Run[Result], subjects: Iterable[str], reason: str) -> Run[Result]:

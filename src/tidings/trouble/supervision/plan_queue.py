@@ -120,7 +120,7 @@ class PlanQueue:
             f"Seed {plan.seed} has failed beside other runs, and is repeated alone."
         )
         # Shrinking will need this run anyway.
-        suspect = self.run_suspect(first) if len(_suspects(first)) == 1 else None
+        suspect = self.run_suspect(first)
         if suspect is not None and suspect.fails_like(first):
             return first
         # The first run has shown that waiting does not help.
