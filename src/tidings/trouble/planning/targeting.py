@@ -88,7 +88,8 @@ DIRECTED_RUNS_FROM = 10
 
 _FAULT_ROLES = (KindRole.REPEATS, KindRole.MAY_LOSE)
 
-_SHAPE_POLLS = (At.ARRIVAL, At.BACKLOG, At.FIRST_FETCH)
+_SHAPE_POLLS = (At.ARRIVAL, At.BACKLOG, At.FIRST_FETCH, At.FETCH)
+_REBALANCE_LATER = (At.IDLE, At.RECOVERED)
 
 _FIRST, _MIDDLE, _LAST = range(3)
 """The thirds of a class's moments."""
@@ -262,8 +263,8 @@ def _cost(draft: _Draft, pair: Pair) -> int | None:
     if rivals >= len(pair.observed.occurrences):
         return None  # A moment has at most one event.
     if role is KindRole.MINOR:
-        if draft.early_failure is not None and pair.kind.at in _SHAPE_POLLS:
-            return None  # It would change what a poll holds.
+        if draft.early_failure is not None and pair.kind.at in (*_SHAPE_POLLS, *_REBALANCE_LATER):
+            return None  # It would change what a poll holds, or deliver dropped records again.
         if pair.kind.at is At.FIRST_FETCH and any(map(_prevents_commit, run)):
             return 0 if isinstance(pair.kind, SplitRedelivery) else len(run) + MAJOR_EVENTS_MAX
         if pair.kind.at in LAYOUT_MOMENTS:
