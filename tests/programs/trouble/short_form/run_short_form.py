@@ -262,6 +262,8 @@ def run_variant(
     result = saved_search(case.folder(variant)) if options.resume else None
     if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
         arguments = [f"--runs={run_count}", *(o.format(**addresses) for o in case.options)]
+        if variant != SOUND:  # Later runs would take the CPUs from other searches, for nothing.
+            arguments.append("--jobs=1")
         try:
             command = case.command(variant)
         except Missing as error:
