@@ -310,6 +310,20 @@ def test_seed_replays_its_events_and_plan_selects_a_subset(kafka: RunningBroker)
     assert selected[:2] == events[-1][:2]
 
 
+def test_first_fetch_of_a_late_backlog_gets_all_partitions_in_full(kafka) -> None:
+    records = [NewRecord(b"%d" % number) for number in range(30)]
+    with forced(*map(kind_named, ("more partitions", "late backlog"))):
+        start_run(kafka)
+        feeder = Feeder(kafka.thread, [Input("orders", records, may_add_partitions=True)])
+    state, sizes = kafka.thread.trouble.cluster.broker.log.state, []
+    assert len(kafka.records("orders")) == 3
+    kafka.thread.record().note_appended = lambda _: sizes.append(
+        sum(map(state.end_offset, state.partitions))
+    )
+    feeder.finish()
+    assert set(sizes) == {30}
+
+
 def test_staged_input_keeps_key_order_with_added_partitions(kafka) -> None:
     records = [(b"%d" % (number % 5), b"%02d" % number) for number in range(20)]
     with forced(*map(kind_named, ("more partitions", "paced input", "late input"))):

@@ -24,10 +24,10 @@ DATABASE = "--database=DATABASE_FILE=shop.db"
     ("design", "options", "seeds"),
     [
         ("stale-revocation", (), [1]),
-        ("failed-commit", (), [2]),
-        ("duplicate-key", (DATABASE,), [3]),
-        ("sound", (), [1, 2, 3]),
-        ("sound", (DATABASE,), [1, 2, 3]),
+        ("failed-commit", (), [3]),
+        ("duplicate-key", (DATABASE,), [4]),
+        ("sound", (), [1, 2, 3, 4]),
+        ("sound", (DATABASE,), [1, 2, 3, 4]),
     ],
 )
 def test_directed_run_finds_only_its_bug(monkeypatch, tmp_path, design, options, seeds) -> None:
@@ -48,4 +48,4 @@ def test_directed_run_finds_only_its_bug(monkeypatch, tmp_path, design, options,
     command = [sys.executable, holding_service.__file__, design]
     result = CliRunner().invoke(main, ["trouble", *words, *options, *command])
     assert result.exit_code == (design != "sound"), result.output
-    assert ("4 runs passed" if design == "sound" else "It failed with seed") in result.output
+    assert ("5 runs passed" if design == "sound" else "It failed with seed") in result.output

@@ -289,7 +289,7 @@ def test_directed_runs_are_planned_however_many_steps_a_service_has(steps: int) 
     runs = [names(events_of(plan, run)) for plan in plans]
     amid = {f"empty rebalance amid records, at a {request}" for request in ("fetch", "produce")}
     assert len(plans) == 19
-    assert {"late backlog", "more partitions", "second member", *amid} in runs
+    assert all({"late backlog", "more partitions", "second member", name} in runs for name in amid)
     assert {"empty rebalance fails a commit"} in runs
     assert {"late backlog", "killed application before"} in runs
 

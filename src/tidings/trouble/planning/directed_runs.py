@@ -3,7 +3,9 @@
 A round of `targeting` combines faults freely, so it would reach these states only by luck:
 
 - **A rebalance amid records.** The application loses partitions and gets them back. Then it gets a
-  backlog, and a rebalance that moves nothing happens while it holds those records.
+  backlog, and a rebalance that moves nothing happens while it holds those records. One run has
+  that rebalance at a write or a commit, and another run at a fetch. They cannot share a run,
+  because a client discards the records of the delayed fetch unless the application polls at once.
 - **A failed commit.** The application keeps its partitions, but sees a commit fail while it holds
   further records. Nothing else happens, because a redelivery would hide a loss.
 - **A mixed batch.** The application is killed before it commits its first record. After its
@@ -40,11 +42,15 @@ class DirectedRun(NamedTuple):
 def directed_runs(pairs: Sequence[Pair]) -> Iterator[DirectedRun]:
     """Yield the runs that are possible with the pairs of a baseline."""
     backlog = of_type(pairs, LateBacklog)
-    if rebalances := of_type(pairs, EmptyRebalanceAmidRecords):
-        revocation = of_type(pairs, MorePartitions, SecondMemberJoinsIdleGroup) if backlog else []
-        targets = (*map(first_target, (*backlog, *revocation)), *map(backlog_target, rebalances))
-        yield DirectedRun(frozenset(targets), [*backlog, *rebalances])
-    if commits := of_type(pairs, EmptyRebalanceAtCommit):
+    rebalances = of_type(pairs, EmptyRebalanceAmidRecords)
+    commits = of_type(pairs, EmptyRebalanceAtCommit)
+    writes = [pair for pair in rebalances if pair.kind.at is At.PRODUCE]
+    fetches = [pair for pair in rebalances if pair.kind.at is At.FETCH]
+    revocation = of_type(pairs, MorePartitions, SecondMemberJoinsIdleGroup) if backlog else []
+    for steps in filter(None, (writes or commits, fetches)):
+        targets = (*map(first_target, (*backlog, *revocation)), *map(backlog_target, steps))
+        yield DirectedRun(frozenset(targets), [*backlog, *steps])
+    if commits:
         yield DirectedRun(frozenset(map(first_target, commits)), commits)
     kills = [
         pair

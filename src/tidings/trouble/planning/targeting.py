@@ -3,9 +3,9 @@
 Random seeds suit runs of a second. A service on the JVM takes ten seconds, so its few runs must not
 be spent on its start, or on the same fault twice. The baseline shows the `moment_classes`, and each
 class with each kind that fits it is one of the `pairs`. One *round* of runs covers every pair once,
-the most promising first. A few `directed_runs` have fixed targets. Further runs
- take turns: *sequences* of two faults in a fixed order,
-random seeds, which combine events freely, and new rounds at other positions.
+the most promising first. A few `directed_runs` have fixed targets. Further runs take turns:
+*sequences* of two faults in a fixed order, random seeds, which combine events freely, and new
+rounds at other positions.
 
 Events can hide each other: a restart delivers a record again that was about to be lost. So pairs
 that the application has to handle get a run of their own if there are enough runs. Otherwise the

@@ -1,11 +1,12 @@
 """Writes an application's input: most of it before the start, and the rest while it runs."""
 
+import asyncio
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
 
-from tidings.embedded import EmbeddedLog
+from tidings.embedded import EmbeddedLog, NewRecord
 from tidings.trouble.history import stored_events
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.injection.input_writer import (
@@ -37,6 +38,9 @@ READER_WAIT_S = 10.0
 PACED_WRITES_MAX = 12
 BASELINE_WRITES_MAX = 40
 """A larger input is paced in groups of records. A baseline paces all of its input."""
+
+BACKLOG_BATCH_RECORDS_MAX = 50
+"""The most records of a late backlog in one append, which has a size limit."""
 
 
 class Feeder:
@@ -154,17 +158,36 @@ class Feeder:
     def finish(self) -> None:
         """Write all remaining records."""
         self.scale_out()
-        self._write([*self._paced, *self._late])
+        write = self._write_at_once if self.has_late_backlog else self._write
+        write([*self._paced, *self._late])
         self._paced, self._late = [], []
 
     def _write(self, pending: Sequence[PendingRecord]) -> None:
         async def write(log: EmbeddedLog) -> None:
-            for (topic, partition), record in pending:
-                appended = await log.append_many(topic, [record], partition=partition)
-                if self._thread.recorder is not None:
-                    self._thread.recorder.note_appended(appended)
+            for partition, record in pending:
+                await self._append(log, partition, [record])
 
         self._thread.with_log(write)
+
+    def _write_at_once(self, pending: Sequence[PendingRecord]) -> None:
+        """Write to all partitions together, so that a waiting consumer gets a whole backlog."""
+
+        async def write(log: EmbeddedLog) -> None:
+            async with asyncio.TaskGroup() as tasks:
+                for partition in dict.fromkeys(partition for partition, _ in pending):
+                    records = [record for other, record in pending if other == partition]
+                    tasks.create_task(self._append(log, partition, records))
+
+        self._thread.with_log(write)
+
+    async def _append(
+        self, log: EmbeddedLog, partition: TopicPartition, records: Sequence[NewRecord]
+    ) -> None:
+        for start in range(0, len(records), BACKLOG_BATCH_RECORDS_MAX):
+            batch = records[start : start + BACKLOG_BATCH_RECORDS_MAX]
+            appended = await log.append_many(partition.topic, batch, partition=partition.partition)
+            if self._thread.recorder is not None:
+                self._thread.recorder.note_appended(appended)
 
 
 async def _create_topic(log: EmbeddedLog, topic: str, count: int) -> None:
