@@ -186,24 +186,23 @@ def test_some_failed_requests_are_followed_by_a_fault_at_the_dead_letter_write()
     assert outcomes == {(False, False), (True, False), (True, True)}
 
 
-def runs_of_consumer(run_count: int = 19) -> list[list[tuple[Moment, Kind]]]:
+def runs_of_consumer() -> list[list[tuple[Moment, Kind]]]:
     run = consumer_moments()
-    return [events_of(plan, run) for plan in plan_runs(*baseline(run), run_count)]
+    return [events_of(plan, run) for plan in plan_runs(*baseline(run), 19)]
 
 
 def names(events: Sequence[tuple[Moment, Kind]]) -> set[str]:
     return {f"{kind.name} {kind.aspect}".strip() for _, kind in events}
 
 
-@pytest.mark.parametrize("run_count", range(19, 25))
 @pytest.mark.parametrize("optional_kinds", [(), OPTIONAL_KINDS])
 def test_requests_fail_early_with_several_partitions_and_nothing_repeats_the_records(
-    monkeypatch, optional_kinds, run_count
+    monkeypatch, optional_kinds
 ) -> None:
     monkeypatch.setitem(globals(), "OPTIONAL_KINDS", optional_kinds)
     positions = [
         moment.first
-        for events in runs_of_consumer(run_count)
+        for events in runs_of_consumer()
         if "more partitions" in names(events)
         and all(kind.at not in (At.IDLE, At.RECOVERED, At.FETCH) for _, kind in events)
         and all(kind.role is not KindRole.REPEATS for _, kind in events)

@@ -142,8 +142,7 @@ def test_only_a_plain_loss_needs_no_fresh_baseline(mistake: str, *, is_confirmed
     options = "--seed=1:", "--partitions=1", "--jobs=1", "--idle-timeout=1"
     result = short_form(*options, step=step, source="orders=")
     assert result.exit_code == 1, result.output
-    assert Path("runs/baseline-4.log").exists()
-    assert Path("runs/baseline-5.log").exists() == is_confirmed
+    assert len(list(Path("runs").glob("baseline-*.log"))) == (4 if is_confirmed else 2)
 
 
 @pytest.mark.extended
