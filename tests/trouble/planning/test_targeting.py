@@ -252,6 +252,15 @@ def test_hung_connection_is_tried_at_one_step_only() -> None:
     assert (counts["hung dependency"], counts["deadlock"]) == (1, 2)
 
 
+def test_search_does_not_end_with_a_hung_connection(monkeypatch) -> None:
+    monkeypatch.setitem(globals(), "OPTIONAL_KINDS", (*OPTIONAL_KINDS, "hung dependency"))
+    run = consumer_moments()
+    plans = plan_runs(*baseline(run), 19)
+    hangs = ["hung dependency" in names(events_of(plan, run)) for plan in plans]
+    assert any(hangs)
+    assert not any(hangs[len(plans) // 2 + sum(hangs) :])
+
+
 def test_random_seeds_keep_the_events_that_they_had_without_the_newer_kinds() -> None:
     def events(kinds: Sequence[Kind]) -> list:
         schedules = [Schedule(seed, kinds) for seed in range(1, 40)]

@@ -56,6 +56,7 @@ from tidings.trouble.planning.directed_runs import (
     of_type,
 )
 from tidings.trouble.planning.moment_classes import (
+    POSITION_MAX,
     MomentClass,
     ObservedClass,
     Occurrence,
@@ -156,11 +157,24 @@ def plan_runs(
     ]
     planned += islice(filter(None, (next(source, None) for source in cycle(sources))), left)
     planned[round_size // 4 : round_size // 4] = [run.targets for run in directed]
+    # At the end of a search, no other run would use the time for which a connection hangs.
+    hangs, middle = _all_targets(of_type(pairs, HungDependency)), len(planned) // 2
+    planned[middle:] = sorted(
+        planned[middle:], key=lambda entry: isinstance(entry, int) or entry.isdisjoint(hangs)
+    )
     # A targeted plan draws nothing from its seed, which only has to be unique.
     numbers = filterfalse(frozenset(seeds).__contains__, count(1))
     return [
         Plan(entry) if isinstance(entry, int) else Plan(next(numbers), entry) for entry in planned
     ]
+
+
+def _all_targets(pairs: Sequence[Pair]) -> Targets:
+    return frozenset(
+        target_name(pair.observed.identity, pair.kind, position)
+        for pair in pairs
+        for position in range(1, POSITION_MAX + 1)
+    )
 
 
 def _all_fit(pairs: Sequence[Pair], run_count: int) -> bool:
