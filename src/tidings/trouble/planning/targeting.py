@@ -87,6 +87,9 @@ RUNS_PER_BASELINE_LAYOUT = 4
 DIRECTED_RUNS_FROM = 10
 """From this many runs on, some are `directed_runs`."""
 
+REACHED_SHARE = 0.9
+"""The share of a step's moments that a run still has after a fault has failed a few requests."""
+
 _FAULT_ROLES = (KindRole.REPEATS, KindRole.MAY_LOSE)
 
 _SHAPE_POLLS = (At.ARRIVAL, At.BACKLOG, At.FIRST_FETCH, At.FETCH)
@@ -118,6 +121,8 @@ class _Draft:
     pairs: list[Pair] = field(default_factory=list)
     early_failure: _EarlyFailure | None = None
     """Set if the run's first pair is a failed request that has to come early."""
+    may_end_early: bool = False
+    """Whether one fault may cost the run some input, and so the last moments of another fault."""
 
     def has(self, kind: type) -> bool:
         return any(isinstance(pair.kind, kind) for pair in self.pairs)
@@ -130,9 +135,16 @@ class _Draft:
 
 
 def plan_runs(
-    classes: Sequence[ObservedClass], opportunities: Sequence[Opportunity], run_count: int
+    classes: Sequence[ObservedClass],
+    opportunities: Sequence[Opportunity],
+    run_count: int,
+    *,
+    has_requests: bool = False,
 ) -> list[Plan]:
-    """Return the plans for `run_count` runs after a baseline; none if no trouble can happen."""
+    """Return the plans for `run_count` runs after a baseline; none if no trouble can happen.
+
+    With `has_requests`, the input consists of requests, which are not repeated if they fail.
+    """
     pairs = pairs_of(classes, opportunities)
     if not pairs or not run_count:
         return [Plan(seed) for seed in choose_seeds(opportunities, run_count)]
@@ -146,7 +158,10 @@ def plan_runs(
     if not _all_fit(pairs, round_size):
         pairs = list(spread_over_steps(pairs))
     second_faults = _second_faults(classes)
-    rounds = (_round(pairs, round_size, random.Random(n), second_faults) for n in count())
+    rounds = (
+        _round(pairs, round_size, random.Random(n), second_faults, has_requests=has_requests)
+        for n in count()
+    )
     planned: list[Targets | int] = [*next(rounds), *sequences[: run_count - round_size]]
     left = run_count - len(planned)
     seeds = choose_seeds(opportunities, ceil(left / 2))
@@ -185,12 +200,19 @@ def _all_fit(pairs: Sequence[Pair], run_count: int) -> bool:
 
 
 def _round(
-    pairs: Sequence[Pair], runs_max: int, rng: random.Random, second_faults: Iterator[list[str]]
+    pairs: Sequence[Pair],
+    runs_max: int,
+    rng: random.Random,
+    second_faults: Iterator[list[str]],
+    *,
+    has_requests: bool,
 ) -> list[Targets]:
     """Return the targets of each run of a round."""
     drafts = _distribute(pairs, runs_max)
     layouts = [pair for pair in pairs if pair.kind.at in LAYOUT_MOMENTS and pair.kind.combines]
     for number, draft in enumerate(drafts, 1):
+        fault_count = sum(pair.kind.role in _FAULT_ROLES for pair in draft.pairs)
+        draft.may_end_early = has_requests and fault_count > 1
         if draft.has(EmptyRebalance):
             draft.add(of_type(pairs, MorePartitions, LateInput))
         if draft.early_failure is not None and draft.early_failure.has_small_fetches:
@@ -198,7 +220,7 @@ def _round(
         if draft.pairs[0].kind.role is KindRole.ALONE:
             # A consumer gets stuck at a gap only if a fetch ends there.
             draft.add(of_type(pairs, SmallBatches, CompactedInput, EmptyBatches))
-        if any(pair.kind.role in _FAULT_ROLES for pair in draft.pairs):
+        if fault_count:
             if number % RUNS_PER_BASELINE_LAYOUT or draft.early_failure is not None:
                 draft.add(of_type(pairs, MorePartitions))
             if number % 2 == 0 or any(map(_prevents_commit, draft.pairs)):
@@ -316,7 +338,10 @@ def _targets(draft: _Draft, rng: random.Random) -> Iterator[str]:
         elif kind.role in _FAULT_ROLES and (is_mixed or draft.early_failure is not None):
             # Repeated records shift later positions by a third.
             third = _FIRST if kind.role is KindRole.REPEATS else _LAST
-        fitting = _third(_fitting(pair, kind), third)
+        fitting = _fitting(pair, kind)
+        if draft.may_end_early:
+            fitting = fitting[: ceil(len(fitting) * REACHED_SHARE)]
+        fitting = _third(fitting, third)
         unused = [entry for entry in fitting if (identity, entry.first) not in used]
         occurrence = rng.choice(unused or fitting)
         used.add((identity, occurrence.first))

@@ -83,10 +83,12 @@ class Finding(Generic[T]):
         return self.smallest is not self.first or self.tally.failures > 1
 
 
-def plans_after(baseline: Run[T], count: int, *, is_targeted: bool = False) -> list[Plan]:
+def plans_after(
+    baseline: Run[T], count: int, *, is_targeted: bool = False, has_requests: bool = False
+) -> list[Plan]:
     """Return `count` plans that suit the baseline run; none if no trouble can happen to it."""
     if is_targeted:
-        return plan_runs(baseline.classes, baseline.opportunities, count)
+        return plan_runs(baseline.classes, baseline.opportunities, count, has_requests=has_requests)
     return [Plan(seed) for seed in choose_seeds(baseline.opportunities, count)]
 
 

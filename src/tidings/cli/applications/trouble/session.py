@@ -133,7 +133,12 @@ class Session:
         baseline = self._count(self._run(BASELINE))
         if not baseline.has_failed:
             # The runs of a test suite are not alike enough for positions within classes.
-            plans = plans_after(baseline, run_count - 1, is_targeted=self._task.promise is not None)
+            plans = plans_after(
+                baseline,
+                run_count - 1,
+                is_targeted=self._task.promise is not None,
+                has_requests=bool(self._task.input.endpoints),
+            )
             budget = retry_budget(run_count)
             for retries_left in reversed(range(1 + RETRIES_MAX)):
                 plans = self._run_round(
