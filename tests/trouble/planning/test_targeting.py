@@ -104,12 +104,15 @@ def test_every_step_gets_faults_although_the_runs_cannot_hold_all_pairs() -> Non
     assert min(counts[step] for step in steps) >= 2
 
 
-@pytest.mark.parametrize("has_requests", [False, True])
-def test_faults_that_share_a_run_spare_the_last_request(*, has_requests: bool) -> None:
+@pytest.mark.parametrize("has_request_file", [False, True])
+def test_faults_that_share_a_run_spare_the_last_request(*, has_request_file: bool) -> None:
     run = moments(steps=[f"insert {letter}" for letter in "abcdefghijkl"])
     shortened = run[:-13]  # One request has failed: its twelve statements, and its record.
-    plans = plan_runs(*baseline(run), 19, has_requests=has_requests)
-    assert all(events_of(plan, shortened) == events_of(plan, run) for plan in plans) == has_requests
+    plans = plan_runs(*baseline(run), 19, has_request_file=has_request_file)
+    assert (
+        all(events_of(plan, shortened) == events_of(plan, run) for plan in plans)
+        == has_request_file
+    )
 
 
 def test_no_run_has_two_pauses() -> None:

@@ -122,7 +122,7 @@ class _Draft:
     early_failure: _EarlyFailure | None = None
     """Set if the run's first pair is a failed request that has to come early."""
     may_end_early: bool = False
-    """Whether one fault may cost the run some input, and so the last moments of another fault."""
+    """Whether one fault may shorten the run, so that a later fault would never happen."""
 
     def has(self, kind: type) -> bool:
         return any(isinstance(pair.kind, kind) for pair in self.pairs)
@@ -139,11 +139,11 @@ def plan_runs(
     opportunities: Sequence[Opportunity],
     run_count: int,
     *,
-    has_requests: bool = False,
+    has_request_file: bool = False,
 ) -> list[Plan]:
     """Return the plans for `run_count` runs after a baseline; none if no trouble can happen.
 
-    With `has_requests`, the input consists of requests, which are not repeated if they fail.
+    With `has_request_file`, the plans allow for HTTP requests that fail and are not sent again.
     """
     pairs = pairs_of(classes, opportunities)
     if not pairs or not run_count:
@@ -159,7 +159,9 @@ def plan_runs(
         pairs = list(spread_over_steps(pairs))
     second_faults = _second_faults(classes)
     rounds = (
-        _round(pairs, round_size, random.Random(n), second_faults, has_requests=has_requests)
+        _round(
+            pairs, round_size, random.Random(n), second_faults, has_request_file=has_request_file
+        )
         for n in count()
     )
     planned: list[Targets | int] = [*next(rounds), *sequences[: run_count - round_size]]
@@ -172,7 +174,7 @@ def plan_runs(
     ]
     planned += islice(filter(None, (next(source, None) for source in cycle(sources))), left)
     planned[round_size // 4 : round_size // 4] = [run.targets for run in directed]
-    # At the end of a search, no other run would use the time for which a connection hangs.
+    # A run with a hung connection mostly waits, so start it while other runs can overlap it.
     hangs, middle = _all_targets(of_type(pairs, HungDependency)), len(planned) // 2
     planned[middle:] = sorted(
         planned[middle:], key=lambda entry: isinstance(entry, int) or entry.isdisjoint(hangs)
@@ -205,14 +207,12 @@ def _round(
     rng: random.Random,
     second_faults: Iterator[list[str]],
     *,
-    has_requests: bool,
+    has_request_file: bool,
 ) -> list[Targets]:
     """Return the targets of each run of a round."""
     drafts = _distribute(pairs, runs_max)
     layouts = [pair for pair in pairs if pair.kind.at in LAYOUT_MOMENTS and pair.kind.combines]
     for number, draft in enumerate(drafts, 1):
-        fault_count = sum(pair.kind.role in _FAULT_ROLES for pair in draft.pairs)
-        draft.may_end_early = has_requests and fault_count > 1
         if draft.has(EmptyRebalance):
             draft.add(of_type(pairs, MorePartitions, LateInput))
         if draft.early_failure is not None and draft.early_failure.has_small_fetches:
@@ -220,6 +220,8 @@ def _round(
         if draft.pairs[0].kind.role is KindRole.ALONE:
             # A consumer gets stuck at a gap only if a fetch ends there.
             draft.add(of_type(pairs, SmallBatches, CompactedInput, EmptyBatches))
+        fault_count = sum(pair.kind.role in _FAULT_ROLES for pair in draft.pairs)
+        draft.may_end_early = has_request_file and fault_count > 1
         if fault_count:
             if number % RUNS_PER_BASELINE_LAYOUT or draft.early_failure is not None:
                 draft.add(of_type(pairs, MorePartitions))

@@ -84,11 +84,13 @@ class Finding(Generic[T]):
 
 
 def plans_after(
-    baseline: Run[T], count: int, *, is_targeted: bool = False, has_requests: bool = False
+    baseline: Run[T], count: int, *, is_targeted: bool = False, has_request_file: bool = False
 ) -> list[Plan]:
     """Return `count` plans that suit the baseline run; none if no trouble can happen to it."""
     if is_targeted:
-        return plan_runs(baseline.classes, baseline.opportunities, count, has_requests=has_requests)
+        return plan_runs(
+            baseline.classes, baseline.opportunities, count, has_request_file=has_request_file
+        )
     return [Plan(seed) for seed in choose_seeds(baseline.opportunities, count)]
 
 

@@ -137,7 +137,7 @@ class Session:
                 baseline,
                 run_count - 1,
                 is_targeted=self._task.promise is not None,
-                has_requests=bool(self._task.input.endpoints),
+                has_request_file=bool(self._task.input.endpoints),
             )
             budget = retry_budget(run_count)
             for retries_left in reversed(range(1 + RETRIES_MAX)):
