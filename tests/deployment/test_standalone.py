@@ -62,7 +62,7 @@ def disk_bytes(folder):
 
 @pytest.mark.parametrize(
     ("size_bytes", "count", "is_spilled"),
-    [(16 * KIB, 9, True), (16 * KIB, 6, False), (KIB, 200, False)],
+    [(16 * KIB, 17, True), (16 * KIB, 15, False), (KIB, 300, False)],
 )
 def test_only_many_bytes_in_sizable_batches_spill(tmp_path, size_bytes, count, is_spilled):
     async def main():
@@ -77,17 +77,18 @@ def test_only_many_bytes_in_sizable_batches_spill(tmp_path, size_bytes, count, i
     assert asyncio.run(main()) == [is_spilled] * count
 
 
-def test_smaller_requests_spill_for_a_while_after_a_burst(tmp_path):
+def test_records_that_fit_into_a_submission_stay_inline_after_a_burst(tmp_path):
     async def main():
         async with log_on_files(tmp_path) as (log, _, blobs):
             puts = []
             blobs.before("put", puts.append)
-            await append(log, *[(KEPT, batch_of(0))] * 9)
-            await append(log, (KEPT, batch_of(1)))
+            await append(log, *[(KEPT, batch_of(0))] * 17)
             assert len(puts) == 1
-            for _ in range(2 * FOLDER_ENGINE.spill_streak_uploads):
-                await append(log, *[(KEPT, batch_of(2))] * 3)
-            assert len(puts) == 1 + FOLDER_ENGINE.spill_streak_uploads
+            # Java's default producer has this much in flight for three partitions.
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(5):
+                    tasks.create_task(append(log, *[(KEPT, batch_of(1))] * 3))
+            assert len(puts) == 1
 
     asyncio.run(main())
 
@@ -97,7 +98,7 @@ def test_pieces_of_many_blobs_are_read_in_one_call_and_verified(tmp_path):
         async with log_on_files(tmp_path) as (log, _, blobs):
             batches = [batch_of(number) for number in range(20)]
             for data in batches:
-                await append(log, (KEPT, data), *[(EXPIRING, data[::-1])] * 8)
+                await append(log, (KEPT, data), *[(EXPIRING, data[::-1])] * 16)
             single_reads = []
             blobs.before("get_range", single_reads.append)
             assert await read(log, KEPT) == batches
@@ -115,15 +116,15 @@ def test_disk_space_follows_the_retained_topic(tmp_path):
     settings = replace(UNCACHED, collect_interval_s=0.01, checkpoint_pages=1)
 
     async def main():
-        pages = PageFormat(4096, 200, 16 * MIB, has_segments=True)
+        pages = PageFormat(4096, 400, 16 * MIB, has_segments=True)
         async with log_on_files(tmp_path, settings, pages) as (log, _, _):
             kept = []
             for number in range(40):
                 # Some blobs have only retained records, and would keep their pack alive.
-                kept += (new := [batch_of(number)] * (1 if number % 10 else 10))
-                expiring = [(EXPIRING, new[0])] * (10 - len(new))
+                kept += (new := [batch_of(number)] * (2 if number % 10 else 20))
+                expiring = [(EXPIRING, new[0])] * (20 - len(new))
                 await append(log, *((KEPT, data) for data in new), *expiring)
-            assert disk_bytes(tmp_path) < 1.1 * 400 * 16 * KIB
+            assert disk_bytes(tmp_path) < 1.1 * 800 * 16 * KIB
             await log.delete_records(EXPIRING, log.state.end_offset(EXPIRING))
             collection = log.state.collection
             while len(collection.rewritten) < 2 or collection.unswept:  # noqa: ASYNC110
@@ -137,15 +138,15 @@ def test_disk_space_follows_the_retained_topic(tmp_path):
 
 @pytest.mark.real
 def test_serve_spills_on_a_data_folder(tmp_path):
-    with brokers.tidings("--data", str(tmp_path), "--topic", "events:4") as broker:
+    with brokers.tidings("--data", str(tmp_path), "--topic", "events:8") as broker:
         batch = batch_builders.batch_of([SampleRecord(value=bytes(40 * KIB))])
         topic = {
             "name": "events",
-            "partition_data": [{"index": n, "records": batch} for n in range(4)],
+            "partition_data": [{"index": n, "records": batch} for n in range(8)],
         }
         frame = request_frame("produce", 9, {"acks": -1, "timeout": 60_000, "topic_data": [topic]})
         host, _, port = broker.address.partition(":")
         with socket.create_connection((host, int(port))) as connection:
             connection.sendall(len(frame).to_bytes(4) + frame)
             assert connection.recv(1)
-    assert disk_bytes(tmp_path / "blobs" / "packs") > 160 * KIB
+    assert disk_bytes(tmp_path / "blobs" / "packs") > 320 * KIB

@@ -33,8 +33,6 @@ previous publish syncs the disk. The largest blob takes tens of milliseconds to 
 FOLDER_ENGINE = replace(
     ENGINE,
     spill_bytes_max=ENGINE.submission_blob_bytes_max,
-    spill_bytes_min=128 * KIB,
-    spill_streak_uploads=16,
     spill_batch_bytes_min=4 * KIB,
     rewrite_small_blob_bytes=MIB,
     rewrite_copied_bytes_max=16 * MIB,

@@ -43,17 +43,9 @@ class Settings:
     """The maximum size of the records in an upload. A single request may exceed the limit."""
     spill_bytes_max: int = 0
     """The maximum size of a spill blob. Spilling keeps record data out of the order store. If more
-    than `spill_bytes_min` of records are waiting, they all move to one blob of up to this size. A
-    single request may exceed the limit. 0 disables spilling, so a submission ends at
-    `submission_bytes_max`.
-    """
-    spill_bytes_min: int = 64 * MIB
-    """The size of the waiting records above which they spill. `submission_bytes_max` applies
-    instead if it is lower.
-    """
-    spill_streak_uploads: int = 0
-    """After records have spilled, a quarter of `spill_bytes_min` is enough for this many uploads.
-    A producer with several requests in flight then spills all of them, even the first of a burst.
+    than `submission_bytes_max` of records are waiting, they all move to one blob of up to this
+    size. A single request may exceed the limit. 0 disables spilling, so the remaining records wait
+    for the next submission.
     """
     spill_batch_bytes_min: int = 0
     """A request does not spill if its batches are smaller than this on average. They then reach a

@@ -64,11 +64,6 @@ class RequestQueue:
         self._head: deque[Waiting] = deque()
         self._tail: deque[_InTail] = deque()
         can_spill = settings.spill_bytes_max > 0
-        # The number of uploads for which the lower threshold for spilling still applies.
-        self._streak_count = 0
-        self._spill_bytes_min = self._usual_spill_bytes_min = min(
-            settings.spill_bytes_min, submission_bytes_max
-        )
         bulk_bytes_min = BULK_SHARE * submission_bytes_max if can_spill else math.inf
         self.totals = QueueTotals(bulk_bytes_min, settings.spill_batch_bytes_min)
         """Updated whenever a request enters or leaves the head or the tail (B10)."""
@@ -118,7 +113,7 @@ class RequestQueue:
     @property
     def is_spilling(self) -> bool:
         """Whether small batches have piled up, and go into a blob."""
-        return self.totals.bulk_bytes > self._spill_bytes_min and self.may_spill
+        return self.totals.bulk_bytes > self._submission_bytes_max and self.may_spill
 
     @property
     def upload_bytes(self) -> int:
@@ -337,26 +332,15 @@ class RequestQueue:
         says whether the outcome of everything that the request must follow is known.
         """
         with self._ungrouped() if lingers else nullcontext():
-            spills, bulk_bytes = self.is_spilling and not lingers, self.totals.bulk_bytes
+            spills = self.is_spilling and not lingers
             members = self._take_members(
                 room_bytes, dismiss, may_exceed=may_exceed, spills=spills, lingers=lingers
             )
         if not members:
             return None
-        if spills:
-            self._note_spill(bulk_bytes)
         upload = Upload(members, lane, spills=spills)
         self._head.append(upload)
         return upload
-
-    def _note_spill(self, bulk_bytes: int) -> None:
-        """Begin, continue or end a streak of spills; see `Settings.spill_streak_uploads`."""
-        usual_bytes = self._usual_spill_bytes_min
-        if bulk_bytes > usual_bytes:
-            self._streak_count = self._settings.spill_streak_uploads
-        else:
-            self._streak_count -= 1
-        self._spill_bytes_min = usual_bytes // 4 if self._streak_count > 0 else usual_bytes
 
     def _take_members(
         self,
