@@ -13,7 +13,7 @@ import fastavro
 from google.protobuf.message_factory import GetMessageClass
 
 from tidings.data.schemas.parsed_schema import SchemaSource
-from tidings.data.schemas.protobuf import parse_all
+from tidings.data.schemas.protobuf.schema import parse_all
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 STATUSES = ["NEW", "PAID", "SENT"]

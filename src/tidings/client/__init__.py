@@ -5,10 +5,7 @@ request over a `connection`.
 
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
   groups.
-- `record_lines` converts records to and from JSON, and `outgoing` makes records of a file's rows.
-  `dead_letters` decides how a record is sent again, and `key_placement` infers a partitioner.
-- `loader` sends many records, for the command line and the console. A load continues from its
-  `account` of source offsets, or from a `resume_point` if the records have no offsets.
+- `record_lines` converts records to and from JSON, and `loading` sends many records to a topic.
 - `idempotence` lets the producer retry.
 - `record_filter` selects records by conditions and full-text `search`.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.

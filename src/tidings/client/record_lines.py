@@ -10,8 +10,8 @@ from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
-from tidings.client.account import Source
 from tidings.client.consumer import ConsumedRecord
+from tidings.client.loading.account import Source
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX
 from tidings.inputs.text import decode_line

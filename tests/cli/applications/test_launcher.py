@@ -25,7 +25,8 @@ from tidings.testing import broker
 from tidings.trouble.cluster import instances
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.planning.plan import Plan
-from tidings.trouble.supervision import deployment, sources
+from tidings.trouble.supervision import deployment
+from tidings.trouble.supervision.learning import sources
 
 PYTHON = shlex.quote(sys.executable)
 

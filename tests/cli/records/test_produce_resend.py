@@ -14,7 +14,8 @@ from tests.support.clients.client_run import run_scenarios
 from tests.support.dead_letters import HEADERS
 from tests.support.servers.dependencies import go_client
 from tests.support.servers.skipping import skip_if_missing
-from tidings.client import loader, producer
+from tidings.client import producer
+from tidings.client.loading import loader
 from tidings.embedded import NewRecord
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 

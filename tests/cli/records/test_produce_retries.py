@@ -5,7 +5,8 @@ import re
 
 import pytest
 
-from tidings.client import loader, outgoing, producer
+from tidings.client import producer
+from tidings.client.loading import loader, outgoing
 
 pytestmark = pytest.mark.real
 

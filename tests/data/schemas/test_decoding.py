@@ -7,7 +7,7 @@ from uuid import UUID
 import fastavro
 import pytest
 
-from tidings.data.schemas.avro import AvroSchema
+from tidings.data.schemas.avro.schema import AvroSchema
 from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.decoding import Decoder, schema_header
 from tidings.data.schemas.guids import guid_of

@@ -10,9 +10,9 @@ from random import Random
 import fastavro
 import pytest
 
-from tidings.data.schemas.avro import AvroSchema
+from tidings.data.schemas.avro.schema import AvroSchema
 from tidings.data.schemas.parsed_schema import SchemaSource
-from tidings.data.schemas.protobuf import parse_all
+from tidings.data.schemas.protobuf.schema import parse_all
 
 
 def logical(kind: str, name: str, **attributes: int) -> dict:

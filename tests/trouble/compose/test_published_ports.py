@@ -12,7 +12,7 @@ from tidings.errors import InvalidRequest
 from tidings.system import fence
 from tidings.system.process import Process
 from tidings.trouble.compose.published_ports import PublishedPorts
-from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.guards.protection import Protection
 
 
 def connect(ports: PublishedPorts, server: socket.socket | int) -> int | None:

@@ -30,7 +30,7 @@ from tidings.trouble.http_input.sender import Sender, accepted_writes, record_of
 from tidings.trouble.http_input.variables import read_requests
 from tidings.trouble.supervision import phases
 from tidings.trouble.supervision.inputs import requests as request_input
-from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.learning.learned import Learned
 
 PAGE = (ROOT / "docs/reference/request-files.md").read_text()
 

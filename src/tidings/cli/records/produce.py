@@ -25,10 +25,10 @@ from tidings.cli.records.produce_input import (
 from tidings.cli.records.produce_progress import send_all
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.cluster import Cluster
-from tidings.client.loader import Loader, RecordRefused
-from tidings.client.outgoing import Encoder, Encoders, Survey
+from tidings.client.loading.loader import Loader, RecordRefused
+from tidings.client.loading.outgoing import Encoder, Encoders, Survey
+from tidings.client.loading.resume_point import Position, read_position
 from tidings.client.producer import Retries
-from tidings.client.resume_point import Position, read_position
 from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest

@@ -10,10 +10,10 @@ from kio.schema.errors import ErrorCode
 from tidings.cli.output import counted, warn
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
-from tidings.client.dead_letters import failure_of, resent
 from tidings.client.errors import BrokerRefused
-from tidings.client.key_placement import placement_of
-from tidings.client.outgoing import Outgoing, Survey
+from tidings.client.loading.dead_letters import failure_of, resent
+from tidings.client.loading.key_placement import placement_of
+from tidings.client.loading.outgoing import Outgoing, Survey
 from tidings.client.schemas import RegisteredSchemas
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.times import epoch_seconds_hint

@@ -13,7 +13,7 @@ from typing import BinaryIO, NamedTuple, cast
 import msgspec
 
 from tidings.cli.output import warn
-from tidings.client.outgoing import (
+from tidings.client.loading.outgoing import (
     Encoders,
     Outgoing,
     Survey,

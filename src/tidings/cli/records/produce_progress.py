@@ -12,8 +12,8 @@ from tidings.cli.output import counted, progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
 from tidings.cli.records.produce_input import Input
 from tidings.client.cluster import Cluster
-from tidings.client.loader import Loader, RecordRefused
-from tidings.client.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks
+from tidings.client.loading.loader import Loader, RecordRefused
+from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks
 
 _report = partial(say, err=True)
 

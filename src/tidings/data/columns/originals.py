@@ -14,7 +14,7 @@ from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
 from tidings.inputs.record_formats import SCALARS, SCHEMA, WINDOWS
 
 if TYPE_CHECKING:
-    from tidings.data.schemas.avro_types import AvroType
+    from tidings.data.schemas.avro.types import AvroType
 
 
 def writer_in(decoder: Decoder, origin: Origin) -> WriterSchema | None:

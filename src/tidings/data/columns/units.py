@@ -6,7 +6,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any
 
-from tidings.data.schemas import proto_scalars
+from tidings.data.schemas.protobuf import scalars as proto_scalars
 from tidings.inputs.type_hints import NANOSECONDS
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

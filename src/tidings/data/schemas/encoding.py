@@ -37,7 +37,7 @@ class SchemaEncoder:
         self._prefix = b"\0" + schema.id.to_bytes(4)
         self._indexes: bytes | None = None
         if schema.schema_type == "PROTOBUF":
-            from tidings.data.schemas.protobuf import ProtobufSchema  # noqa: PLC0415 -- slow
+            from tidings.data.schemas.protobuf.schema import ProtobufSchema  # noqa: PLC0415 -- slow
 
             assert isinstance(parsed, ProtobufSchema), "it was parsed by its type"
             self._indexes = parsed.indexes_of(message)
@@ -65,7 +65,7 @@ class SchemaEncoder:
         return self._json_types() if self._indexes is None else self._protobuf_types(self._indexes)
 
     def _avro_types(self) -> dict[str, str]:
-        from tidings.data.schemas.avro import AvroSchema  # noqa: PLC0415 -- slow
+        from tidings.data.schemas.avro.schema import AvroSchema  # noqa: PLC0415 -- slow
 
         assert isinstance(self._parsed, AvroSchema), "it was parsed by its type"
         record, types = self._parsed.schema, {}
@@ -80,7 +80,7 @@ class SchemaEncoder:
         return types
 
     def _json_types(self) -> dict[str, str]:
-        from tidings.data.schemas.json_schema import JsonSchema  # noqa: PLC0415 -- slow
+        from tidings.data.schemas.json_schema.schema import JsonSchema  # noqa: PLC0415 -- slow
 
         assert isinstance(self._parsed, JsonSchema), "it was parsed by its type"
         document, types = self._parsed.document, {}
@@ -94,7 +94,7 @@ class SchemaEncoder:
         return types
 
     def _protobuf_types(self, indexes: bytes) -> dict[str, str]:
-        from tidings.data.schemas.protobuf import ProtobufSchema  # noqa: PLC0415 -- slow
+        from tidings.data.schemas.protobuf.schema import ProtobufSchema  # noqa: PLC0415 -- slow
 
         assert isinstance(self._parsed, ProtobufSchema), "it was parsed by its type"
         return {

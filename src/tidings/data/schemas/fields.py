@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tidings.data.schemas import proto_scalars
+from tidings.data.schemas.protobuf import scalars as proto_scalars
 from tidings.inputs.type_hints import DEPTH_MAX, FIELDS_MAX, ItemStep, Path
 
 if TYPE_CHECKING:
     from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-    from tidings.data.schemas.avro_types import AvroType
+    from tidings.data.schemas.avro.types import AvroType
 
 CONNECT_DECIMAL = "org.apache.kafka.connect.data.Decimal"
 VARIABLE_DECIMAL = "io.debezium.data.VariableScaleDecimal"

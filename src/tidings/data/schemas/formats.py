@@ -99,7 +99,7 @@ class Parser:
                 self._parsed.move_to_end(key)
                 outcomes[index] = cached
         for kind, group in sources.items():
-            parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}").parse_all
+            parse = import_module(f"tidings.data.schemas.{FORMATS[kind]}.schema").parse_all
             results = parse([source for _, source in group.values()])
             for (index, (key, _)), outcome in zip(group.items(), results, strict=True):
                 outcomes[index] = outcome

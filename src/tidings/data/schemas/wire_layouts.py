@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from tidings.data.schemas.avro_types import AvroType
+    from tidings.data.schemas.avro.types import AvroType
 
 _Pairs = Iterable[tuple[Any, Any]]
 

@@ -16,7 +16,7 @@ import msgspec
 import pyarrow as pa
 
 from tidings.data.columns.types import EXACT_MAX
-from tidings.data.schemas import proto_compiler
+from tidings.data.schemas.protobuf import compiler as proto_compiler
 from tidings.data.sql.messages import (
     TOO_LARGE,
     Compile,

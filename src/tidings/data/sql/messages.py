@@ -6,7 +6,7 @@ call, and finishes with `Done`.
 
 import msgspec
 
-from tidings.data.schemas.proto_compiler import Job
+from tidings.data.schemas.protobuf.compiler import Job
 
 MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 """The maximum message size. A child process that sends a larger message is killed."""
@@ -81,7 +81,7 @@ class Read(msgspec.Struct, tag=True, frozen=True):
 
 
 class Compile(msgspec.Struct, tag=True, frozen=True):
-    """Calls `proto_compiler.compile_all`, which writes files."""
+    """Calls `protobuf.compiler.compile_all`, which writes files."""
 
     jobs: list[Job]
 

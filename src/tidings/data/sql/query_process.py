@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 
 import msgspec
 
-from tidings.data.schemas.proto_compiler import compile_all
+from tidings.data.schemas.protobuf.compiler import compile_all
 from tidings.data.sql.messages import (
     MESSAGE_BYTES_MAX,
     TOO_LARGE,

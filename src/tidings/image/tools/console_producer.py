@@ -12,8 +12,8 @@ import click
 from tidings.cli.output import warn
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
-from tidings.client.loader import Loader
-from tidings.client.outgoing import Outgoing, in_chunks
+from tidings.client.loading.loader import Loader
+from tidings.client.loading.outgoing import Outgoing, in_chunks
 from tidings.client.producer import Retries, record_bytes
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest

@@ -13,5 +13,5 @@
 - `cache` caches slow results. `group_lag` reads a group's lag, and `lag_history` samples it while
   the console is open.
 - `responses` has helpers for requests and responses.
-- `page` has the static files, and `files` serves them.
+- `page` has the static files, with a folder of scripts for each page. `files` serves them.
 """

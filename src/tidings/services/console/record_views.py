@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.dead_letters import failure_of
+from tidings.client.loading.dead_letters import failure_of
 from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.data.schemas.decoding import schema_header

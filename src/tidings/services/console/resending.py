@@ -20,15 +20,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from tidings.client.account import IN_DOUBT, NOT_SENT, Source
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.dead_letters import failure_of, original_partition, resent
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
-from tidings.client.key_placement import placement_of
-from tidings.client.loader import Loader
-from tidings.client.outgoing import RESEND_RECORDS, Outgoing
+from tidings.client.loading.account import IN_DOUBT, NOT_SENT, Source
+from tidings.client.loading.dead_letters import failure_of, original_partition, resent
+from tidings.client.loading.key_placement import placement_of
+from tidings.client.loading.loader import Loader
+from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
 from tidings.client.producer import BATCH_BYTES, record_bytes
 from tidings.client.topic_search import records_at
 from tidings.clock import SystemClock

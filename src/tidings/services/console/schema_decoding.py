@@ -7,7 +7,7 @@ from typing import NamedTuple
 from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
 from tidings.client.schemas import RegisteredSchemas
-from tidings.data.schemas.avro_example import example_payload
+from tidings.data.schemas.avro.example import example_payload
 from tidings.data.schemas.lookup import Origin, own_subject
 from tidings.data.schemas.parsed_schema import InvalidSchema, JsonDialect
 from tidings.data.schemas.topic_records import TOPIC, SchemaVersion
@@ -88,7 +88,7 @@ class Schemas:
 
     def _example(self, version: SchemaVersion) -> str | None:
         """Return an example of an Avro schema's values as JSON, or None if there is none."""
-        from tidings.data.schemas.avro import AvroSchema  # noqa: PLC0415 -- slow to import
+        from tidings.data.schemas.avro.schema import AvroSchema  # noqa: PLC0415 -- slow to import
 
         with suppress(ValueError, InvalidSchema, TidingsError):
             parsed = self.registered.parsed(version) if version.schema_type == "AVRO" else None

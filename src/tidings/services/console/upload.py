@@ -16,10 +16,10 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client.cluster import Cluster
-from tidings.client.dead_letters import failure_of, resent
 from tidings.client.errors import BrokerRefused
-from tidings.client.loader import Loader
-from tidings.client.outgoing import (
+from tidings.client.loading.dead_letters import failure_of, resent
+from tidings.client.loading.loader import Loader
+from tidings.client.loading.outgoing import (
     RESEND_RECORDS,
     Encoders,
     Outgoing,
@@ -29,8 +29,8 @@ from tidings.client.outgoing import (
     record_of_line,
     record_of_row,
 )
+from tidings.client.loading.resume_point import read_position
 from tidings.client.record_lines import is_record_line, read_record
-from tidings.client.resume_point import read_position
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format

@@ -24,7 +24,7 @@ from tidings.services.rest_proxy.messages import INVALID_SCHEMA, NOT_CONVERTED, 
 from tidings.types import Json
 
 if TYPE_CHECKING:
-    from tidings.data.schemas.avro import AvroSchema
+    from tidings.data.schemas.avro.schema import AvroSchema
 
 _REGISTRY_INVALID_SCHEMA = 42201
 

@@ -19,7 +19,7 @@ from tidings.system.fence import (
 from tidings.system.local_ports import is_local, is_taken
 from tidings.system.process import Process
 from tidings.trouble.compose.gateway import HOST, Gateway
-from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.guards.protection import Protection
 
 
 class PublishedPorts:

@@ -38,8 +38,8 @@ from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint, Forwarding
 from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
-from tidings.trouble.supervision.fenced_shell import fenced_shell
-from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.guards.fenced_shell import fenced_shell
+from tidings.trouble.supervision.guards.protection import Protection
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service
 from tidings.trouble.supervision.task import FOLDER_VARIABLE, RUN_VARIABLE, Task

@@ -36,19 +36,20 @@ from tidings.trouble.promises import Promise
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
 from tidings.trouble.runs.judging import record_promise
 from tidings.trouble.runs.search import Run
-from tidings.trouble.supervision.baselines import Baselines
-from tidings.trouble.supervision.examiner import Examiner
-from tidings.trouble.supervision.experiment import Experiment
-from tidings.trouble.supervision.fenced_shell import LACKED_PRIVILEGES, fenced_shell
-from tidings.trouble.supervision.footprint import Footprint, Footprints
+from tidings.trouble.supervision.guards.fenced_shell import LACKED_PRIVILEGES, fenced_shell
 from tidings.trouble.supervision.inputs.source import InputSource
-from tidings.trouble.supervision.learned import Learned
-from tidings.trouble.supervision.neighbors import Neighbors, Turn
-from tidings.trouble.supervision.plan_queue import PlanQueue
+from tidings.trouble.supervision.learning.baselines import Baselines
+from tidings.trouble.supervision.learning.examiner import Examiner
+from tidings.trouble.supervision.learning.learned import Learned
+from tidings.trouble.supervision.learning.variations import Role
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import End, Result
 from tidings.trouble.supervision.run_context import RunContext
-from tidings.trouble.supervision.scheduler import Scheduler
+from tidings.trouble.supervision.scheduling.experiment import Experiment
+from tidings.trouble.supervision.scheduling.footprint import Footprint, Footprints
+from tidings.trouble.supervision.scheduling.neighbors import Neighbors, Turn
+from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
+from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.supervisor import Supervisor
 from tidings.trouble.supervision.task import (
@@ -58,7 +59,6 @@ from tidings.trouble.supervision.task import (
     Task,
     UnnamedStores,
 )
-from tidings.trouble.supervision.variations import Role
 from tidings.trouble.supervision.work import has_records
 
 _RunShell = Callable[[str], list[str]]

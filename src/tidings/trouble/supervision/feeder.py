@@ -22,8 +22,8 @@ from tidings.trouble.kinds.inputs import (
     LateBacklog,
     ReturningPartition,
 )
-from tidings.trouble.supervision.orders import order_of_files
-from tidings.trouble.supervision.variations import Order, Variation
+from tidings.trouble.supervision.learning.orders import order_of_files
+from tidings.trouble.supervision.learning.variations import Order, Variation
 from tidings.types import TopicPartition
 
 PACE_S = 0.1

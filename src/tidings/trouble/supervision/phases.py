@@ -27,11 +27,11 @@ from tidings.trouble.runs.idle_detection import (
 )
 from tidings.trouble.supervision.feeder import READER_WAIT_S
 from tidings.trouble.supervision.inputs.source import Steps
+from tidings.trouble.supervision.learning.sources import has_skipped_stage
 from tidings.trouble.supervision.readiness import STARTS_PER_TIMEOUT
 from tidings.trouble.supervision.restarts import Restarts
 from tidings.trouble.supervision.result import End
 from tidings.trouble.supervision.run_context import RunContext
-from tidings.trouble.supervision.sources import has_skipped_stage
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 

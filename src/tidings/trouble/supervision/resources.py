@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from tidings.trouble.databases import Database
 from tidings.trouble.http_input.listeners import Endpoint, Forwarding
-from tidings.trouble.supervision.protection import Protection
+from tidings.trouble.supervision.guards.protection import Protection
 from tidings.trouble.supervision.services import Service, Stack
 
 

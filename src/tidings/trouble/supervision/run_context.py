@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.promises import Promise
-from tidings.trouble.supervision.footprint import Footprint
 from tidings.trouble.supervision.inputs.records import NO_INPUT
 from tidings.trouble.supervision.inputs.source import InputSource
-from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.learning.learned import Learned
+from tidings.trouble.supervision.learning.variations import Role
 from tidings.trouble.supervision.resources import Resources
+from tidings.trouble.supervision.scheduling.footprint import Footprint
 from tidings.trouble.supervision.shell import Shell
 from tidings.trouble.supervision.task import Application
-from tidings.trouble.supervision.variations import Role
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,11 +23,11 @@ from tidings.trouble.runs.idle_detection import (
 from tidings.trouble.runs.judging import judge_all
 from tidings.trouble.supervision.fatal_errors import FatalErrors
 from tidings.trouble.supervision.feeder import Feeder
+from tidings.trouble.supervision.learning.sources import SUBSCRIPTION_WAIT_S
 from tidings.trouble.supervision.phases import Phases
 from tidings.trouble.supervision.restarts import Restarts
 from tidings.trouble.supervision.result import End, Result
 from tidings.trouble.supervision.run_context import RunContext
-from tidings.trouble.supervision.sources import SUBSCRIPTION_WAIT_S
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 

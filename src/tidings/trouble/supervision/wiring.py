@@ -11,8 +11,8 @@ from tidings.system.local_ports import is_served_by
 from tidings.system.process import Process
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
-from tidings.trouble.supervision.database_guard import DatabaseGuard
 from tidings.trouble.supervision.deployment import Deployment
+from tidings.trouble.supervision.guards.database_guard import DatabaseGuard
 from tidings.trouble.supervision.inputs.source import Recipient
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.task import INSTANCE_VARIABLE

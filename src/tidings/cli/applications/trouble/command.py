@@ -56,10 +56,10 @@ from tidings.trouble.promises.baseline import Rules
 from tidings.trouble.relays.addresses import Dependency, read_dependency
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.guards.protection import Protection
 from tidings.trouble.supervision.inputs.command import CommandInput
 from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.inputs.source import InputSource
-from tidings.trouble.supervision.protection import Protection
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import SetUpFailed, engine_arguments
 from tidings.trouble.supervision.task import (

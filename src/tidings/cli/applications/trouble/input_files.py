@@ -16,7 +16,7 @@ from tidings.cli.client_options import split_pair
 from tidings.cli.output import say, warn
 from tidings.cli.records import produce_input
 from tidings.cli.settings.values import FilePath
-from tidings.client.outgoing import Encoder, Encoders
+from tidings.client.loading.outgoing import Encoder, Encoders
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.formats import detect_format

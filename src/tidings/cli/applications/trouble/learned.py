@@ -9,7 +9,7 @@ from tidings.trouble.promises.baseline import Baseline, Output
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.promise import Commits, Promise
 from tidings.trouble.promises.verdict import and_more
-from tidings.trouble.supervision.baselines import Baselines
+from tidings.trouble.supervision.learning.baselines import Baselines
 
 OUTPUTS_SHOWN_MAX = 12
 

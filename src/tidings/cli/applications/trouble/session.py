@@ -40,8 +40,8 @@ from tidings.trouble.runs.search import (
 )
 from tidings.trouble.runs.summary import describe_finding, describe_kinds, describe_run
 from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.learning.second_opinion import second_opinion
 from tidings.trouble.supervision.result import ONE_JOB, TESTED_NOTHING, End, Result
-from tidings.trouble.supervision.second_opinion import second_opinion
 from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.task import Task
 

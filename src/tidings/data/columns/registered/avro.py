@@ -24,9 +24,9 @@ from tidings.data.columns.registered.parts import (
 )
 from tidings.data.columns.registered.wire import Node, Op
 from tidings.data.columns.types import Scalar
-from tidings.data.schemas.avro import AvroSchema
-from tidings.data.schemas.avro_reader import PayloadReader, has_type_field, owners_of
-from tidings.data.schemas.avro_types import AvroType, branch_name
+from tidings.data.schemas.avro.reader import PayloadReader, has_type_field, owners_of
+from tidings.data.schemas.avro.schema import AvroSchema
+from tidings.data.schemas.avro.types import AvroType, branch_name
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.inputs.type_hints import DEPTH_MAX
 

@@ -26,7 +26,7 @@ from tidings.data.columns.registered.parts import (
     variable_size,
 )
 from tidings.data.columns.registered.wire import Node, Op
-from tidings.data.schemas.proto_reader import (
+from tidings.data.schemas.protobuf.reader import (
     OPEN_TYPES,
     WRAPPERS,
     Field,
@@ -34,8 +34,8 @@ from tidings.data.schemas.proto_reader import (
     is_map,
     special_name,
 )
-from tidings.data.schemas.protobuf import ProtobufSchema
-from tidings.data.schemas.varints import read_indexes
+from tidings.data.schemas.protobuf.schema import ProtobufSchema
+from tidings.data.schemas.protobuf.varints import read_indexes
 from tidings.inputs.float32 import Float32
 from tidings.inputs.type_hints import DEPTH_MAX
 

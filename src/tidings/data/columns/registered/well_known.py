@@ -11,8 +11,8 @@ from tidings.data.columns.registered.casts import UNSCALED, counted, rescaled, w
 from tidings.data.columns.registered.parts import Batch, Leaf
 from tidings.data.columns.registered.wire import Node, Op
 from tidings.data.columns.types import Scalar
-from tidings.data.schemas.proto_reader import DURATION_S_MAX
-from tidings.data.schemas.proto_scalars import DATE, DECIMAL, TIME_OF_DAY, scalar_name
+from tidings.data.schemas.protobuf.reader import DURATION_S_MAX
+from tidings.data.schemas.protobuf.scalars import DATE, DECIMAL, TIME_OF_DAY, scalar_name
 
 _NANOS_MAX = 10**9 - 1
 

@@ -1,11 +1,11 @@
 // Shows the page for an address, and keeps one alive at a time.
 
-import { about } from "./api.js";
-import { closeMenus, h, IS_READ_ONLY, say } from "./dom.js";
-import { TIME_ZONE, zoneName } from "./format.js";
-import { go, walk } from "./navigate.js";
 import { PAGES } from "./pages.js";
 import { ROOT, resolve } from "./root.js";
+import { about } from "./shared/api.js";
+import { closeMenus, h, IS_READ_ONLY, say } from "./shared/dom.js";
+import { TIME_ZONE, zoneName } from "./shared/format.js";
+import { go, walk } from "./shared/navigate.js";
 
 const RETRY_MS = 2000;
 

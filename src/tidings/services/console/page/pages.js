@@ -1,15 +1,15 @@
 // The pages of the console. A new one needs an entry here, and nothing else.
 
-import { showAccess } from "./access.js";
-import { showBrokers } from "./brokers.js";
-import { showGroup } from "./group.js";
-import { showGroups } from "./groups.js";
-import { showSchemas } from "./schemas.js";
+import { showAccess } from "./access/access.js";
+import { showBrokers } from "./brokers/brokers.js";
+import { showGroup } from "./groups/group.js";
+import { showGroups } from "./groups/groups.js";
+import { showSchemas } from "./schemas/schemas.js";
+import { showSubject } from "./schemas/subject.js";
 import { showSql } from "./sql/sql.js";
-import { showSubject } from "./subject.js";
-import { showTopic } from "./topic.js";
-import { showTopics } from "./topics.js";
-import { showTransactions } from "./transactions.js";
+import { showTopic } from "./topics/topic.js";
+import { showTopics } from "./topics/topics.js";
+import { showTransactions } from "./transactions/transactions.js";
 
 /**
  * `show(main, signal)` fills the page at /`path`, and `showOne(main, signal, name, part)` those at

@@ -19,8 +19,8 @@ from tidings.trouble.supervision.inputs.source import (
     Recipient,
     Steps,
 )
+from tidings.trouble.supervision.learning.variations import Order
 from tidings.trouble.supervision.result import End, Result
-from tidings.trouble.supervision.variations import Order
 
 NOTES_MAX = 5
 """How many failed requests of a run are described."""

@@ -10,10 +10,10 @@ from tidings.trouble.http_input.listeners import Endpoint, Forwarding
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.verdict import Doubts
-from tidings.trouble.supervision.learned import Learned
+from tidings.trouble.supervision.learning.learned import Learned
+from tidings.trouble.supervision.learning.variations import Order
 from tidings.trouble.supervision.result import End, Result
 from tidings.trouble.supervision.shell import Shell
-from tidings.trouble.supervision.variations import Order
 
 Steps = Iterator[End | None]
 """Yields None for as long as a wait lasts, or the reason to end the run."""

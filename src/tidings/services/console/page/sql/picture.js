@@ -1,8 +1,8 @@
 // Charts a result: lines over a time column, one for each category, or else bars for categories.
 
-import { chart } from "../chart.js";
-import { h, svg } from "../dom.js";
-import { count } from "../format.js";
+import { chart } from "../groups/chart.js";
+import { h, svg } from "../shared/dom.js";
+import { count } from "../shared/format.js";
 
 const LINES_MAX = 3;
 const BARS_MAX = 30;

@@ -1,10 +1,10 @@
 // Queries on topics: the editor, the fields of each topic, and the result as a table and a chart.
 
-import { get, lines } from "../api.js";
-import { h, save, say } from "../dom.js";
-import { count, moment, plural } from "../format.js";
-import { remember } from "../navigate.js";
-import { fixedTable } from "../table.js";
+import { get, lines } from "../shared/api.js";
+import { h, save, say } from "../shared/dom.js";
+import { count, moment, plural } from "../shared/format.js";
+import { remember } from "../shared/navigate.js";
+import { fixedTable } from "../shared/table.js";
 import { picture } from "./picture.js";
 
 const EXAMPLE = "select * from TOPIC limit 100";

@@ -1,0 +1,181 @@
+"""Reads the origin and the failure of a dead letter from its headers, and prepares to resend it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import msgspec
+
+from tidings.client.loading.outgoing import Outgoing
+from tidings.protocol.batches.records import Headers
+
+_DIGITS_MAX = 19
+_BINARY_BYTES_MAX = 8
+
+_NUMBERS = ("partition", "offset", "time_ms", "attempts", "next_attempt")
+_TEXTS = ("topic", "group", "error", "cause", "message")
+
+
+def _named(prefix: str, **suffixes: str) -> dict[str, str]:
+    return {f"{prefix}{suffix}": meaning for meaning, suffix in suffixes.items()}
+
+
+_PLACE = {"topic": "topic", "partition": "partition", "offset": "offset"}
+_SPRING_PLACE = _PLACE | {"time_ms": "timestamp"}
+_SPRING_ERROR = {"error": "fqcn", "cause": "cause-fqcn", "message": "message"}
+_QUARKUS_ERROR = {"error": "exception-class-name", "cause": "cause-class-name", "message": "reason"}
+_KARAFKA = _PLACE | {"group": "consumer_group", "attempts": "attempts", "trace": "trace_id"}
+
+
+@dataclass(frozen=True, eq=False)
+class _Convention:
+    """The headers that a framework adds to a record that has failed."""
+
+    meanings: Mapping[str, str]
+    """What some of the headers say, by their names."""
+    prefixes: tuple[str, ...] = ()
+    """Every header with such a prefix is the framework's. Applications use similar names to those
+    without a prefix, so these count only in a record that names its topic in the framework's way.
+    """
+    is_chain: bool = False
+    """Whether later origins may be retry topics, so that the latest may be the wrong one."""
+
+
+_CONVENTIONS = (
+    _Convention(  # Spring's DeadLetterPublishingRecoverer
+        _named("kafka_dlt-original-", **_SPRING_PLACE, group="consumer-group")
+        | _named("kafka_dlt-exception-", **_SPRING_ERROR)
+        | _named("kafka_dlt-key-exception-", **_SPRING_ERROR),
+        ("kafka_dlt-", "kafka_deliveryAttempt", "springDeserializerException"),
+    ),
+    _Convention(  # Spring's retry topics
+        _named("kafka_original-", **_SPRING_PLACE)
+        | _named("kafka_exception-", **_SPRING_ERROR)
+        | _named("kafka_key-exception-", **_SPRING_ERROR)
+        | _named("retry_topic-", next_attempt="attempts"),
+        ("kafka_original-", "kafka_exception-", "kafka_key-exception-", "retry_topic-"),
+        is_chain=True,
+    ),
+    _Convention(  # Spring Cloud Stream
+        _named("x-original-", **_SPRING_PLACE, time_type="timestamp-type")
+        | _named("x-exception-", **_SPRING_ERROR, stack="stacktrace")
+    ),
+    _Convention(  # Kafka Connect
+        _named("__connect.errors.", **_PLACE, group="connector.name")
+        | _named("__connect.errors.exception.", error="class.name", message="message"),
+        ("__connect.errors.",),
+    ),
+    _Convention(  # Kafka Streams
+        _named("__streams.errors.", **_PLACE, error="exception", message="message"),
+        ("__streams.errors.",),
+    ),
+    _Convention(  # Quarkus. The topic in its retry headers is a retry topic, and not the origin.
+        _named("dead-letter-", **_PLACE, **_QUARKUS_ERROR)
+        | _named("delayed-retry-", **_QUARKUS_ERROR),
+        ("dead-letter-", "delayed-retry-"),
+    ),
+    _Convention(_named("source_", **_KARAFKA)),  # Karafka
+    _Convention(_named("original_", **_KARAFKA)),  # Karafka before 2.5
+)
+
+_BY_NAME = {name: each for each in _CONVENTIONS for name in each.meanings}
+_PREFIXES = tuple(prefix for each in _CONVENTIONS for prefix in each.prefixes)
+
+Facts = dict[str, str | int]
+"""What headers say, by meaning: `topic`, `partition`, `offset`, `error`, `message` and others."""
+
+
+class Failure(NamedTuple):
+    """What the headers of a dead letter say."""
+
+    origins: list[Facts]
+    """The places from which the record came, latest first. Each has a `topic`."""
+    topics: list[str]
+    """The latest origin's topic, or the topics of all candidates if the latest is unclear."""
+    reason: Facts
+    """The rest of what the headers say about the latest failure."""
+    indexes: list[int]
+    """The positions of all headers of failures and retries."""
+
+
+def failure_of(headers: Headers) -> Failure:
+    """Read the headers of a record. All parts of the result are empty for an ordinary record."""
+    known = [(name, _BY_NAME[name], data) for name, data in headers if name in _BY_NAME]
+    used = {each for name, each, data in known if data and each.meanings[name] == "topic"}
+    indexes = [
+        index
+        for index, (name, _) in enumerate(headers)
+        if name.startswith(_PREFIXES) or _BY_NAME.get(name) in used
+    ]
+    # The n-th partition header of a framework belongs to its n-th topic header, and so on.
+    places: dict[tuple[_Convention, int], Facts] = {}
+    counts: dict[str, int] = {}
+    origins: list[tuple[_Convention, Facts]] = []
+    reason: Facts = {}
+    for name, convention, data in known:
+        meaning = convention.meanings[name]
+        counts[name] = counts.get(name, 0) + 1
+        value = _value_of(meaning, data)
+        if value is None or not (convention in used or name.startswith(_PREFIXES)):
+            continue
+        is_place = meaning in _SPRING_PLACE
+        facts = places.setdefault((convention, counts[name]), {}) if is_place else reason
+        facts[meaning] = value
+        if meaning == "topic":
+            origins.append((convention, facts))
+    origins.reverse()
+    if isinstance(next_attempt := reason.pop("next_attempt", None), int):
+        reason["attempts"] = next_attempt - 1
+    return Failure([origin for _, origin in origins], _candidates(origins), reason, indexes)
+
+
+def _value_of(meaning: str, data: bytes | None) -> str | int | None:
+    if meaning in _NUMBERS:
+        return number_of(data)
+    return data.decode(errors="replace") if data and meaning in _TEXTS else None
+
+
+def _candidates(origins: list[tuple[_Convention, Facts]]) -> list[str]:
+    """Return the latest topic of each framework. The order between frameworks is not reliable."""
+    topics, seen = [], set()
+    for convention, origin in origins:
+        if convention.is_chain or convention not in seen:
+            topics.append(str(origin["topic"]))
+        seen.add(convention)
+    return list(dict.fromkeys(topics))
+
+
+def number_of(data: bytes | None) -> int | None:
+    """Read a number in decimal digits, or in the big-endian bytes that Spring writes."""
+    if data and data.isdigit():
+        return int(data) if len(data) <= _DIGITS_MAX else None
+    if data and len(data) <= _BINARY_BYTES_MAX and not data[:1].isalnum() and data[:1] != b"-":
+        number = int.from_bytes(data, signed=True)
+        return number if number >= 0 else None
+    return None
+
+
+def original_partition(failure: Failure, topic: str, partitions: int) -> int | None:
+    """Return the partition of `topic` from which a dead letter came, if that partition exists."""
+    for origin in failure.origins:
+        partition = origin.get("partition")
+        if origin["topic"] == topic and isinstance(partition, int) and partition < partitions:
+            return partition
+    return None
+
+
+def resent(
+    record: Outgoing, topic: str, partitions: int, *, removes_headers: bool = False
+) -> Outgoing:
+    """Return a record as it is sent again to a topic that has this number of partitions.
+
+    The record loses its timestamp, because retention could delete an old record at once. It gets
+    the partition that its headers name in that topic. Otherwise, its key decides the partition.
+    With `removes_headers`, it loses the headers of failures and retries.
+    """
+    failure, headers = failure_of(record.headers), record.headers
+    if removes_headers:
+        removed = set(failure.indexes)
+        headers = [header for index, header in enumerate(headers) if index not in removed]
+    partition = original_partition(failure, topic, partitions)
+    return msgspec.structs.replace(record, headers=headers, timestamp_ms=None, partition=partition)

@@ -1,0 +1,267 @@
+"""Sends records in chunks and accounts for each one, for `tidings produce` and the console.
+
+Invariants:
+
+1. A record counts as sent only after the broker has acknowledged it.
+2. A record that may be stored without an acknowledgement counts as possibly sent, however `send`
+   ends.
+3. A load that continues at `position()` repeats no record that was sent, and leaves out no record
+   that was neither sent nor reported as skipped.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from tidings.client.cluster import Cluster
+from tidings.client.errors import BrokerRefused
+from tidings.client.idempotence import Sequences
+from tidings.client.loading.account import IN_DOUBT, NOT_SENT, REFUSED, SENT, Account, SourceOffsets
+from tidings.client.loading.outgoing import Outgoing, Survey
+from tidings.client.loading.resume_point import Position, ResumePoint
+from tidings.client.producer import NotSent, ProduceError, Producer, Retries, is_invalid
+from tidings.client.topics import all_configs
+from tidings.errors import Indeterminate, InvalidRequest, Unavailable
+from tidings.protocol.batches.partitioning import JAVA
+from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
+from tidings.protocol.batches.records import RecordFields
+
+SKIPPED_MAX = 1000
+"""The number of refused records after which a load stops skipping them."""
+
+
+class RecordRefused(InvalidRequest):
+    """The topic rejects one record for its content."""
+
+
+class Loader:
+    """Sends chunks of records to a topic."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        topic: str,
+        leaders: Mapping[int, int],
+        now_ms: Callable[[], int],
+        *,
+        compression: Compression = Compression.NONE,
+        partitioner: str = JAVA,
+        unit: str | None = "line",
+        retries: Retries | None = None,
+        sequences: Sequences | None = None,
+        start: Position | None = None,
+        on_refusal: Callable[[str], None] | None = None,
+    ) -> None:
+        """Prepare a load, which leaves out the records before `start`.
+
+        `unit` is the word for a record's number in messages, such as "line" or "row", or None if
+        records have only their source. With `on_refusal`, a refused record is reported and skipped.
+
+        Raises:
+            InvalidRequest: `start` depends on another partitioner or number of partitions.
+        """
+        self.acknowledged = 0
+        self.records_read = 0
+        self.left_out = 0
+        """The number of records that were stored before `start`."""
+        self.skipped = 0
+        self.counts_records = isinstance(start, ResumePoint)
+        """Whether the load starts at a record number, which is right only for the same input."""
+        self.account = Account(
+            start if isinstance(start, SourceOffsets) else None, has_gaps=unit is not None
+        )
+        self._point = _checked(start, f"{partitioner}/{len(leaders)}")
+        self._numbers_in_doubt: list[int] = []
+        self._cluster = cluster
+        self._topic = topic
+        self._now_ms = now_ms
+        self._compression = compression
+        self._unit = unit
+        self._on_refusal = on_refusal
+        self._producer = Producer(
+            cluster,
+            topic,
+            leaders,
+            compression,
+            retries,
+            partitioner=partitioner,
+            sequences=sequences,
+        )
+
+    async def check(self, survey: Survey) -> None:
+        """Raise RecordRefused if the topic's configs would reject a record that is not skipped."""
+        if self._on_refusal is not None:
+            return
+        configs = {c.name: c.value for c in await all_configs(self._cluster, self._topic) or ()}
+        limit = configs.get("max.message.bytes")
+        size, number = survey.largest
+        # The size of a record is an estimate, so the broker decides the cases near the limit.
+        if limit and self._compression == Compression.NONE and size > int(limit) + HEADER_BYTES:
+            raise RecordRefused(
+                f"{self._unit} {number} has about {size:,} bytes, but max.message.bytes of "
+                f"{self._topic} is {int(limit):,}. Raise that config, or use compression."
+            )
+        if survey.first_keyless is not None and "compact" in (configs.get("cleanup.policy") or ""):
+            raise RecordRefused(
+                f"{self._unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
+            )
+
+    async def send(self, chunk: Sequence[Outgoing]) -> None:
+        """Send a chunk. An error names the record at which the load stopped.
+
+        Raises:
+            RecordRefused: The topic rejects a record.
+            Indeterminate: It is unknown whether a record was stored.
+            BrokerRefused, Unavailable, InvalidRequest: A record was not stored for another reason.
+        """
+        indexes = list(self._new_indexes(chunk))
+        numbers = [self.records_read + 1 + index for index in indexes]
+        new = [chunk[index] for index in indexes]
+        self.left_out += len(chunk) - len(new)
+        self.records_read += len(chunk)
+        now_ms = self._now_ms()
+        records = [
+            RecordFields(
+                now_ms if r.timestamp_ms is None else r.timestamp_ms, r.key, r.value, r.headers
+            )
+            for r in new
+        ]
+        # Invariant 2.
+        errors: Sequence[ProduceError | None] = [Indeterminate("interrupted")] * len(new)
+        try:
+            outcomes = await self._producer.send(
+                records,
+                [record.partition for record in new],
+                skips_invalid=self._on_refusal is not None,
+                isolates_invalid=True,
+            )
+            errors = [outcome.error for outcome in outcomes]
+        finally:
+            self._note(numbers, new, errors)
+        self._report(new, errors)
+
+    def position(self) -> str:
+        """Return the `--resume-at` value that leaves out the sent records, or "" if none is."""
+        if self._has_offsets:
+            return str(self.account.offsets(SENT))
+        return "" if self._point[:2] == (1, {}) else str(self._point)
+
+    def lines(self) -> Iterator[str]:
+        """Describe the records that were sent, or at least those that were possibly sent."""
+        if self._has_offsets:
+            yield from self.account.lines()
+        elif numbers := self._numbers_in_doubt:
+            yield f"Possibly sent: {len(numbers):,} of {self._unit}s {numbers[0]} to {numbers[-1]}"
+
+    def advice(self) -> Iterator[str]:
+        """Tell the user how to continue an incomplete load."""
+        position, count = self.position(), len(self._numbers_in_doubt)
+        doubt = f" That may store {count:,} record{'s' * (count > 1)} twice." if count else ""
+        if position:
+            yield f"To continue, send the same input with --resume-at {position}.{doubt}"
+        elif count:
+            yield f"To continue, send the same input again.{doubt}"
+        if count and self._has_offsets:
+            position = str(self.account.offsets(SENT, IN_DOUBT))
+            yield f"To leave out what was possibly sent, use --resume-at {position} instead."
+
+    def check_end(self) -> None:
+        """Raise InvalidRequest if the input has ended before the position to start at."""
+        if self._point.first > self.records_read + 1:
+            count = self.records_read
+            raise InvalidRequest(
+                f"--resume-at is past the end: the input has {count:,} record{'s' * (count != 1)}."
+            )
+
+    @property
+    def _has_offsets(self) -> bool:
+        """Whether source offsets describe the progress. Otherwise, record numbers do."""
+        return self.account.is_valid and not self.counts_records
+
+    def _new_indexes(self, chunk: Sequence[Outgoing]) -> Iterator[int]:
+        point = self._point
+        is_past_start = not point.ahead and point.first <= self.records_read + 1
+        for index, record in enumerate(chunk):
+            try:
+                is_new = self.account.is_new(record.source)
+            except InvalidRequest as error:
+                raise InvalidRequest(f"{self._name_of(record)}: {error}.") from error
+            number = self.records_read + 1 + index
+            if is_new and (is_past_start or not point.is_stored(number, self._partition(record))):
+                yield index
+
+    def _partition(self, record: Outgoing) -> int | None:
+        has_choice = record.partition is None
+        return self._producer.partition_of(record.key) if has_choice else record.partition
+
+    def _note(
+        self,
+        numbers: Sequence[int],
+        records: Sequence[Outgoing],
+        errors: Sequence[ProduceError | None],
+    ) -> None:
+        """Add the outcomes of a chunk to the account, and move the resume point."""
+        outcomes = [SENT if error is None else _outcome_of(error) for error in errors]
+        if self.account.is_valid:
+            for record, outcome in zip(records, outcomes, strict=True):
+                self.account.note(record.source, outcome)
+        self.acknowledged += outcomes.count(SENT)
+        passed = (SENT,) if self._on_refusal is None else (SENT, REFUSED)
+        failed = [index for index, outcome in enumerate(outcomes) if outcome not in passed]
+        self._numbers_in_doubt = [records[i].number for i in failed if outcomes[i] == IN_DOUBT]
+        first = numbers[failed[0]] if failed else self.records_read + 1
+        ahead = {
+            self._partition(records[index]): numbers[index] + 1
+            for index in range(failed[0] if failed else len(records), len(records))
+            if outcomes[index] in passed
+        }
+        self._point = self._point.moved(first, ahead)
+
+    def _report(self, records: Sequence[Outgoing], errors: Sequence[ProduceError | None]) -> None:
+        """Report the skipped records, and raise the first error of any other record."""
+        failures = []
+        for index, error in enumerate(errors):
+            if error is None or isinstance(error, NotSent):
+                continue
+            if self._on_refusal is not None and is_invalid(error):
+                self.skipped += 1
+                self._on_refusal(f"{self._name_of(records[index])} is skipped: {error}")
+            else:
+                failures.append((index, error))
+        if failures:
+            index, error = failures[0]
+            message = f"{self._name_of(records[index])}: {error}"
+            if is_invalid(error):
+                raise RecordRefused(message) from error
+            if isinstance(error, BrokerRefused) and not self.acknowledged and not index:
+                raise error
+            kinds = (kind for kind in (Indeterminate, Unavailable) if isinstance(error, kind))
+            raise next(kinds, InvalidRequest)(message) from error
+        if self.skipped > SKIPPED_MAX:
+            raise InvalidRequest(
+                f"{self._topic} has refused more than {SKIPPED_MAX:,} records. Check the topic, or "
+                "continue to skip more."
+            )
+
+    def _name_of(self, record: Outgoing) -> str:
+        if self._unit is None:
+            return f"The record at {record.source}"
+        source = f" ({record.source})" if record.source else ""
+        return f"{self._unit} {record.number}{source}"
+
+
+def _outcome_of(error: ProduceError) -> str:
+    if isinstance(error, Indeterminate):
+        return IN_DOUBT
+    return REFUSED if is_invalid(error) else NOT_SENT
+
+
+def _checked(start: Position | None, partitioning: str) -> ResumePoint:
+    """Return the point to start at, after checking that it means the same for this partitioning."""
+    if not isinstance(start, ResumePoint):
+        return ResumePoint(partitioning=partitioning)
+    written = start.partitioning or f"{JAVA}/{partitioning.partition('/')[2]}"
+    if start.ahead and written != partitioning:
+        raise InvalidRequest(
+            "--resume-at holds only for the partitioner and the number of partitions of the failed "
+            f"load: {written}, and not {partitioning}."
+        )
+    return start._replace(partitioning=partitioning)

@@ -1,0 +1,192 @@
+// One consumer group: its lag over the last minutes, its read rate, and its offsets.
+
+import { get, send } from "../shared/api.js";
+import { ask } from "../shared/dialogs.js";
+import { changing, editable, h } from "../shared/dom.js";
+import { count, duration, plural, rate } from "../shared/format.js";
+import { go, keepFresh } from "../shared/navigate.js";
+import { onGroup, withRight } from "../shared/rights.js";
+import { link, table } from "../shared/table.js";
+import { chart } from "./chart.js";
+import { lagOf, stateOf } from "./groups.js";
+import { resetOffsets } from "./reset.js";
+
+const REFRESH_S = 5;
+
+export const showGroup = (main, signal, name) =>
+  withRight(main, onGroup("describe", name), () => show(main, signal, name));
+
+async function show(main, signal, name) {
+  const figures = h("p", { class: "figures" });
+  const line = h("div");
+  const body = h("section");
+  const lists = new Map();
+  let group;
+
+  const load = async () => {
+    group = await get("group", { id: name }, signal);
+    figures.replaceChildren(stateOf(group.state), ...factsOf(group).map((fact) => ` · ${fact}`));
+    line.replaceChildren(chart(seriesOf(group.history), "Lag", { isLive: true }));
+    const byTopic = grouped(group.offsets);
+    for (const [topic, offsets] of byTopic) {
+      if (!lists.has(topic)) {
+        const list = offsetList((preset) => resetOffsets(group, preset));
+        const head = h(
+          "h2",
+          {},
+          link("topics", topic),
+          changing(
+            h(
+              "button",
+              { class: "quiet", onclick: () => deleteOffsets(group, topic) },
+              "Delete offsets…",
+            ),
+          ),
+        );
+        lists.set(topic, { list, element: h("div", {}, head, list.element) });
+      }
+      lists
+        .get(topic)
+        .list.show(offsets.map((each) => ({ ...each, reader: readerOf(group, each) })));
+    }
+    const idle = group.members.filter((member) => !member.partitions.length).length;
+    body.replaceChildren(
+      ...[...byTopic.keys()].map((topic) => lists.get(topic).element),
+      ...(byTopic.size ? [] : [h("p", {}, "The group has no committed offsets.")]),
+      ...(idle ? [h("p", { class: "dim" }, `${plural(idle, "member")} without a partition.`)] : []),
+    );
+  };
+
+  await keepFresh(signal, REFRESH_S, load);
+  main.append(
+    h(
+      "div",
+      { class: "title" },
+      h("h1", {}, name || "(no name)"),
+      changing(
+        h(
+          "div",
+          { class: "actions" },
+          h("button", { class: "primary", onclick: () => resetOffsets(group) }, "Reset offsets…"),
+          h("button", { class: "bad", onclick: () => remove(group) }, "Delete…"),
+        ),
+      ),
+    ),
+    figures,
+    line,
+    body,
+  );
+}
+
+/** The lag, and the backlog of the partitions without a commit if there was one. */
+function seriesOf(history) {
+  const backlog = history.map(([time, , , , uncommitted]) => [time, uncommitted]);
+  const hasBacklog = backlog.some(([, uncommitted]) => uncommitted > 0);
+  return [["Lag", history], ...(hasBacklog ? [["Records without a commit", backlog]] : [])];
+}
+
+function factsOf({ members, offsets, lag, markers, beyond_end, uncommitted, pace }) {
+  const facts = [plural(members.length, "member"), `lag ${count(lag)}`];
+  if (lag && lag === markers) facts.push("only transaction markers are unread");
+  if (uncommitted) {
+    const partitions = plural(offsets.filter((offset) => offset.uncommitted).length, "partition");
+    facts.push(`${plural(uncommitted, "more record")} in ${partitions} without a commit`);
+  }
+  if (beyond_end) facts.push(`${plural(beyond_end, "record")} beyond the end: reset its offsets`);
+  if (!pace || !members.length || (lag === markers && pace.per_s === 0)) return facts;
+  facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "not reading");
+  // Whether the group will read the records without a commit depends on its auto.offset.reset.
+  if (lag === markers || uncommitted) return facts;
+  if (pace.caught_up_s !== null) facts.push(`caught up in ${duration(pace.caught_up_s * 1000)}`);
+  else if (pace.per_s > 0) facts.push("not catching up: records arrive at least as fast");
+  return facts;
+}
+
+function readerOf({ members }, { topic, partition }) {
+  const isIts = ([name, number]) => name === topic && number === partition;
+  const member = members.find(({ partitions }) => partitions.some(isIts));
+  return member ? `${member.client_id} at ${member.host}` : "none";
+}
+
+function offsetList(reset) {
+  const committedOf = ({ topic, partition, committed }) =>
+    editable(
+      h(
+        "button",
+        {
+          class: "value",
+          title: "Reset this offset…",
+          "aria-label": `Reset the offset of partition ${partition}`,
+          onclick: () => reset({ topic, partition }),
+        },
+        committed === null ? "none" : count(committed),
+      ),
+    );
+  return table([
+    {
+      head: "Partition",
+      kind: "number",
+      cell: (each) => `${each.partition}`,
+      by: (each) => each.partition,
+    },
+    { head: "Lag", cell: lagLink, by: ({ lag, uncommitted }) => lag + uncommitted },
+    { head: "Committed offset", cell: committedOf, by: ({ committed }) => committed ?? -1 },
+    { head: "End offset", cell: ({ end }) => count(end), by: ({ end }) => end },
+    {
+      head: "Consumer",
+      kind: "text dim",
+      cell: ({ reader }) => reader,
+      by: ({ reader }) => reader,
+    },
+  ]);
+}
+
+/** A partition's lag, linked to the next record that the group would read. */
+function lagLink(position) {
+  const { topic, partition, committed, start, lag, markers, uncommitted } = position;
+  if (lag === markers && !uncommitted) return lagOf(position);
+  const offset = Math.max(committed ?? start, start);
+  const query = new URLSearchParams({ order: "offset", partition, offset });
+  return h(
+    "a",
+    { href: `/topics/${encodeURIComponent(topic)}?${query}`, title: `Show offset ${offset}` },
+    uncommitted ? `${count(uncommitted)} without a commit` : count(lag),
+  );
+}
+
+function grouped(offsets) {
+  const found = new Map();
+  for (const each of offsets) {
+    if (!found.has(each.topic)) found.set(each.topic, []);
+    found.get(each.topic).push(each);
+  }
+  return found;
+}
+
+function deleteOffsets({ group }, topic) {
+  const text = `This deletes the committed offsets of ${group} for this topic only.`;
+  ask(
+    `Delete the offsets of ${topic}?`,
+    text,
+    "Delete offsets",
+    async () => {
+      await send("DELETE", "group", { id: group, topic });
+    },
+    onGroup("delete", group),
+  );
+}
+
+function remove({ group }) {
+  const text =
+    "This deletes its committed offsets. Its consumers will then start according to auto.offset.reset.";
+  ask(
+    `Delete the group ${group}?`,
+    text,
+    "Delete group",
+    async () => {
+      await send("DELETE", "group", { id: group });
+      go("/groups");
+    },
+    onGroup("delete", group),
+  );
+}

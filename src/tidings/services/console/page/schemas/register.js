@@ -1,0 +1,62 @@
+// Registers a schema: a new one, or the next version of one. It is checked while it is typed.
+
+import { send } from "../shared/api.js";
+import { field, form, verdict } from "../shared/dialogs.js";
+import { choice, h } from "../shared/dom.js";
+import { go } from "../shared/navigate.js";
+
+export const FORMATS = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
+
+const NAME_HINT = "by default, the topic name followed by -value or -key";
+
+export const subjectPath = (subject) => `registry/subjects/${encodeURIComponent(subject)}`;
+
+export function register(old) {
+  let schemaType = old?.schemaType ?? "AVRO";
+  const check = verdict(async () => {
+    if (!subject() || !text.value) return [true, ""];
+    const path = `registry/compatibility/subjects/${encodeURIComponent(subject())}/versions`;
+    const found = await send("POST", path, { verbose: true }, body());
+    if (found.is_compatible) return [true, "This can be registered."];
+    return [false, (found.messages ?? []).join("\n")];
+  });
+  const name = h("input", {
+    required: true,
+    autofocus: true,
+    autocomplete: "off",
+    spellcheck: "false",
+    placeholder: "orders-value",
+    oninput: check.update,
+  });
+  const text = h("textarea", {
+    required: true,
+    rows: 16,
+    spellcheck: "false",
+    autofocus: Boolean(old),
+    value: old?.text ?? "",
+    oninput: check.update,
+  });
+  const subject = () => old?.subject ?? name.value;
+  const body = () => ({ schema: text.value, schemaType, references: old?.references });
+
+  const changeFormat = (value) => {
+    schemaType = value;
+    check.update();
+  };
+  const format = choice("Format", Object.entries(FORMATS), schemaType, changeFormat);
+  const dialog = form({
+    title: old ? `New version of ${old.subject}` : "New schema",
+    fields: [
+      !old && field("Subject", name, NAME_HINT),
+      !old && field("Format", format),
+      field("Schema", text),
+      check.element,
+    ],
+    action: "Register",
+    async act() {
+      await send("POST", `${subjectPath(subject())}/versions`, {}, body());
+      go(`/schemas/${encodeURIComponent(subject())}`);
+    },
+  });
+  dialog.classList.add("broad");
+}

@@ -1,0 +1,117 @@
+// Talks to the server, which talks to the cluster.
+
+import { resolve } from "../root.js";
+
+const CHANGES = { "X-Tidings-Console": "1" };
+
+/** An error by its status: it may be over soon, the user lacks a right, or there is no such thing. */
+const failure = (text, status) =>
+  Object.assign(new Error(text), {
+    isPassing: status === 503,
+    isForbidden: status === 403,
+    isMissing: status === 404,
+  });
+
+async function answer(response) {
+  if (response.ok) return response;
+  const text = await response.text();
+  let reason = text || response.statusText;
+  let isFromServer = false;
+  let body;
+  try {
+    body = JSON.parse(text);
+    reason = body.error ?? body.message;
+    isFromServer = body.error !== undefined;
+  } catch {
+    // Not from the console itself: a proxy, say.
+  }
+  throw Object.assign(failure(reason, response.status), { isFromServer, body });
+}
+
+async function ask(path, options) {
+  try {
+    return await fetch(path, options);
+  } catch (error) {
+    if (error.name === "AbortError") throw error;
+    throw failure("The console is not responding. Is it still running?", 503);
+  }
+}
+
+/** An address of the console, without the login that the page's own address may have. */
+export function url(path, query = {}) {
+  const wanted = Object.entries(query).filter(
+    ([, value]) => value !== undefined && value !== null && value !== "",
+  );
+  const text = wanted.length ? `?${new URLSearchParams(wanted)}` : "";
+  return `${location.origin}${resolve(path)}${text}`;
+}
+
+export async function get(path, query, signal) {
+  return (await answer(await ask(url(`/api/${path}`, query), { signal }))).json();
+}
+
+let known;
+
+/** What the console says of itself: its version, the cluster's address, and the user. */
+export function about() {
+  known ??= get("about");
+  return known;
+}
+
+export async function send(method, path, query, body) {
+  const headers = { ...CHANGES, "Content-Type": "application/json" };
+  const options = { method, headers, body: body === undefined ? undefined : JSON.stringify(body) };
+  return (await answer(await ask(url(`/api/${path}`, query), options))).json();
+}
+
+/** Post a file as the body of a request. */
+export async function sendFile(path, query, file) {
+  const options = { method: "POST", headers: CHANGES, body: file };
+  return (await answer(await ask(url(`/api/${path}`, query), options))).json();
+}
+
+/** Yield lists of what a response has on its lines, as they come. */
+export async function* lines(path, query, signal) {
+  const response = await answer(
+    await ask(url(`/api/${path}`, query), { signal, headers: CHANGES }),
+  );
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  try {
+    for (;;) {
+      const { done, value } = await reader.read();
+      if (done) return;
+      const found = (rest + value).split("\n");
+      rest = found.pop();
+      const values = found.map((line) => JSON.parse(line));
+      const failed = values.find((each) => each.error !== undefined);
+      const others = values.filter((each) => each !== failed);
+      if (others.length) yield others;
+      if (failed) throw Object.assign(failure(failed.error, failed.status), { isFromServer: true });
+    }
+  } finally {
+    // Whoever has enough stops the server, too.
+    reader.cancel().catch(() => {});
+  }
+}
+
+/** The offset ranges that cover some records, as the parameter `rest` takes them. */
+export function rangesOf(records) {
+  const ranges = new Map();
+  for (const { partition, offset } of records) {
+    const [first, last] = ranges.get(partition) ?? [offset, offset];
+    ranges.set(partition, [Math.min(first, offset), Math.max(last, offset)]);
+  }
+  return [...ranges].map(([number, [first, last]]) => `${number}:${first}-${last + 1}`).join();
+}
+
+/** A record with all of its bytes, as the line that `tidings consume --json` prints. */
+export async function recordLine(topic, record) {
+  const address = url(`/api/${topicPath(topic, "/records.jsonl")}`, { rest: rangesOf([record]) });
+  const line = (await (await answer(await ask(address))).text()).trim();
+  const { error, status } = line ? JSON.parse(line) : { error: "The record has been deleted." };
+  if (error) throw failure(error, status);
+  return line;
+}
+
+export const topicPath = (topic, rest = "") => `topics/${encodeURIComponent(topic)}${rest}`;

@@ -1,0 +1,82 @@
+// Addresses, pages that stay fresh, and the way through lists with the keyboard.
+
+import { resolve } from "../root.js";
+import { say } from "./dom.js";
+
+/** Open a page of the console. */
+export function go(address) {
+  history.pushState(null, "", resolve(address));
+  scrollTo(0, 0);
+  dispatchEvent(new PopStateEvent("popstate"));
+}
+
+/** Write what is shown into the address, so that it can be reloaded and shared. */
+export function remember(query) {
+  const isGiven = ([, value]) => value !== undefined && value !== null && value !== "";
+  const text = new URLSearchParams(Object.entries(query).filter(isGiven)).toString();
+  history.replaceState(null, "", text ? `${location.pathname}?${text}` : location.pathname);
+}
+
+/** Say that something was changed, so that what is shown is loaded again. */
+export const changed = () => document.dispatchEvent(new Event("changed"));
+
+/** Whether somebody only looks at the page: who selects text or is in a table would lose the place. */
+const isWatched = () =>
+  !document.hidden &&
+  getSelection().isCollapsed &&
+  !document.querySelector("dialog") &&
+  !document.activeElement?.closest("main table, main h2");
+
+/**
+ * Do something now, after each change, and every few seconds while the page is open and seen.
+ *
+ * `work(isChange)` learns whether the user changed something.
+ */
+export async function keepFresh(signal, seconds, work) {
+  let timer;
+  const later = () => {
+    clearTimeout(timer);
+    if (!signal.aborted) {
+      timer = setTimeout(() => (isWatched() ? again(false) : later()), seconds * 1000);
+    }
+  };
+  async function again(isChange) {
+    try {
+      await work(isChange);
+    } catch (error) {
+      // What is shown stays, and the next try may go well.
+      if (!signal.aborted) say(error.message, true);
+    }
+    later();
+  }
+  await work(false);
+  document.addEventListener("changed", () => again(true), { signal });
+  signal.addEventListener("abort", () => clearTimeout(timer));
+  later();
+}
+
+/** Move with the arrow keys from a search field through the rows of a list, and back. */
+export function walk(event) {
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  const here = event.target;
+  const isSearch = here.matches("main input[type=search]");
+  const rows = [...document.querySelectorAll("main .row, main tbody th a, main tbody .value")];
+  const place = rows.indexOf(here);
+  if (!step || (!isSearch && place < 0)) return;
+  const next =
+    place === 0 && step < 0
+      ? document.querySelector("main input[type=search]")
+      : rows[place + step];
+  if (!next) return;
+  event.preventDefault();
+  next.focus();
+}
+
+/** Call a function when nothing was typed for a moment. */
+export function settled(work) {
+  let timer;
+  return () => {
+    clearTimeout(timer);
+    timer = setTimeout(work, 200);
+  };
+}

@@ -1,0 +1,38 @@
+// Where a dead letter came from, and why it failed.
+
+import { h } from "../../shared/dom.js";
+import { count, fullTime, plural } from "../../shared/format.js";
+
+/** The summary of what the server has read from a record's headers. */
+export function failureSummary({ origins, reason }) {
+  const { error, cause, message, group, attempts } = reason;
+  const term = (name, ...content) => [h("dt", {}, name), h("dd", {}, content)];
+  return h(
+    "dl",
+    { class: "failure" },
+    origins.map((origin, index) => term(index ? "And before from" : "Came from", placeOf(origin))),
+    (cause ?? error) && term("Failed with", h("code", {}, cause ?? error)),
+    message && term("Message", h("span", { class: "message" }, message)),
+    group && term("Consumer", group),
+    attempts !== undefined && term("Tried", plural(attempts, "time")),
+  );
+}
+
+/** The number or time in a header of a failure, if the header is shown in hex. */
+export function decodedNumber(name, { kind, text, size }) {
+  if (kind !== "hex" || size > 8) return null;
+  const number = Number(`0x${text.replaceAll(" ", "")}`);
+  const words = name.endsWith("timestamp") ? fullTime(number) : count(number);
+  return Number.isSafeInteger(number) && !words.includes("NaN") && `${words}  `;
+}
+
+function placeOf({ topic, partition, offset, time_ms: ms }) {
+  const query = new URLSearchParams({ partition, order: "offset", offset });
+  const isExact = partition !== undefined && offset !== undefined;
+  return [
+    h("a", { href: `/topics/${encodeURIComponent(topic)}${isExact ? `?${query}` : ""}` }, topic),
+    partition !== undefined && `, partition ${partition}`,
+    offset !== undefined && `, offset ${count(offset)}`,
+    ms !== undefined && `, written ${fullTime(ms)}`,
+  ];
+}

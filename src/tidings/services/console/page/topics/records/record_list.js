@@ -1,0 +1,67 @@
+// A list of records, whose columns are as wide as their contents need.
+
+import { h } from "../../shared/dom.js";
+import { moment, zoneName } from "../../shared/format.js";
+import { firstLine } from "./marks.js";
+import { placeOf, recordRow } from "./record.js";
+
+const SHOWN_MAX = 2000;
+const KEY_CHARACTERS_MAX = 28;
+
+export function recordList(topic) {
+  const rows = h("ol", {});
+  const names = [
+    "Time",
+    topic.partitions.length > 1 ? "Partition:offset" : "Offset",
+    "Key",
+    "Value",
+  ];
+  const heads = names.map((name) => h("span", {}, name));
+  heads[0].title = zoneName();
+  const element = h(
+    "div",
+    { class: "records", hidden: true },
+    h("div", { class: "heads", "aria-hidden": "true" }, heads),
+    rows,
+  );
+  const columns = {
+    time: (record) => moment(record.time_ms),
+    place: (record) => placeOf(record, topic),
+    key: (record) => firstLine(record.key).slice(0, KEY_CHARACTERS_MAX),
+  };
+  let records = [];
+  let widths = {};
+
+  /** Each row is a grid by itself: these widths keep their columns in line. */
+  function fit(some) {
+    for (const [name, textOf] of Object.entries(columns)) {
+      widths[name] = Math.max(widths[name], ...some.map((record) => textOf(record).length));
+      element.style.setProperty(`--${name}`, `${widths[name]}ch`);
+    }
+  }
+
+  return {
+    element,
+    records: () => records,
+    clear() {
+      records = [];
+      widths = { time: 0, place: names[1].length, key: "null".length };
+      rows.replaceChildren();
+      element.hidden = true;
+    },
+    add(some, find, isFirst) {
+      if (!some.length) return;
+      fit(some);
+      element.hidden = false;
+      const added = some.map((record) => recordRow(record, topic, find));
+      if (isFirst) {
+        records = [...some, ...records].slice(0, SHOWN_MAX);
+        rows.prepend(...added);
+        while (rows.childElementCount > SHOWN_MAX) rows.lastElementChild.remove();
+      } else {
+        records.push(...some);
+        rows.append(...added);
+      }
+    },
+  };
+}

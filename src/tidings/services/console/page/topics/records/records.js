@@ -1,0 +1,145 @@
+// The records of a topic: newest first, from a place, live, and filtered.
+
+import { h } from "../../shared/dom.js";
+import { count, moment, plural } from "../../shared/format.js";
+import { remember } from "../../shared/navigate.js";
+import { onTopic, reasonOf } from "../../shared/rights.js";
+import { accountNotices } from "../sending/account.js";
+import { recordList } from "./record_list.js";
+import { askedOf, recordTools } from "./record_tools.js";
+import { follow, search } from "./search.js";
+
+const PAGE = 50;
+
+const USUAL = { order: "newest", where: "anywhere" };
+const WISHES = ["find", "where", "filter", "order", "partition", "time", "offset", "committed"];
+
+export async function showRecords(place, signal, topic) {
+  const query = new URLSearchParams(location.search);
+  const wanted = Object.fromEntries(
+    WISHES.map((name) => [name, query.get(name) || (USUAL[name] ?? "")]),
+  );
+  const list = recordList(topic);
+  const progress = h("p", { class: "progress", role: "status" });
+  const more = h("button", { hidden: true }, "");
+  const live = h("button", { class: "live", "aria-pressed": "false", onclick: toggle }, "Live");
+  const tools = recordTools(topic, wanted, {
+    change,
+    live,
+    shown: list.records,
+  });
+  let isLive = false;
+  let running = new AbortController();
+  signal.addEventListener("abort", () => running.abort());
+
+  const isChoosy = () => Boolean(wanted.find.trim() || wanted.filter.trim());
+
+  function toggle() {
+    return isLive ? start() : watch();
+  }
+
+  function change(changes) {
+    Object.assign(wanted, changes);
+    tools.fit();
+    const isUnusual = ([name, value]) => value !== USUAL[name];
+    remember(Object.fromEntries(Object.entries(wanted).filter(isUnusual)));
+    return isLive ? watch() : start();
+  }
+
+  /** Stop what is going on, and begin with an empty list. */
+  function begin(nowLive) {
+    isLive = nowLive;
+    live.setAttribute("aria-pressed", isLive);
+    running.abort();
+    running = new AbortController();
+    list.clear();
+    more.hidden = true;
+    return running.signal;
+  }
+
+  function start() {
+    return look(begin(false), "", 0);
+  }
+
+  function add(records, isFirst) {
+    list.add(records, wanted.find, isFirst);
+    if (records.length) tools.learn(records);
+  }
+
+  /** Look for a page of records, until somebody stops it. */
+  async function look(mine, rest, lookedBefore) {
+    const enough = list.records().length + PAGE;
+    const stopping = new AbortController();
+    mine.addEventListener("abort", () => stopping.abort());
+    let last = { looked: 0, rest };
+    more.textContent = "Stop";
+    more.hidden = !isChoosy();
+    more.onclick = () => stopping.abort();
+    progress.textContent = "Searching…";
+    try {
+      for await (const step of search(topic, askedOf(wanted), rest, stopping.signal)) {
+        if (mine.aborted) return;
+        last = step;
+        add(step.records, false);
+        progress.textContent = describeProgress(last, lookedBefore, "…");
+        if (list.records().length >= enough) break;
+      }
+    } catch (error) {
+      if (mine.aborted) return;
+      if (!stopping.signal.aborted) {
+        fail(error);
+        more.hidden = true;
+        return;
+      }
+    }
+    if (mine.aborted) return;
+    progress.textContent = describeProgress(
+      last,
+      lookedBefore,
+      last.rest ? "." : ". The search is complete.",
+    );
+    if (last.warnings) progress.append(" ", h("span", { class: "bad" }, last.warnings.join(" ")));
+    more.hidden = !last.rest;
+    if (isChoosy()) more.textContent = "Continue";
+    else more.textContent = wanted.order === "newest" ? "Older records" : "Newer records";
+    more.onclick = () => look(mine, last.rest, lookedBefore + last.looked);
+  }
+
+  function fail(error) {
+    const reason = reasonOf(error, onTopic("read", topic.name));
+    progress.replaceChildren(h("span", { class: "bad" }, reason));
+  }
+
+  function describeProgress({ looked, reached, rest }, lookedBefore, end) {
+    const found = list.records().length;
+    if (!isChoosy()) {
+      if (found) return "";
+      return end === "…" ? "Searching…" : "There are no records here.";
+    }
+    const direction = wanted.order === "newest" ? "back to" : "up to";
+    const until = rest && reached ? `, ${direction} ${moment(reached, false)}` : "";
+    return `${plural(found, "record")} found. Scanned ${count(lookedBefore + looked)}${until}${end}`;
+  }
+
+  /** Show new records as they come. */
+  async function watch() {
+    const mine = begin(true);
+    let [came, missed] = [0, 0];
+    progress.textContent = "Waiting for new records…";
+    try {
+      for await (const { records, skipped } of follow(topic, askedOf(wanted), mine)) {
+        add(records, true);
+        came += records.length;
+        missed += skipped;
+        const others = missed ? `, and ${count(missed)} that arrived too fast to show` : "";
+        if (came) progress.textContent = `${plural(came, "new record")}${others}`;
+      }
+    } catch (error) {
+      if (!mine.aborted) fail(error);
+    }
+  }
+
+  document.addEventListener("produced", () => isLive || start(), { signal });
+  place.append(accountNotices(topic, signal), tools.element, progress, list.element, more);
+  start();
+}

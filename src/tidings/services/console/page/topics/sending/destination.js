@@ -1,0 +1,112 @@
+// The inputs that say where records go: the topic, the partitioner, and which headers stay behind.
+
+import { get, topicPath } from "../../shared/api.js";
+import { field } from "../../shared/dialogs.js";
+import { checkbox, choice, h } from "../../shared/dom.js";
+import { settled } from "../../shared/navigate.js";
+
+const PARTITIONERS = [
+  ["murmur2_random", "murmur2_random (Java, kafka-python, franz-go, KafkaJS)"],
+  ["consistent_random", "consistent_random (librdkafka, confluent-kafka)"],
+  ["fnv1a_random", "fnv1a_random (Sarama)"],
+  ...["murmur2", "consistent", "fnv1a", "random"].map((name) => [name, name]),
+];
+
+/**
+ * A choice of partitioner. `use(topic)` preselects the one that fits the topic's recent keys, and
+ * `value(topic)` waits for that. `onPartitions(count)` learns how many partitions the topic has.
+ */
+export function partitionerChoice(onPartitions) {
+  let [topic, asked, objections, isChosen] = [undefined, undefined, {}, false];
+  const warning = h("small", { class: "bad" });
+  const select = choice("Partitioner", PARTITIONERS, "", () => {
+    isChosen = true;
+    warn();
+  });
+  const element = field("Partitioner", [select, warning]);
+  element.hidden = true;
+
+  function warn() {
+    warning.textContent = objections[select.value] ?? "";
+  }
+
+  async function ask(name) {
+    try {
+      const found = await get(topicPath(name, "/partitioning"));
+      if (name !== topic) return;
+      objections = found.objections;
+      if (!isChosen) select.value = found.best;
+      element.hidden = found.partitions < 2;
+      warn();
+      onPartitions?.(found.partitions);
+    } catch (error) {
+      if (name === topic) topic = undefined;
+      throw error;
+    }
+  }
+
+  function use(name) {
+    if (name !== topic) {
+      topic = name;
+      asked = ask(name);
+      asked.catch(() => {}); // The user is still typing. `value` reports the error.
+    }
+  }
+
+  return {
+    element,
+    use,
+    async value(name) {
+      use(name);
+      await asked;
+      return select.value;
+    },
+  };
+}
+
+/** An input for a topic. `suggest(names)` offers topics, and enters the only one. */
+export function topicInput(partitioner, onchange) {
+  const value = () => input.value.trim();
+  const fit = () => value() && partitioner.use(value());
+  const fitSoon = settled(fit);
+  const input = h("input", {
+    name: "to",
+    required: true,
+    autocomplete: "off",
+    oninput() {
+      onchange();
+      fitSoon();
+    },
+  });
+  const offers = h("p", { class: "boxes", hidden: true });
+  const enter = (name) => {
+    input.value = name;
+    onchange();
+    fit();
+  };
+  return {
+    element: [field("Topic", input), offers],
+    value,
+    suggest(names) {
+      const offer = (name) => h("button", { type: "button", onclick: () => enter(name) }, name);
+      offers.replaceChildren(...names.map(offer));
+      offers.hidden = names.length < 2;
+      if (names.length === 1 && !input.value) enter(names[0]);
+    },
+  };
+}
+
+/** A checkbox that removes the headers of failures and retries. `list(names)` shows them. */
+export function headerRemoval(isOn, onchange) {
+  const box = checkbox("Remove the headers of failures and retries", isOn, onchange);
+  const listed = h("small", { class: "dim" });
+  const element = h("div", { class: "field", hidden: true }, box.element, listed);
+  return {
+    ...box,
+    element,
+    list(names) {
+      element.hidden = !names.length;
+      listed.textContent = [...new Set(names)].join(", ");
+    },
+  };
+}

@@ -1,0 +1,80 @@
+// Sends the matches of a search to a topic, such as dead letters to the topic that they came from.
+
+import { lines, topicPath } from "../../shared/api.js";
+import { h } from "../../shared/dom.js";
+import { count, plural } from "../../shared/format.js";
+import { checkNotInterrupted, repetitionWarning, sendingForm } from "./account.js";
+import { headerRemoval, partitionerChoice, topicInput } from "./destination.js";
+import { begin } from "./sendings.js";
+
+/** Count the matches of a search, and send them once the user agrees. */
+export async function resend(topic, query) {
+  const partitioner = partitionerChoice();
+  const destination = topicInput(partitioner, describe);
+  const removal = headerRemoval(true);
+  const summary = h("p", { class: "verdict" }, "Counting…");
+  const warning = h("p", { class: "verdict bad" });
+  const steps = [];
+  let found = { count: 0, topics: [], headers: [] };
+  let isCounted = false;
+
+  function describe() {
+    if (!isCounted) return;
+    const to = destination.value();
+    const words = [`${plural(found.count, "record")} will be sent${to ? ` to ${to}` : ""}.`];
+    for (const [name, named] of found.topics) {
+      if (name !== to) words.push(`${count(named)} came from ${name}.`);
+    }
+    summary.textContent = words.join(" ");
+    warning.textContent = repetitionWarning(topic, to, steps.flat());
+  }
+
+  async function start() {
+    if (!isCounted) throw new Error("The records have not been counted yet.");
+    const to = destination.value();
+    checkNotInterrupted(topic, to, steps.flat());
+    return begin(topic, steps, {
+      to,
+      partitioner: await partitioner.value(to),
+      removes_headers: removal.isOn(),
+    });
+  }
+
+  const note =
+    "Records keep their key and value, and get the current time. " +
+    "Those of aborted and open transactions are left out.";
+  const dialog = sendingForm({
+    title: "Send to a topic",
+    fields: [
+      destination.element,
+      partitioner.element,
+      removal.element,
+      h("small", { class: "dim" }, note),
+      summary,
+      warning,
+    ],
+    action: "Send",
+    start,
+  });
+  const counting = new AbortController();
+  dialog.addEventListener("close", () => counting.abort());
+
+  try {
+    for await (const some of lines(topicPath(topic.name, "/resend"), query, counting.signal)) {
+      for (const line of some) {
+        isCounted = Boolean(line.is_complete);
+        if (isCounted) break;
+        found = line;
+        steps.push(line.step);
+      }
+      summary.textContent = `Counting… ${plural(found.count, "record")}`;
+    }
+    if (!isCounted) throw new Error("The connection ended before all records were counted.");
+  } catch (error) {
+    summary.textContent = error.message;
+    return;
+  }
+  removal.list(found.headers);
+  destination.suggest(found.topics.map(([name]) => name));
+  describe();
+}

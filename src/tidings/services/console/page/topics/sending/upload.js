@@ -1,0 +1,167 @@
+// Uploads a CSV, JSON or Parquet file to a topic, after a preview of its records.
+
+import { get, sendFile, topicPath } from "../../shared/api.js";
+import { field, form } from "../../shared/dialogs.js";
+import { checkbox, choice, h, say } from "../../shared/dom.js";
+import { plural, size } from "../../shared/format.js";
+import { settled } from "../../shared/navigate.js";
+import { onTopic } from "../../shared/rights.js";
+import { headerRemoval, partitionerChoice } from "./destination.js";
+
+const BYTES_MAX = 32 * 1024 * 1024;
+
+const FORMATS = [
+  ["", "Detected"],
+  ["csv", "CSV or TSV"],
+  ["json", "JSON"],
+  ["jsonl", "JSON Lines"],
+  ["parquet", "Parquet"],
+  ["records", "Records, as downloaded here or printed by kcat or rpk"],
+  ["whole", "The whole file as one record"],
+];
+
+/** The parameter, label and placeholder of each option. Error messages use the flag in the label. */
+const OPTIONS = [
+  ["encoding", "Encoding (--encoding)", "utf-8"],
+  ["delimiter", "Delimiter (--delimiter)", "detected"],
+  ["decimal", "Decimal mark (--decimal)", "detected"],
+  ["skip_lines", "Lines above the header (--skip-lines)", "detected"],
+  ["skip_footer", "Rows to drop at the end (--skip-footer)", "0"],
+  ["columns", "Column names, if there is no header (--columns)", "id,name,total"],
+  ["types", "Column types (--type)", "zip=string,total=number"],
+  ["message", "Protobuf message (--message)", ""],
+  ["resume_at", "Position after a failure (--resume-at)", "the start"],
+];
+
+export async function upload(topic) {
+  const { value: schema } = await get(topicPath(topic, "/schemas"));
+  const query = { subject: schema?.subject };
+  const summary = h("p", { class: "verdict", role: "status" });
+  const sample = h("pre", { class: "sample", hidden: true });
+  const fieldNames = h("datalist", { id: "upload-fields" });
+  const file = h("input", { type: "file", required: true, onchange: changeFile });
+  const previewSoon = settled(preview);
+  const partitioner = partitionerChoice();
+  const removal = headerRemoval(false, () => {
+    hasChosenRemoval = true;
+  });
+  const skips = checkbox("Go on without the records that the topic refuses (--skip-refused)");
+  let hasChosenRemoval = false;
+  let newest = 0;
+  let previewed;
+  partitioner.use(topic);
+
+  const set = (name) => (value) => {
+    query[name] = value;
+    previewSoon();
+  };
+  const input = (name, properties) =>
+    h("input", {
+      name,
+      autocomplete: "off",
+      oninput: (event) => set(name)(event.target.value),
+      ...properties,
+    });
+
+  function post(more) {
+    const [chosen] = file.files;
+    if (chosen.size > BYTES_MAX) {
+      throw new Error(`The file is larger than ${size(BYTES_MAX)}. Use tidings produce --file.`);
+    }
+    return sendFile(topicPath(topic, "/upload"), { ...query, name: chosen.name, ...more }, chosen);
+  }
+
+  function changeFile() {
+    resumeAt("");
+    preview();
+  }
+
+  function resumeAt(position) {
+    query.resume_at = position;
+    dialog.querySelector("[name=resume_at]").value = position;
+  }
+
+  async function load() {
+    await previewed;
+    const choices = {
+      partitioner: await partitioner.value(topic),
+      removes_headers: Number(removal.isOn()),
+      skips_refused: Number(skips.isOn()),
+    };
+    try {
+      return await post(choices);
+    } catch (error) {
+      // Another click must not send the stored records again.
+      if (error.body?.resume_at !== undefined) {
+        resumeAt(error.body.resume_at);
+        dialog.querySelector("details").open = true;
+      } else if (error.isPassing && !error.isFromServer) {
+        error.message += " Some of the records may have been stored.";
+      }
+      throw error;
+    }
+  }
+
+  function preview() {
+    previewed = showPreview();
+  }
+
+  async function showPreview() {
+    if (!file.files.length) return;
+    newest += 1;
+    const mine = newest;
+    let result;
+    try {
+      result = await post({ preview: 1 });
+    } catch (error) {
+      result = { error: error.message, rows: [] };
+    }
+    if (mine !== newest) return;
+    summary.className = `verdict ${result.error ? "bad" : "good"}`;
+    summary.textContent =
+      result.error ?? [`${plural(result.records, "record")}.`, ...result.notes].join(" ");
+    sample.replaceChildren(h("code", {}, result.rows.join("\n")));
+    sample.hidden = !result.rows.length;
+    removal.list(result.failure_headers ?? []);
+    if (!hasChosenRemoval) removal.set(Boolean(result.is_from_here));
+    if (result.fields) {
+      fieldNames.replaceChildren(...result.fields.map((value) => h("option", { value })));
+    }
+  }
+
+  const encodings = schema && [
+    [schema.subject, schema.schema],
+    ["", "None: plain JSON"],
+  ];
+  const dialog = form({
+    title: `Upload to ${topic}`,
+    fields: [
+      field("File", file, "Each row becomes a JSON record. A download is restored."),
+      field("Format", choice("Format", FORMATS, "", set("format"))),
+      field("Key field", input("key", { list: fieldNames.id }), "Leave empty for no key."),
+      fieldNames,
+      schema && field("Schema", choice("Schema", encodings, schema.subject, set("subject"))),
+      partitioner.element,
+      removal.element,
+      h(
+        "details",
+        {},
+        h("summary", {}, "More options"),
+        OPTIONS.map(([name, label, placeholder]) => field(label, input(name, { placeholder }))),
+        skips.element,
+      ),
+      summary,
+      sample,
+    ],
+    action: "Upload",
+    needs: onTopic("write", topic),
+    staysOpen: true,
+    async act() {
+      const { records, skipped } = await load();
+      say(`${plural(records, "record")} stored`);
+      document.dispatchEvent(new Event("produced"));
+      if (skipped.length) summary.textContent = skipped.join("\n");
+      else dialog.close();
+    },
+  });
+}

@@ -1,0 +1,174 @@
+"""Keeps a service from writing the stores that the command line has not named.
+
+A *store* is a database server, a Kafka broker, or an SQLite file that existed before the search. A
+server is recognized by its usual port or by its program, and on loopback also by the protocol of
+each connection. Any other destination, such as an HTTP API, is only listed.
+"""
+
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address
+from pathlib import Path
+
+from tidings.inputs.addresses import write_address
+from tidings.system.fence import HIDDEN_PROCESS, Decision, Hidden, OtherPort, Server, Target
+from tidings.system.local_ports import is_local, is_taken, serving_programs
+from tidings.trouble.relays.protocol_check import KAFKA, ProtocolCheck
+from tidings.trouble.supervision.run_context import RunContext
+from tidings.trouble.supervision.scheduling.footprint import is_stateless
+from tidings.trouble.supervision.task import FOLDER_VARIABLE, UnnamedStores
+
+CHECKED_SERVERS_MAX = 100
+"""The most servers of a run whose protocol is checked. Further ones are known only by port."""
+
+_PORTS = {
+    5432: "PostgreSQL",
+    3306: "MySQL",
+    27017: "MongoDB",
+    6379: "Redis",
+    1433: "SQL Server",
+    1521: "Oracle",
+    **dict.fromkeys((9092, 9093, 9094, 9096, 9098, 19092, 29092), KAFKA),
+}
+
+_PROGRAMS = {
+    "postgres": "PostgreSQL",
+    "pgbouncer": "PostgreSQL",
+    "mysqld": "MySQL",
+    "mariadbd": "MySQL",
+    "mongod": "MongoDB",
+    "mongos": "MongoDB",
+    "redis-server": "Redis",
+    "valkey-server": "Redis",
+}
+
+_SOCKETS = {
+    r"\.s\.PGSQL\.\d+": "PostgreSQL",
+    r"(?:mysql|mariadb).*\.sock": "MySQL",
+    r"mongodb.*\.sock": "MongoDB",
+    r"(?:redis|valkey).*\.sock": "Redis",
+}
+
+_SCHEMES = {"PostgreSQL": "postgres", "MySQL": "mysql", "MongoDB": "mongodb", "Redis": "redis"}
+"""The stores that `--database` can copy."""
+
+_DNS_PORT = 53
+
+_WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 -- the targets of connections
+
+
+class UnnamedStoreGuard:
+    """Decides on the targets of one run that are not the originals of its databases."""
+
+    def __init__(self, run: RunContext, is_own_port: Callable[[int], bool]) -> None:
+        """`is_own_port` tells whether a local port belongs to one of the run's own servers."""
+        self._run = run
+        self._protection = run.resources.protection
+        self._is_own_port = is_own_port
+        self._folder = Path(run.application.environment[FOLDER_VARIABLE]).resolve()
+        self._checks: list[ProtocolCheck] = []
+        self._stand_ins: dict[Server, int] = {}
+        self._is_closed = False
+
+    def close(self) -> None:
+        """End the run. A daemon that it leaves behind is no longer judged by this guard."""
+        self._is_closed = True
+        for check in self._checks:
+            self._run.broker.call(check.close)
+
+    def decide(self, target: Target) -> Decision:
+        """Return whether a call may proceed, possibly through a `ProtocolCheck`."""
+        if self._is_closed:
+            return True
+        if isinstance(target, Server):
+            return self._decide_on_server(target)
+        if isinstance(target, Hidden):
+            self._protection.warn(HIDDEN_PROCESS)
+            return True
+        if isinstance(target, Path):
+            if target.is_relative_to(self._folder) or is_stateless(target):
+                return True
+            if _is_socket(target):
+                stores = (
+                    store for name, store in _SOCKETS.items() if re.fullmatch(name, target.name)
+                )
+                return self._allows_server(str(target), next(stores, ""))
+        path = self._protection.existing_files.changed_by(target)
+        if path is None or path.is_relative_to(self._folder):
+            return True
+        remedy = f"To give each run a copy, add --database {_variable_with(path.name)}={path}."
+        return self._allows(f"write the SQLite database {path}", remedy)
+
+    def _decide_on_server(self, server: Server) -> Decision:
+        host, port = _WILDCARDS.get(server.ip_address, server.ip_address), server.port
+        address, store = write_address(host, port), _PORTS.get(port, "")
+        dependencies = self._run.application.dependencies
+        if port == _DNS_PORT or any(server.is_at(entry.host, entry.port) for entry in dependencies):
+            return True
+        if not is_local(host):
+            return self._allows_server(address, store)
+        if port in self._stand_ins.values() or self._is_own_port(port) or not is_taken(port, host):
+            return True
+        if server not in self._stand_ins:
+            programs = serving_programs(port, _PROGRAMS)
+            store = next((_PROGRAMS[name] for name in sorted(programs)), store)
+            if (
+                store
+                or not ip_address(host).is_loopback
+                or len(self._checks) >= CHECKED_SERVERS_MAX
+            ):
+                return self._allows_server(address, store)
+            check = ProtocolCheck(host, port, partial(self._allows_server, address))
+            self._checks.append(check)
+            self._stand_ins[server] = self._run.broker.with_log(lambda _: check.listen(host=host))
+        return OtherPort(self._stand_ins[server])
+
+    def _allows_server(self, address: str, store: str) -> bool:
+        if not store:
+            self._protection.note_destination(address)
+            return True
+        return self._allows(f"connect to {store} at {address}", self._remedy(address, store))
+
+    def _remedy(self, address: str, store: str) -> str:
+        is_socket = address.startswith("/")
+        variable = _variable_with(address if is_socket else f":{address.rpartition(':')[2]}")
+        if store == KAFKA:
+            remedy = f"To give it the test's broker instead, add --variable {variable}."
+        elif self._run.resources.stack is not None:
+            remedy = "Add that database in a second --compose file."
+        elif store in _SCHEMES:
+            url = f"{_SCHEMES[store]}://{'localhost' if is_socket else address}"
+            url += "" if store == "Redis" else "/DATABASE"
+            remedy = f"To give each run a copy, add --database {variable}={url}."
+        else:
+            remedy = ""
+        if self._run.resources.stack is None and not is_socket:
+            remedy += f" If it may write that server, add --relay {variable}={address}."
+        return remedy.strip()
+
+    def _allows(self, action: str, remedy: str) -> bool:
+        """Stop the search at an action, or warn of it. `action` completes "tried to"."""
+        if self._run.application.unnamed_stores is not UnnamedStores.DENIED:
+            self._protection.warn(f"the application can {action}, which no option names", remedy)
+            return True
+        self._protection.denial = self._protection.denial or (
+            f"The application tried to {action}, which is not part of the test. That was denied, "
+            f"and the search was stopped. {remedy} To allow everything, add --no-fence."
+        )
+        return False
+
+
+def _is_socket(path: Path) -> bool:
+    with suppress(OSError):
+        return path.is_socket()
+    return False
+
+
+def _variable_with(text: str) -> str:
+    """Return the variable that has a part of an address, or a placeholder if that is ambiguous."""
+    pattern = re.compile(rf"{re.escape(text)}(?!\w)")
+    names = [name for name, value in os.environ.items() if pattern.search(value)]
+    return names[0] if len(names) == 1 else "NAME"

@@ -1,0 +1,147 @@
+"""Runs the plans of a search side by side, and returns their runs in the order of the plans.
+
+That order makes a search report the same failure, however its runs have overlapped.
+"""
+
+from collections.abc import Generator, Sequence
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from typing import NamedTuple
+
+from tidings.trouble.planning.plan import Plan
+from tidings.trouble.report.stories import suspected_faults
+from tidings.trouble.runs.search import Run
+from tidings.trouble.supervision.learning.examiner import Examiner
+from tidings.trouble.supervision.result import Result, amended
+from tidings.trouble.supervision.scheduling.neighbors import Neighbors, Priority, Ticket
+from tidings.trouble.supervision.scheduling.scheduler import Scheduler
+
+ALONE_RUNS_MAX = 3
+"""How often a run that has failed beside others is repeated alone, until it fails again."""
+
+_POLL_S = 0.1
+
+
+class _Job(NamedTuple):
+    ticket: Ticket
+    future: Future[Run[Result]]
+
+    @property
+    def has_failed(self) -> bool:
+        future = self.future
+        return future.done() and (future.exception() is not None or future.result().has_failed)
+
+
+class PlanQueue:
+    """The runs of one search that have trouble. Only one thread may use it."""
+
+    def __init__(self, examiner: Examiner, scheduler: Scheduler, neighbors: Neighbors) -> None:
+        self.finished_count = 0
+        """How many plans have had their run, including those that were not yielded yet."""
+        self._examiner = examiner
+        self._neighbors = neighbors
+        self._suspect_run: Run[Result] | None = None
+        self._scheduler = scheduler
+
+    def run_alone(self, plan: Plan, *, has_short_waits: bool = False) -> Run[Result]:
+        """Run a plan without neighbors."""
+        return self._examiner.run(plan, Ticket(Priority.ALONE, _name_of(plan), has_short_waits))
+
+    def run_suspect(self, failure: Run[Result]) -> Run[Result] | None:
+        """Repeat a failure alone, with only its likeliest fault; None if no fault is suspected.
+
+        A second call for the same failure returns the same run.
+        """
+        if not (suspects := _suspects(failure)):
+            return None
+        plan = failure.plan.with_only(suspects[:1])
+        if self._suspect_run is None or self._suspect_run.plan != plan:
+            # If no other fault was involved, the failure has shown that waiting does not help.
+            self._suspect_run = self.run_alone(plan, has_short_waits=len(suspects) == 1)
+        return self._suspect_run
+
+    def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result], None, None]:
+        """Yield the run of each plan. Closing the iterator cancels the remaining runs."""
+        self.finished_count = 0
+        if self._neighbors.capacity == 1 or self._neighbors.obstacle:
+            for run in map(self.run_alone, plans):
+                self.finished_count += 1
+                yield run
+            return
+        jobs: dict[int, _Job] = {}
+        with ThreadPoolExecutor(self._neighbors.capacity, "tidings trouble") as pool:
+            try:
+                for index in range(len(plans)):
+                    while index not in jobs or not jobs[index].future.done():
+                        self._advance(jobs, pool, plans, index)
+                    self.finished_count = index + sum(job.future.done() for job in jobs.values())
+                    yield self._confirmed(jobs.pop(index).future.result())
+            except KeyboardInterrupt:
+                self._neighbors.stop()  # Only this thread notices it.
+                raise
+            finally:
+                for job in jobs.values():
+                    job.ticket.is_cancelled = True
+
+    def _advance(
+        self, jobs: dict[int, _Job], pool: ThreadPoolExecutor, plans: Sequence[Plan], first: int
+    ) -> None:
+        """Start the next plan from `first` on if its turn has come, and wait briefly."""
+        end = len(plans)
+        if self._neighbors.is_automatic:
+            # After a failure, only earlier plans matter until the failure has been confirmed.
+            end = min((index for index, job in jobs.items() if job.has_failed), default=end)
+        for index in [i for i, job in jobs.items() if i > end and not job.future.done()]:
+            jobs.pop(index).ticket.is_cancelled = True
+        unstarted = [index for index in range(first, end) if index not in jobs]
+        # A further run would only slow down the baselines that are about to confirm a failure.
+        is_held = self._neighbors.is_automatic and any(
+            job.ticket.is_likely_to_fail and not job.future.done() for job in jobs.values()
+        )
+        if unstarted and not is_held and all(job.ticket.has_begun for job in jobs.values()):
+            plan = plans[unstarted[0]]
+            ticket = Ticket(Priority.ORDINARY, _name_of(plan))
+            jobs[unstarted[0]] = _Job(ticket, pool.submit(self._run_beside, plan, ticket))
+        running = [job.future for job in jobs.values() if not job.future.done()]
+        self.finished_count = first + len(jobs) - len(running)
+        wait(running, _POLL_S, FIRST_COMPLETED)
+
+    def _run_beside(self, plan: Plan, ticket: Ticket) -> Run[Result]:
+        try:
+            return self._examiner.run(plan, ticket)
+        finally:
+            self._neighbors.note_verdict(ticket)
+
+    def _confirmed(self, first: Run[Result]) -> Run[Result]:
+        """Return the run that counts. A failure beside others counts only if it recurs alone."""
+        if not (first.has_failed and first.details.has_overlapped):
+            return first
+        plan = first.plan
+        self._scheduler.warn(
+            f"Seed {plan.seed} has failed beside other runs, and is repeated alone."
+        )
+        # Shrinking will need this run anyway.
+        suspect = self.run_suspect(first)
+        if suspect is not None and suspect.fails_like(first):
+            return first
+        # The first run has shown that waiting does not help.
+        if (run := self.run_alone(plan, has_short_waits=True)).fails_like(first):
+            return first
+        for _ in range(ALONE_RUNS_MAX - 1):
+            if (run := self.run_alone(plan)).has_failed:
+                return run
+        self._neighbors.close("a failure beside other runs has not recurred alone")
+        doubt = (
+            f"beside other runs, seed {plan} {first.details.failure}, but that did not recur "
+            f"in {ALONE_RUNS_MAX} runs alone: see {first.details.output}"
+        )
+        return self._examiner.noted(amended(run, neighbor_doubt=doubt))
+
+
+def _suspects(failure: Run[Result]) -> list[str]:
+    result, names = failure.details, failure.names
+    positions = suspected_faults(result.verdicts, result.judged_history or result.history)
+    return [names[position] for position in positions if position < len(names)]
+
+
+def _name_of(plan: Plan) -> str:
+    return f"seed {plan.seed}" if plan.seed else "a baseline"

@@ -1,0 +1,76 @@
+"""The account of a load: its position leaves out exactly the records that were sent."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tidings.client.loading.account import IN_DOUBT, NOT_SENT, REFUSED, SENT, Account, Source
+from tidings.client.loading.resume_point import ResumePoint, read_position
+from tidings.errors import InvalidRequest
+
+SOURCES = st.builds(Source, st.sampled_from(["a", "b c=,"]), st.integers(0, 1), st.integers(0, 40))
+
+
+def account_after(position: str, offsets) -> tuple[Account, list[int]]:
+    account = Account(read_position(position))
+    return account, [offset for offset in offsets if account.is_new(Source("", 0, offset))]
+
+
+@given(st.sets(SOURCES), st.data())
+def test_runs_that_fail_anywhere_send_each_record_once_while_the_source_changes(sources, data):
+    sent, position = set(), ""
+    for visible in (10, 20, 30, 41):
+        # Retention deletes old records, and new ones arrive.
+        start = data.draw(st.integers(0, 5))
+        records = [source for source in sorted(sources) if start <= source.offset < visible]
+        sources = {source for source in sources if source.offset >= start}
+        account = Account(read_position(position) if position else None)
+        for source in records[: data.draw(st.integers(0, 100))]:
+            assert account.is_new(source) == (source not in sent)
+            if source not in sent:
+                outcome = data.draw(st.sampled_from([SENT, SENT, IN_DOUBT, REFUSED, NOT_SENT]))
+                account.note(source, outcome)
+                sent |= {source} if outcome == SENT else set()
+        position = str(account.offsets(SENT))
+
+
+def test_position_and_lines_stay_short_for_a_filtered_input():
+    account = Account()
+    for offset in range(3, 3000, 3):
+        account.is_new(source := Source("", 2, offset))
+        account.note(source, IN_DOUBT if offset == 300 else SENT)
+    assert str(account.offsets(SENT)) == "2:3-297/99+303-2997/899"
+    assert list(account.lines()) == [
+        "Partition 2, offsets 3 to 297, 303 to 2997: 998 records sent",
+        "Partition 2, offset 300: 1 record possibly sent",
+    ]
+
+
+def test_wider_selection_is_refused_only_among_offsets_that_were_filtered():
+    assert account_after("0:2-4", range(8))[1] == [0, 1, 5, 6, 7]
+    with pytest.raises(InvalidRequest, match="only 2 of the offsets 2 to 4 were sent"):
+        account_after("0:2-4/2", range(8))
+
+
+def test_narrower_selection_is_reported_only_among_offsets_that_were_filtered():
+    assert list(account_after("0:2-4", [3])[0].unconfirmed()) == []
+    assert list(account_after("0:2-4/2", [3])[0].unconfirmed()) == ["partition 0, offsets 2 to 4"]
+
+
+@pytest.mark.parametrize("second", [None, Source("", 0, 7), Source("named", 0, 8)])
+def test_offsets_are_refused_for_an_input_that_they_cannot_describe(second):
+    account, _ = account_after("0:0-5", [7])
+    with pytest.raises(InvalidRequest, match="--resume-at"):
+        account.is_new(second)
+    assert str(account.offsets(SENT)) == "0:0-5"
+
+
+def test_positions_of_released_versions_keep_their_meaning():
+    assert read_position("31") == ResumePoint(31)
+    assert read_position("12,2:13,keyless:15") == ResumePoint(12, {2: 13, None: 15})
+
+
+@pytest.mark.parametrize("text", ["", "0", "0:", "0:5-4", "0:1-2/3", "0:1-5+5", "0:1,", "a:1"])
+def test_invalid_position_is_refused(text):
+    with pytest.raises(InvalidRequest, match="position"):
+        read_position(text)
