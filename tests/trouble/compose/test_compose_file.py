@@ -227,6 +227,16 @@ def test_values_are_not_interpolated_again(tmp_path):
     assert (tmp_path / "file").read_text() == '{"password": "pa$$word"}'
 
 
+@pytest.mark.parametrize(
+    ("scheme", "protocol"),
+    [("pgsql", "postgresql"), ("mysql2", "mysql"), ("valkey", "redis"), ("rediss", "")],
+)
+def test_database_is_recognized_by_any_plaintext_url_scheme(scheme, protocol):
+    model = model_of(db={}, app={"environment": {"URL": f"{scheme}://db:7000/0"}})
+    database, app = model.services.values()
+    assert protocol_of(database, 7000, [app]) == protocol
+
+
 def test_port_has_http_if_a_service_has_its_url():
     model = model_of(app={}, caller={"environment": {"URL": "http://app:8080/orders"}})
     app, caller = model.services.values()

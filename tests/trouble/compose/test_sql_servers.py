@@ -7,7 +7,7 @@ from tests.support.servers.mysql import mysql
 from tests.support.servers.skipping import start_or_skip
 from tidings.errors import InvalidRequest
 from tidings.trouble.compose.databases import DatabaseServer
-from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.trouble.server_types import MYSQL, POSTGRESQL
 
 
 @pytest.mark.extended

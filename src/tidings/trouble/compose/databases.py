@@ -9,62 +9,21 @@ from tidings.trouble.compose.gateway import HOST
 from tidings.trouble.compose.model import Definition
 from tidings.trouble.databases.engine import ServerEngine
 from tidings.trouble.databases.variables import engine_of
-from tidings.trouble.relays.addresses import (
-    HTTP,
-    MONGODB,
-    MYSQL,
-    POSTGRESQL,
-    REDIS,
-    read_dependency,
-)
-
-_SECOND_PORTS = (33060, 8001)
-"""The ports of MySQL's X protocol, and of the dashboard in Redis Stack."""
-
-
-class _Kind(NamedTuple):
-    """The signs that a service is a server of some protocol."""
-
-    port: int
-    images: str
-    programs: str
-    schemes: str
-    """These three are regular expressions."""
-    own_database: str
-
-
-_KINDS = {
-    POSTGRESQL: _Kind(
-        5432,
-        "postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|example-postgres",
-        "postgres",
-        "postgres(?:ql)?",
-        "postgres",
-    ),
-    MYSQL: _Kind(
-        3306, "mysql(-server)?|mariadb|example-mysql", "mysqld|mariadbd", "mysql|mariadb", "mysql"
-    ),
-    MONGODB: _Kind(27017, "mongo(db)?(-community-server)?", "mongod", "mongodb", "admin"),
-    REDIS: _Kind(
-        6379, "redis(-stack(-server)?)?|valkey|keydb", "redis-server|valkey-server", "redis", "0"
-    ),
-}
-
-_OTHER_STORE_PORTS = (8123, 9200, 5672, 11211, 7687, 4222)
-"""The ports of ClickHouse, Elasticsearch, RabbitMQ, Memcached, Neo4j and NATS."""
+from tidings.trouble.relays.addresses import HTTP, read_dependency
+from tidings.trouble.server_types import COPYABLE, MONGODB, POSTGRESQL, REDIS, STORES
 
 _REDIS_PASSWORD = re.compile(r"""--requirepass[= ]+["']?([^\s"']+)""")
 
-_STORING_PORTS = (5432, 3306, 27017, 1433, 1521, 9042, 26257)
-"""The ports of PostgreSQL, MySQL, MongoDB, SQL Server, Oracle, Cassandra and CockroachDB."""
+_STORE_PORTS = [port for store in STORES for port in store.ports]
+_DURABLE_PORTS = [port for store in STORES if store.is_durable for port in store.ports]
 
 
 def served_protocol(server: Definition) -> str:
     """Return the protocol of a database service in the compose file. Jobs may share its image."""
-    for protocol, kind in _KINDS.items():
+    for protocol, kind in COPYABLE.items():
         has_image = re.fullmatch(kind.images, server.image_name) and server.command[:1] in ("", "-")
         start = r"(?:^|(?:[;&|\n]|\bexec|sh -\w*c|entrypoint\.sh)\s*)(?:/[\w./-]*/)?"
-        if has_image or re.search(rf"{start}(?:{kind.programs})(?:\s|$)", server.command):
+        if has_image or re.search(rf"{start}(?:{'|'.join(kind.programs)})(?:\s|$)", server.command):
             return protocol
     return ""
 
@@ -73,21 +32,21 @@ def is_store(server: Definition, others: Sequence[Definition], ports: Sequence[i
     """Whether a service is a data store, judging by the compose file and its `ports`."""
     named = [port for other in others for port in other.ports_named(server)]
     return bool(served_protocol(server)) or any(
-        port in (*_STORING_PORTS, *_OTHER_STORE_PORTS)
-        or protocol_of(server, port, others) in _KINDS
+        port in _STORE_PORTS or protocol_of(server, port, others) in COPYABLE
         for port in (*ports, *named, *server.published)
     )
 
 
 def protocol_of(server: Definition, port: int, clients: Sequence[Definition]) -> str:
     """Return the protocol at a dependency's port, if a relay knows it."""
-    for protocol, kind in _KINDS.items():
-        url = rf"\b(?:{kind.schemes})(?:\+\w+)?://(?:\S*@)?(?:{server.host_pattern}):{port}\b"
+    for protocol, kind in COPYABLE.items():
+        schemes = "|".join(kind.schemes)
+        url = rf"\b(?:{schemes})(?:\+\w+)?://(?:\S*@)?(?:{server.host_pattern}):{port}\b"
         is_kind = (
             re.fullmatch(kind.images, server.image_name) or served_protocol(server) == protocol
         )
         is_named = any(re.search(url, client.text) for client in clients)
-        if port == kind.port or is_named or (is_kind and port not in _SECOND_PORTS):
+        if port in kind.ports or is_named or (is_kind and port not in kind.other_ports):
             return protocol
     suffix = rf"(?::{port}\b)" + ("?" if port == 80 else "")
     pattern = re.compile(rf"http://(?:{server.host_pattern}){suffix}(?![\w.:-])")
@@ -96,9 +55,8 @@ def protocol_of(server: Definition, port: int, clients: Sequence[Definition]) ->
 
 def keeps_state_in_files(server: Definition, ports: Sequence[int]) -> bool:
     """Whether a dependency is known to keep its data on disk, and so across a restart."""
-    return any(
-        port in _STORING_PORTS or protocol_of(server, port, ()) not in ("", REDIS) for port in ports
-    )
+    durable = [protocol for protocol, kind in COPYABLE.items() if kind.is_durable]
+    return any(port in _DURABLE_PORTS or protocol_of(server, port, ()) in durable for port in ports)
 
 
 class DatabaseServer(NamedTuple):
@@ -126,7 +84,9 @@ class DatabaseServer(NamedTuple):
             self._engine().create(name)
 
     def _engine(self) -> ServerEngine:
-        return engine_of(read_dependency("server", self.url(_KINDS[self.protocol].own_database)))
+        return engine_of(
+            read_dependency("server", self.url(COPYABLE[self.protocol].login_database))
+        )
 
 
 def login_of(protocol: str, variable: Callable[[str], str], command: str) -> tuple[str, str]:

@@ -32,7 +32,8 @@ from tidings.trouble.compose.roles import (
 from tidings.trouble.compose.startup import POLL_S, SILENCE_S, STARTS_MAX, Startup
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint
-from tidings.trouble.relays.addresses import HTTP, REDIS
+from tidings.trouble.relays.addresses import HTTP
+from tidings.trouble.server_types import REDIS
 from tidings.trouble.supervision.task import Task
 
 SETTLING_S = 4.0

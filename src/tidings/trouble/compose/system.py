@@ -37,7 +37,7 @@ from tidings.trouble.databases.variables import require_driver
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint, Forwarding
-from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
+from tidings.trouble.server_types import MYSQL, POSTGRESQL
 from tidings.trouble.supervision.guards.fenced_shell import fenced_shell
 from tidings.trouble.supervision.guards.protection import Protection
 from tidings.trouble.supervision.resources import Resources

@@ -31,19 +31,9 @@ from tidings.trouble.databases.engine import (
 from tidings.trouble.databases.sqlite import begins_transaction
 from tidings.trouble.databases.variables import Variables, login_variables
 from tidings.trouble.history.events import Content
-from tidings.trouble.relays.addresses import (
-    HOST,
-    MONGODB,
-    MYSQL,
-    REDIS,
-    Dependency,
-)
+from tidings.trouble.relays.addresses import HOST, Dependency
 from tidings.trouble.relays.gate import Gate
-
-_SYSTEM_DATABASES = {
-    MONGODB: ("admin", "config", "local"),
-    MYSQL: ("mysql", "sys", "information_schema", "performance_schema"),
-}
+from tidings.trouble.server_types import COPYABLE, MONGODB, REDIS
 
 _REFUSED_LOGIN = re.compile(r"(?i)password|authenticat|access denied|role .* does not exist")
 
@@ -244,7 +234,7 @@ class RunDatabase:
         """Return advice for testing a service that writes to the database `name` on this server."""
         server = self.dependency
         assert server is not None
-        if name in _SYSTEM_DATABASES.get(server.protocol, ()):
+        if name in COPYABLE[server.protocol].system_databases:
             return f"{name} belongs to the server, so move that step to --setup."
         if COPY_NAME.fullmatch(name):
             return f"That is not this run's copy, whose name is in {self.variable}."

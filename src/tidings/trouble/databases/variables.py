@@ -6,26 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tidings.errors import InvalidRequest
-from tidings.system import extras
 from tidings.system.local_ports import is_same_host
 from tidings.trouble.databases.engine import Engine, ServerEngine
 from tidings.trouble.databases.sqlite import Sqlite, is_sqlite
-from tidings.trouble.relays.addresses import (
-    HOST,
-    MONGODB,
-    MYSQL,
-    POSTGRESQL,
-    REDIS,
-    Dependency,
-    read_dependency,
-)
-
-_DRIVERS = {
-    POSTGRESQL: ("PostgreSQL", extras.POSTGRES),
-    MYSQL: ("MySQL", extras.MYSQL),
-    MONGODB: ("MongoDB", extras.MONGODB),
-    REDIS: ("Redis", extras.REDIS),
-}
+from tidings.trouble.relays.addresses import HOST, Dependency, read_dependency
+from tidings.trouble.server_types import COPYABLE, MONGODB, MYSQL, REDIS
 
 _ADDRESS_SUFFIX = re.compile(r"_?((JDBC_)?(URL|URI|DSN)|HOST(NAME)?|PORT|NAME)$")
 
@@ -113,9 +98,10 @@ def engine_of(server: Dependency) -> ServerEngine:
     Raises:
         InvalidRequest: There is none, or its driver is not installed.
     """
-    if server.protocol not in _DRIVERS:
+    if server.protocol not in COPYABLE:
+        names = ", ".join(kind.name for kind in COPYABLE.values())
         raise InvalidRequest(
-            f"{server.variable} needs a database of PostgreSQL, MySQL, MongoDB, Redis or SQLite, "
+            f"{server.variable} needs a database of {names} or SQLite, "
             "such as postgres://localhost/shop, mysql://localhost/shop or shop.db. For another "
             "dependency, use --relay."
         )
@@ -140,8 +126,9 @@ def engine_of(server: Dependency) -> ServerEngine:
 
 def require_driver(protocol: str) -> None:
     """Raise InvalidRequest unless the driver for a database's protocol is installed."""
-    name, extra = _DRIVERS[protocol]
-    extra.require(f"Comparing the data in {name}")
+    server = COPYABLE[protocol]
+    assert server.driver is not None
+    server.driver.require(f"Comparing the data in {server.name}")
 
 
 def login_variables(variable: str) -> tuple[str, str]:

@@ -21,28 +21,21 @@ from urllib.parse import unquote
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address, write_address
+from tidings.trouble.server_types import COPYABLE, MYSQL, POSTGRESQL, STORES
 
 HOST = "127.0.0.1"
 """Where relays listen."""
 
-POSTGRESQL, MYSQL, MONGODB, REDIS, HTTP = "postgresql", "mysql", "mongodb", "redis", "http"
+HTTP = "http"
 
 _PROTOCOLS = {
-    **dict.fromkeys(("postgres", "postgresql", "pgsql"), POSTGRESQL),
-    **dict.fromkeys(("mysql", "mysql2", "mariadb"), MYSQL),
-    "mongodb": MONGODB,
-    **dict.fromkeys(("redis", "rediss", "valkey"), REDIS),
-    **dict.fromkeys(("http", "https"), HTTP),
-}
+    scheme: protocol
+    for protocol, server in COPYABLE.items()
+    for scheme in (*server.schemes, *server.tls_schemes)
+} | dict.fromkeys(("http", "https"), HTTP)
 
-_DEFAULT_PORTS = {
-    POSTGRESQL: 5432,
-    MYSQL: 3306,
-    HTTP: 80,
-    "amqp": 5672,
-    MONGODB: 27017,
-    REDIS: 6379,
-    "sqlserver": 1433,
+_DEFAULT_PORTS = {HTTP: 80} | {
+    scheme: server.ports[0] for server in STORES for scheme in server.schemes
 }
 
 _URL = re.compile(

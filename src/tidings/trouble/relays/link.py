@@ -8,12 +8,12 @@ from http import HTTPStatus
 from typing import NoReturn
 
 from tidings.trouble.cluster.moments import RequestShape
-from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import MySqlDeadlocks, PostgresDeadlocks
 from tidings.trouble.relays.gate import Session
 from tidings.trouble.relays.http_traffic import HttpRequest, HttpTraffic, error_response
 from tidings.trouble.relays.request_shapes import ShapeReader
+from tidings.trouble.server_types import MYSQL, POSTGRESQL
 
 RESPONSE_TIMEOUT_S = 2.0
 """How long trouble waits for a response that it withholds. Some requests have none."""

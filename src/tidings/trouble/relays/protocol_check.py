@@ -13,23 +13,11 @@ from tidings.trouble.relays.addresses import Dependency
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.forwarder import Forwarder
 from tidings.trouble.relays.gate import Session
-
-KAFKA = "Kafka"
+from tidings.trouble.server_types import FENCED
 
 HEADER_BYTES = 16
 HEADER_WAIT_S = 0.2
 """How long a client may take for the rest of its first `HEADER_BYTES`."""
-
-_FIRST_REQUESTS = {
-    "PostgreSQL": rb"\0\0\0\x08\x04\xd2\x16[\x2f\x30]|\0\0..\0\x03\0.(?:.*\0)?user\0",
-    # ApiVersions, Metadata, FindCoordinator or SaslHandshake, and then a client id.
-    KAFKA: rb"\0\0..\0[\x12\x03\x0a\x11]\0[\0-\x1f]....(?:\0|\xff\xff)",
-    "Redis": rb"\*\d+\r\n\$",
-    "MongoDB": rb"..\0\0....\0{4}[\xd4\xdd]\x07\0\0",
-    "SQL Server": rb"\x12\x01..\0\0.\0",
-    "Oracle": rb"..\0\0\x01.\0\0.*\(DESCRIPTION=",
-}
-_GREETINGS = {"MySQL": rb".\0\0\0\x0a\d+\.\d+"}
 
 
 class ProtocolCheck(Forwarder):
@@ -56,10 +44,10 @@ class ProtocolCheck(Forwarder):
 
 def store_of(request: bytes, greeting: bytes) -> str:
     """Return the store whose protocol begins with a client's or a server's bytes; else ""."""
-    for data, patterns in ((request, _FIRST_REQUESTS), (greeting, _GREETINGS)):
-        for store, pattern in patterns.items():
-            if re.match(pattern, data, re.DOTALL):
-                return store
+    for server in FENCED:
+        data = greeting if server.greeting else request
+        if re.match(server.greeting or server.first_request, data, re.DOTALL):
+            return server.name
     return ""
 
 

@@ -15,7 +15,7 @@ import struct
 from collections.abc import Iterator
 
 from tidings.trouble.cluster.moments import RequestShape
-from tidings.trouble.relays.addresses import MONGODB, MYSQL, POSTGRESQL
+from tidings.trouble.server_types import MONGODB, MYSQL, POSTGRESQL
 
 SCANNED_BYTES_MAX = 16 * 1024
 

@@ -15,8 +15,8 @@ from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.trouble.planning.moment_classes import describe_step
 from tidings.trouble.planning.pairs import Pair, pairs_of
 from tidings.trouble.promises.verdict import and_more
-from tidings.trouble.relays.addresses import MYSQL, POSTGRESQL
 from tidings.trouble.runs.search import Run
+from tidings.trouble.server_types import MYSQL, POSTGRESQL
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import Result
 from tidings.trouble.supervision.task import Task

@@ -5,9 +5,9 @@ import re
 from bson.errors import BSONError
 
 from tidings.trouble.databases.mongodb.commands import Command
-from tidings.trouble.relays.addresses import MONGODB
 from tidings.trouble.relays.gate import TLS_HANDSHAKE, Session, bounded
 from tidings.trouble.relays.request_shapes import MONGODB_GREETINGS, mongodb_command
+from tidings.trouble.server_types import MONGODB
 
 _KILL_CURSORS, _COMPRESSED, _MESSAGE = (code.to_bytes(4, "little") for code in (2007, 2012, 2013))
 _COMPRESSORS = re.compile(rb"(?<=\0\0\0)(?:zlib|zstd|snappy)(?=\0)")

@@ -16,11 +16,11 @@ from tidings.trouble.databases.mysql.catalog import Catalog
 from tidings.trouble.databases.mysql.login import CACHING_SHA2, NATIVE, Login, Logins
 from tidings.trouble.databases.mysql.server_changes import server_change
 from tidings.trouble.databases.mysql.statements import created_databases, only_reads, reaches
-from tidings.trouble.relays.addresses import MYSQL
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import mysql_packet
 from tidings.trouble.relays.gate import Gate, Session, bounded
 from tidings.trouble.relays.request_shapes import MYSQL_PREPARE, MYSQL_QUERY
+from tidings.trouble.server_types import MYSQL
 
 ERROR_BYTES_MAX = 1024
 

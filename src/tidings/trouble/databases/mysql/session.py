@@ -13,8 +13,9 @@ from tidings.trouble.databases.engine import (
 )
 from tidings.trouble.relays.addresses import Dependency
 from tidings.trouble.relays.tls import Tls
+from tidings.trouble.server_types import COPYABLE, MYSQL
 
-SYSTEM_SCHEMAS = ("mysql", "sys", "information_schema", "performance_schema")
+SYSTEM_SCHEMAS = COPYABLE[MYSQL].system_databases
 
 _TABLES = """
 select table_name from information_schema.tables

@@ -18,10 +18,10 @@ from tidings.protocol.login.scram import Scram
 from tidings.system import extras
 from tidings.trouble.databases.engine import copies_named_in
 from tidings.trouble.databases.postgres.slots import Slots, SlotUse, slot_uses
-from tidings.trouble.relays.addresses import POSTGRESQL
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import postgres_message
 from tidings.trouble.relays.gate import TLS_HANDSHAKE, Gate, Session, bounded
+from tidings.trouble.server_types import POSTGRESQL
 
 NAME_BYTES_MAX = 63
 """The server truncates longer names."""

@@ -33,12 +33,13 @@ from tidings.trouble.databases.engine import (
 )
 from tidings.trouble.databases.redis.keys import keys_of, pipelined, read_tables
 from tidings.trouble.relays.addresses import HOST, Dependency, read_dependency
+from tidings.trouble.server_types import COPYABLE, REDIS
 
 START_TIMEOUT_S = 60
 
 _POLL_S = 0.01
 
-_PROGRAMS = ("redis-server", "valkey-server")
+_PROGRAMS = COPYABLE[REDIS].programs
 
 
 class Redis:

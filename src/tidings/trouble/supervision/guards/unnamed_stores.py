@@ -16,7 +16,8 @@ from pathlib import Path
 from tidings.inputs.addresses import write_address
 from tidings.system.fence import HIDDEN_PROCESS, Decision, Hidden, OtherPort, Server, Target
 from tidings.system.local_ports import is_local, is_taken, serving_programs
-from tidings.trouble.relays.protocol_check import KAFKA, ProtocolCheck
+from tidings.trouble.relays.protocol_check import ProtocolCheck
+from tidings.trouble.server_types import COPYABLE, FENCED, KAFKA, REDIS
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.footprint import is_stateless
 from tidings.trouble.supervision.task import FOLDER_VARIABLE, UnnamedStores
@@ -24,36 +25,10 @@ from tidings.trouble.supervision.task import FOLDER_VARIABLE, UnnamedStores
 CHECKED_SERVERS_MAX = 100
 """The most servers of a run whose protocol is checked. Further ones are known only by port."""
 
-_PORTS = {
-    5432: "PostgreSQL",
-    3306: "MySQL",
-    27017: "MongoDB",
-    6379: "Redis",
-    1433: "SQL Server",
-    1521: "Oracle",
-    **dict.fromkeys((9092, 9093, 9094, 9096, 9098, 19092, 29092), KAFKA),
-}
-
-_PROGRAMS = {
-    "postgres": "PostgreSQL",
-    "pgbouncer": "PostgreSQL",
-    "mysqld": "MySQL",
-    "mariadbd": "MySQL",
-    "mongod": "MongoDB",
-    "mongos": "MongoDB",
-    "redis-server": "Redis",
-    "valkey-server": "Redis",
-}
-
-_SOCKETS = {
-    r"\.s\.PGSQL\.\d+": "PostgreSQL",
-    r"(?:mysql|mariadb).*\.sock": "MySQL",
-    r"mongodb.*\.sock": "MongoDB",
-    r"(?:redis|valkey).*\.sock": "Redis",
-}
-
-_SCHEMES = {"PostgreSQL": "postgres", "MySQL": "mysql", "MongoDB": "mongodb", "Redis": "redis"}
-"""The stores that `--database` can copy."""
+_PORTS = {port: server.name for server in FENCED for port in server.ports}
+_PROGRAMS = {name: server.name for server in FENCED for name in (*server.programs, *server.proxies)}
+_SOCKETS = {server.socket: server.name for server in FENCED if server.socket}
+_SCHEMES = {server.name: server.schemes[0] for server in COPYABLE.values()}
 
 _DNS_PORT = 53
 
@@ -135,13 +110,13 @@ class UnnamedStoreGuard:
     def _remedy(self, address: str, store: str) -> str:
         is_socket = address.startswith("/")
         variable = _variable_with(address if is_socket else f":{address.rpartition(':')[2]}")
-        if store == KAFKA:
+        if store == KAFKA.name:
             remedy = f"To give it the test's broker instead, add --variable {variable}."
         elif self._run.resources.stack is not None:
             remedy = "Add that database in a second --compose file."
         elif store in _SCHEMES:
             url = f"{_SCHEMES[store]}://{'localhost' if is_socket else address}"
-            url += "" if store == "Redis" else "/DATABASE"
+            url += "" if store == COPYABLE[REDIS].name else "/DATABASE"
             remedy = f"To give each run a copy, add --database {variable}={url}."
         else:
             remedy = ""
