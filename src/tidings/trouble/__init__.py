@@ -6,7 +6,7 @@
   Runs happen on a `hosted_broker`, whose address is in the variables of `environment`.
 - **Injection.** `planning` chooses among the `kinds` of trouble, and `injection` causes them: on
   the `wire`, in the simulated `cluster`, or in the `relays` to other servers. `server_types`
-  lists the servers that trouble recognizes.
+  lists the servers that trouble recognizes, and `sql` reads the statements sent to them.
 - **Results.** `history` records what clients did, `promises` judges it, and `report` renders it.
 
 The life of a search:

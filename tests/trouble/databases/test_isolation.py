@@ -307,6 +307,9 @@ def test_service_cannot_change_roles_but_may_repeat_those_of_its_setup(server: O
     options = "--input=orders=orders", f"--database=URL={server.url()}"
     output = trouble(*options, "sh", "-c", piped("create role reader", client))
     assert "with CREATE ROLE" in output, output
+    script = "select $$the user's orders$$; alter role tidings valid until 'infinity'"
+    output = trouble(*options, "sh", "-c", f"{client} -c {shlex.quote(script)}")
+    assert "with ALTER ROLE" in output, output
     script = "do $$ begin create role reader; exception when duplicate_object then null; end $$"
     try:
         assert not succeeds(

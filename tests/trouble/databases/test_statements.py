@@ -4,9 +4,9 @@ import pytest
 
 from tidings.trouble.databases.mysql import server_changes
 from tidings.trouble.databases.mysql import statements as mysql
-from tidings.trouble.databases.postgres import gate as postgres
-from tidings.trouble.databases.postgres.gate import created_databases
+from tidings.trouble.databases.postgres import statements as postgres
 from tidings.trouble.databases.postgres.slots import SlotUse, slot_uses
+from tidings.trouble.databases.postgres.statements import created_databases
 
 SHOP = postgres.Original("shop", {"drop": ["reader"], "reassign": ["app", "current_user"]})
 
@@ -94,6 +94,10 @@ def test_postgres_statement_that_could_change_the_original_is_found(statement, i
         ("create role reader", "CREATE ROLE"),
         ('CREATE /* new */ USER "App"', "CREATE USER"),
         ("select 1; alter role app password 'new'", "ALTER ROLE"),
+        ("comment on table t is $$the user's orders$$; alter role app password 'a'", "ALTER ROLE"),
+        ("select $a$ -- $a$; drop role app", "DROP ROLE"),
+        ("select run($sql$/* first */ drop role app$sql$)", "DROP ROLE"),
+        ("do $$ begin -- ; drop role app\n end $$", ""),
         ("drop user if exists app", "DROP USER"),
         ("alter system set jit = 0", "ALTER SYSTEM"),
         ("drop tablespace fast", "DROP TABLESPACE"),
@@ -128,6 +132,12 @@ def test_postgres_statement_that_changes_the_whole_server_is_found(statement, wo
 )
 def test_comments_do_not_hide_the_creation_of_a_database(statement, names) -> None:
     assert created_databases(statement) == names
+
+
+def test_deeply_nested_dollar_quotes_are_still_checked() -> None:
+    tags = [f"$t{level}$ " for level in range(2000)]
+    statement = "".join(("do ", *tags, "drop role app ", *reversed(tags)))
+    assert postgres.server_change(statement, ()) == "DROP ROLE"
 
 
 DROP_ROW = "select pg_drop_replication_slot(s.slot_name) from pg_replication_slots s"
@@ -174,6 +184,8 @@ def test_name_of_a_slot_is_known_only_if_it_is_certain(statement, use) -> None:
         ("-- V2\nDROP USER a", "DROP USER"),
         ("select 1; create or replace user a", "CREATE OR"),
         ("flush tables with read lock", "FLUSH TABLES"),
+        ("select */* it's */ from t; drop user 'a'", "DROP USER"),
+        ("select 'without backslash escapes\\'; drop user a", "DROP USER"),
         ("shutdown", "SHUTDOWN"),
         ("an unknown statement", "AN UNKNOWN"),
         ("set names utf8, @@GLOBAL.max_connections := 1", "SET NAMES"),

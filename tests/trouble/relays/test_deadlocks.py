@@ -85,6 +85,21 @@ def test_postgres_aborts_the_transaction_and_keeps_the_connection(
     assert asyncio.run(main()) == stored
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("clause", ["update skip locked", "no key update of t nowait", "share"])
+def test_postgres_query_that_locks_rows_gets_a_deadlock(postgres_url, clause) -> None:
+    async def main() -> None:
+        async with relayed(postgres_url, victim=1) as url:
+            database = await asyncpg.connect(url, ssl=False)
+            await database.execute("create temporary table t (n int)")
+            await database.fetch("select 'isolation level serializable' -- for update")
+            with pytest.raises(asyncpg.DeadlockDetectedError):
+                await database.fetch(f"select n from t for {clause}")
+            await database.close()
+
+    asyncio.run(main())
+
+
 def packet(payload: bytes, sequence: int = 0) -> bytes:
     return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
 

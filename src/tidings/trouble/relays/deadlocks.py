@@ -15,17 +15,11 @@ from tidings.trouble.relays.request_shapes import (
     STATEMENTS_MAX,
     postgres_messages,
 )
+from tidings.trouble.server_types import MYSQL, POSTGRESQL
+from tidings.trouble.sql.effects import Effect, effects, outline
+from tidings.trouble.sql.tokens import tokenize
 
-_COMMENTS = rb"(?>(?:\s|/\*.*?\*/|--[^\n]*\n)*)"
-_WRITE = re.compile(
-    _COMMENTS + rb"(?:insert|update|delete|merge|replace)\b", re.IGNORECASE | re.DOTALL
-)
-_LOCKING_QUERY = re.compile(
-    _COMMENTS + rb"(?:select\b.*\bfor update\s*;?\s*$|with\b.*\b(?:insert|update|delete)\s)",
-    re.IGNORECASE | re.DOTALL,
-)
-_ISOLATION = re.compile(rb"isolation level\s+(serializable|repeatable|read)", re.IGNORECASE)
-_RETURNING = re.compile(rb"\breturning\b", re.IGNORECASE)
+_ISOLATION = re.compile(r"isolation level (serializable|repeatable|read)")
 
 _MISSING_NAME = b"tidings_deadlock"
 """No statement or portal has this name, so executing it fails, and the error quotes it."""
@@ -70,8 +64,8 @@ class PostgresDeadlocks:
         for kind, body in postgres_messages(data):
             end = start + 5 + len(body)
             first, second, *_ = *body.split(b"\0", 2), b""
-            if kind in b"QP" and (level := _ISOLATION.search(first if kind == b"Q" else second)):
-                self._is_isolated = level[1].lower() != b"read"
+            if kind in b"QP" and (level := _isolation_level(first if kind == b"Q" else second)):
+                self._is_isolated = level != "read"
             if kind == b"P":
                 self._locking_statements.discard(first)
                 if _takes_locks(second) and len(self._locking_statements) < STATEMENTS_MAX:
@@ -114,8 +108,20 @@ class PostgresDeadlocks:
         return data[:start] + error + data[end:]
 
 
-def _takes_locks(statement: bytes) -> bool:
-    return bool(_WRITE.match(statement) or _LOCKING_QUERY.match(statement))
+def _isolation_level(request: bytes) -> str:
+    """Return the first word of the isolation level that a request sets; empty if it sets none."""
+    text = request.decode(errors="replace").lower()
+    level = "isolation" in text and _ISOLATION.search(outline(tokenize(text, POSTGRESQL)))
+    return level[1] if level else ""
+
+
+def _takes_locks(request: bytes) -> bool:
+    """Whether a request locks rows, and can fail as a whole. A leading BEGIN must not be lost."""
+    remaining = effects(request.decode(errors="replace"), POSTGRESQL)
+    first = next(remaining, None)
+    if first in (Effect.READ, Effect.CALL):
+        return Effect.LOCK in remaining
+    return first in (Effect.WRITE, Effect.LOCK)
 
 
 def postgres_message(kind: bytes, body: bytes) -> bytes:
@@ -152,7 +158,7 @@ class MySqlDeadlocks:
         ):
             return
         command, body = data[4], data[5:].removeprefix(_MYSQL_NO_ATTRIBUTES)
-        is_write = bool(_WRITE.match(body)) and not _RETURNING.search(body)
+        is_write = command in (MYSQL_QUERY, MYSQL_PREPARE) and _writes_without_result(body)
         self._is_preparing_write = command == MYSQL_PREPARE and is_write
         if command == MYSQL_EXECUTE:
             self._is_write = is_alone and data[5:9] in self._writes
@@ -180,6 +186,13 @@ class MySqlDeadlocks:
             await round_trip(data)
         await _query(b"ROLLBACK", round_trip)
         return mysql_packet(1, _MYSQL_DEADLOCK)
+
+
+def _writes_without_result(request: bytes) -> bool:
+    text = request.decode(errors="replace").lower()
+    return next(effects(text, MYSQL), None) is Effect.WRITE and not (
+        "returning" in text and any(token.word == "returning" for token in tokenize(text, MYSQL))
+    )
 
 
 async def _query(statement: bytes, round_trip: RoundTrip) -> None:

@@ -13,9 +13,12 @@ the shape of an unknown protocol.
 import re
 import struct
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from tidings.trouble.cluster.moments import RequestShape
 from tidings.trouble.server_types import MONGODB, MYSQL, POSTGRESQL
+from tidings.trouble.sql.effects import Effect, effects
+from tidings.trouble.sql.tokens import Kind, spans
 
 SCANNED_BYTES_MAX = 16 * 1024
 
@@ -41,11 +44,7 @@ _MONGODB = re.compile(
 )
 """The first field of an OP_MSG or OP_QUERY is its command, and may name a collection."""
 
-_SQL_READ = re.compile(
-    r"""(?ix)[\s?(]*(?:$ | (?:show|set|begin|start|commit|rollback|discard|deallocate|reset|use)\b
-    | (?:close|unlisten)\b | select\b(?!\s(?:\*\sfrom\s)?(?!pg_|set_config)[\w.]+\(\?))"""
-)
-"""A query that only calls a function with arguments may store them."""
+_SQL_READS = (Effect.SESSION, Effect.READ, Effect.LOCK)
 _MONGODB_READS = (
     "find",
     "getmore",
@@ -74,18 +73,22 @@ _LOGIN = re.compile(
 _VERB = re.compile(rb"([A-Za-z]{2,16}) ")
 _WORD = re.compile(rb"(?<![\w-])[A-Za-z_]{3,}(?![\w-])")
 _PATH_VALUE = re.compile(r"(?<=/)(?![A-Za-z][a-z_.-]{0,19}(?:/|$)|v\d(?:/|$))[^/]+")
-_SQL_VALUE = re.compile(
-    r"""/\*.*?(?:\*/|$) | --[^\n]* | '(?:[^'\\]|\\.?|'')*(?:'|$) | \$([A-Za-z_]*)\$.*?(?:\$\1\$|$)
-    | (?<!\w)\$?\d[\w.]*""",
-    re.DOTALL | re.VERBOSE,
-)
-_DOUBLE_QUOTED = re.compile(r'"(?:[^"\\]|\\.?)*(?:"|$)', re.DOTALL)
+_SQL_NUMBER = re.compile(r"(?<!\w)\$?\d[\w.]*")
 _SQL_LIST = re.compile(r"\?(?: ?, ?\?)+")
 _SQL_ROWS = re.compile(r"\(\?\)(?: ?, ?\(\?\))+")
 
 
 _NO_EFFECT = RequestShape("")
 """A login, or the preparation of a statement."""
+
+
+class _Statement(NamedTuple):
+    text: str
+    """The SQL without its values. Seeds name their faults by a hash of it, so it must be stable."""
+    may_write: bool
+
+
+_UNKNOWN_STATEMENT = _Statement("a prepared statement", may_write=True)
 
 
 class ShapeReader:
@@ -97,10 +100,12 @@ class ShapeReader:
         """The database's protocol, once the connection has revealed it."""
         readers = {POSTGRESQL: self._read_postgres, MYSQL: self._read_mysql, MONGODB: _read_other}
         self._read = readers.get(protocol, self._read_first)
-        self._statements: dict[bytes, str] = {}
+        self._statements: dict[bytes, _Statement] = {}
+        self._may_sql_write = False
 
     def read(self, chunk: bytes) -> RequestShape:
         """Return the shape of the client's next request."""
+        self._may_sql_write = True  # unless the request turns out to be readable
         if _TLS_RECORD.match(chunk):
             # Only its size tells one encrypted request from another.
             size = len(chunk) // _TLS_SIZE_STEP_BYTES
@@ -113,7 +118,7 @@ class ShapeReader:
             write_count = sum(not _REDIS_READ.fullmatch(command[1]) for command in commands)
             return write_count > len(_REDIS_EXPIRY.findall(chunk))
         if self.protocol in (POSTGRESQL, MYSQL):
-            return not all(map(_SQL_READ.match, shape.key.split(";")))
+            return bool(shape.key) and self._may_sql_write
         return bool(shape.key) and mongodb_command(chunk)[0].lower() not in _MONGODB_READS
 
     def _read_first(self, chunk: bytes) -> RequestShape:
@@ -131,30 +136,35 @@ class ShapeReader:
         for kind, body in postgres_messages(chunk[:SCANNED_BYTES_MAX]):
             first, second, *_ = *body.split(b"\0", 2), b""
             if kind == b"Q":
-                statements.append(_sql_text(first))
+                statements.append(_read_sql(first, POSTGRESQL))
             elif kind == b"P":
-                self._prepare(first, _sql_text(second))
+                self._prepare(first, _read_sql(second, POSTGRESQL))
             elif kind == b"B":
-                statements.append(self._statements.get(second, "a prepared statement"))
-        return _sql_shape("; ".join(dict.fromkeys(filter(None, statements))))
+                statements.append(self._statements.get(second, _UNKNOWN_STATEMENT))
+        return self._sql_shape(*statements)
 
     def _read_mysql(self, chunk: bytes) -> RequestShape:
         if chunk[3:4] != b"\0" or len(chunk) < 5:  # Commands have the sequence number 0.
             return _NO_EFFECT
         command, body = chunk[4], chunk[5:SCANNED_BYTES_MAX].removeprefix(b"\0\1")
         if command == MYSQL_EXECUTE:
-            return _sql_shape(self._statements.get(chunk[5:9], "a prepared statement"))
+            return self._sql_shape(self._statements.get(chunk[5:9], _UNKNOWN_STATEMENT))
         if command not in (MYSQL_QUERY, MYSQL_PREPARE):
             return _NO_EFFECT
-        text = _sql_text(body, has_quoted_strings=True)
+        statement = _read_sql(body, MYSQL)
         if command == MYSQL_PREPARE:  # MySQL numbers a connection's statements from 1.
-            self._prepare(struct.pack("<I", len(self._statements) + 1), text)
+            self._prepare(struct.pack("<I", len(self._statements) + 1), statement)
             return _NO_EFFECT
-        return _sql_shape(text)
+        return self._sql_shape(statement)
 
-    def _prepare(self, name: bytes, text: str) -> None:
+    def _sql_shape(self, *statements: _Statement) -> RequestShape:
+        self._may_sql_write = any(statement.may_write for statement in statements)
+        key = "; ".join(dict.fromkeys(statement.text for statement in statements if statement.text))
+        return RequestShape(key, key if len(key) <= TEXT_CHARS_MAX else f"{key[:TEXT_CHARS_MAX]}…")
+
+    def _prepare(self, name: bytes, statement: _Statement) -> None:
         if name in self._statements or len(self._statements) < STATEMENTS_MAX:
-            self._statements[name] = text
+            self._statements[name] = statement
 
 
 def mongodb_command(chunk: bytes) -> tuple[str, str]:
@@ -176,16 +186,19 @@ def postgres_messages(chunk: bytes) -> Iterator[tuple[bytes, bytes]]:
         position += 1 + length
 
 
-def _sql_text(statement: bytes, *, has_quoted_strings: bool = False) -> str:
-    text = _SQL_VALUE.sub("?", statement.decode(errors="replace"))
-    if has_quoted_strings:
-        text = _DOUBLE_QUOTED.sub("?", text)
-    text = _SQL_ROWS.sub("(?)", _SQL_LIST.sub("?", " ".join(text.split())))
-    return "".join(filter(str.isprintable, text)).strip("; ")
-
-
-def _sql_shape(text: str) -> RequestShape:
-    return RequestShape(text, text if len(text) <= TEXT_CHARS_MAX else f"{text[:TEXT_CHARS_MAX]}…")
+def _read_sql(request: bytes, dialect: str) -> _Statement:
+    sql, parts, is_conditional = request.decode(errors="replace"), [], False
+    for span in spans(sql, dialect):
+        if not is_conditional:
+            parts.append(span.text if span.kind in (Kind.CODE, Kind.NAME) else "?")
+        is_conditional ^= span.kind is Kind.CONDITIONAL
+        if span.kind is Kind.UNCLOSED:  # The chunk ends within a value.
+            sql = f"{sql[: span.start]}''"
+            break
+    text = " ".join(_SQL_NUMBER.sub("?", "".join(parts)).split())
+    text = _SQL_ROWS.sub("(?)", _SQL_LIST.sub("?", text))
+    may_write = any(effect not in _SQL_READS for effect in effects(sql, dialect))
+    return _Statement("".join(filter(str.isprintable, text)).strip("; "), may_write)
 
 
 def http_shape(method: str, path: str) -> RequestShape:

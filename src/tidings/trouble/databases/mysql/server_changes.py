@@ -7,7 +7,9 @@ settings. `statements` checks separately which databases a listed statement writ
 import re
 from collections.abc import Sequence
 
-from tidings.trouble.databases.mysql.statements import Token, split_statements
+from tidings.trouble.databases.mysql.statements import split_statements
+from tidings.trouble.sql.effects import outline
+from tidings.trouble.sql.tokens import Token
 
 _OBJECTS = "(?:table|tables|index|view|trigger|procedure|function|event|sequence|database|schema)"
 _MODIFIERS = (
@@ -57,18 +59,18 @@ def server_change(text: str) -> str:
 
 
 def _change_by(tokens: Sequence[Token]) -> str:
-    code = _code_of(tokens)
+    code = outline(tokens)
     if not _ALLOWED.match(code):
         return " ".join(code.split()[:2])
     if change := _change_within(code):
         return change
-    strings = [token.text for token in tokens if token.kind in ("string", "quoted")]
+    strings = [token.content for token in tokens if token.may_be_string]
     if re.search(r"\b(?:prepare \S+ from|execute immediate) ''$", code):
         return server_change(strings[-1])
     if re.search(r"\b(?:prepare|immediate)\b|\bset @ \w", code):  # It may build a statement.
         for string in (*strings, "".join(strings)):
             for statement in split_statements(string):
-                if change := _change_within(_code_of(statement), is_text=True):
+                if change := _change_within(outline(statement), is_text=True):
                     return change
     return ""
 
@@ -78,8 +80,3 @@ def _change_within(code: str, *, is_text: bool = False) -> str:
     nested = _NESTED.match(code) if is_text else _NESTED.search(_CHANGES_COLUMN.sub("", code))
     change = _ON_SERVER.search(code) or (None if code.startswith("show ") else nested)
     return " ".join(re.findall(r"\w+", change[0])[:2]) if change else ""
-
-
-def _code_of(tokens: Sequence[Token]) -> str:
-    """Join a statement's words with spaces. Strings become `''`, and quoted names `_`."""
-    return " ".join(token.word or ("_" if token.kind == "name" else "''") for token in tokens)

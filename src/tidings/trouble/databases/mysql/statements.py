@@ -6,16 +6,11 @@
 
 import re
 from collections.abc import Collection, Iterator, Sequence
-from itertools import groupby, pairwise
-from typing import NamedTuple
+from itertools import pairwise
 
-_TOKEN = re.compile(
-    r"""(?P<comment>/\*M?!\d* | \*/ | /\*.*?\*/ | (?:--(?=\s)|\#)[^\n]*)
-    | `(?P<name>(?>(?:[^`]|``)*))` | "(?P<quoted>(?>(?:[^"\\]|\\.|"")*))"
-    | '(?P<string>(?>(?:[^'\\]|\\.|'')*))' | (?P<word>[\w$]+|[^\s\x00-\x1f])""",
-    re.DOTALL | re.VERBOSE,
-)
-"""The content of a comment that begins with `!` is executed."""
+from tidings.trouble.server_types import MYSQL
+from tidings.trouble.sql.effects import Effect, effects
+from tidings.trouble.sql.tokens import Kind, Token, statements, tokenize
 
 _BEFORE_TABLES = (
     *("into", "update", "from", "join", "straight_join", "table", "tables", "insert", "replace"),
@@ -24,21 +19,8 @@ _BEFORE_TABLES = (
 _BEFORE_EXPRESSIONS = ("select", "set", "where", "on", "by", "having", "returning", "values")
 _BEFORE_SOURCES = ("from", "join", "like")
 _READING = ("select", "show", "describe", "desc")
-_FOR_SESSION = ("set", "use", "begin", "start", "commit", "rollback", "savepoint", "release")
 _COPYING = ("insert", "replace")
 _OBJECT_KINDS = ("database", "schema")
-
-
-class Token(NamedTuple):
-    """A word or a symbol, a string, or a quoted name."""
-
-    kind: str
-    text: str
-
-    @property
-    def word(self) -> str:
-        """The text of a word or a symbol; otherwise empty."""
-        return self.text if self.kind == "word" else ""
 
 
 def reaches(text: str, database: str) -> bool:
@@ -55,23 +37,17 @@ def reaches(text: str, database: str) -> bool:
 
 def split_statements(text: str) -> list[list[Token]]:
     """Return the lowercase tokens of each statement, without comments."""
-    tokens = (
-        Token(kind, match[kind].replace("``", "`"))
-        for match in _TOKEN.finditer(text.lower())
-        if (kind := str(match.lastgroup)) != "comment"
-    )
-    groups = groupby(tokens, lambda token: token.word == ";")
-    return [list(statement) for is_end, statement in groups if not is_end]
+    return [list(tokens) for tokens in statements(text.lower(), MYSQL)]
 
 
 def requalified(text: str, source: str, target: str, objects: Collection[str]) -> str:
     """Replace `source.NAME` with `target.NAME` in SQL, for each lowercase NAME in `objects`."""
-    tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "comment"]
-    names = [(match["name"] or match["word"] or "").replace("``", "`").lower() for match in tokens]
+    tokens = list(tokenize(text, MYSQL))
+    names = ["" if token.may_be_string else token.content.lower() for token in tokens]
     for index in reversed(range(len(tokens) - 2)):
         is_qualifier = names[index : index + 2] == [source.lower(), "."] and names[index - 1] != "."
         if is_qualifier and names[index + 2] in objects:
-            text = f"{text[: tokens[index].start()]}`{target}`{text[tokens[index].end() :]}"
+            text = f"{text[: tokens[index].start]}`{target}`{text[tokens[index].end :]}"
     return text
 
 
@@ -79,7 +55,7 @@ def created_databases(text: str) -> Iterator[str]:
     """Yield the lowercase names of the databases that the statements in `text` create."""
     for tokens in split_statements(text) if "create" in text.lower() else ():
         words = [
-            token.text
+            token.content
             for token in tokens
             if token.word not in ("or", "replace", "if", "not", "exists")
         ]
@@ -88,23 +64,21 @@ def created_databases(text: str) -> Iterator[str]:
 
 
 def only_reads(text: str) -> bool:
-    """Whether no statement in `text` can write to the session's default database."""
-    statements = [[token.word for token in tokens] for tokens in split_statements(text)]
-    return all(
-        words[0] in (*_READING, *_FOR_SESSION)
-        or (words[0] in ("with", "(") and not {"update", "delete"}.intersection(words))
-        for words in statements
-    )
+    """Whether no statement in `text` writes, except possibly within a stored function."""
+    allowed = Effect.SESSION, Effect.READ, Effect.LOCK, Effect.CALL
+    return all(effect in allowed for effect in effects(text, MYSQL))
 
 
 def _reaches(tokens: Sequence[Token], database: str) -> bool:
     words = [token.word for token in tokens]
     if {"prepare", "immediate"}.intersection(words) or ("set", "@") in pairwise(words):
-        strings = [token.text for token in tokens if token.kind in ("string", "quoted")]
+        strings = [token.content for token in tokens if token.may_be_string]
         if any(reaches(text, database) for text in (*strings, "".join(strings)) if " " in text):
             return True
     uses = [
-        i for i, token in enumerate(tokens) if token.text == database and token.kind != "string"
+        i
+        for i, token in enumerate(tokens)
+        if token.content == database and token.kind is not Kind.STRING
     ]
     words += [""] * 3  # so that every token has neighbors, on both sides
     bare = [i for i in uses if "." not in (words[i - 1], words[i + 1])]

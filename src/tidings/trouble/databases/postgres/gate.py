@@ -9,7 +9,7 @@ import asyncio
 import re
 import struct
 import unicodedata
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from tidings.client.authentication import log_in_by_scram
@@ -18,6 +18,13 @@ from tidings.protocol.login.scram import Scram
 from tidings.system import extras
 from tidings.trouble.databases.engine import copies_named_in
 from tidings.trouble.databases.postgres.slots import Slots, SlotUse, slot_uses
+from tidings.trouble.databases.postgres.statements import (
+    Original,
+    created_databases,
+    reaches,
+    server_change,
+    text_and_code,
+)
 from tidings.trouble.relays.channel import Channel
 from tidings.trouble.relays.deadlocks import postgres_message
 from tidings.trouble.relays.gate import TLS_HANDSHAKE, Gate, Session, bounded
@@ -31,41 +38,8 @@ _OK, _PASSWORD, _SASL, _SASL_FINAL = (struct.pack(">I", code) for code in (0, 3,
 
 _ERROR = re.compile(rb"E\0\0..S[^\0]+\0(?:V\w+\0)?C\w{5}\0M([^\0]*)", re.DOTALL)
 
-_TOKEN = re.compile(
-    r"""(?P<comment>/\*|--[^\r\n]*) | "[^"]*"
-    | (?P<string>\b[eE]'(?>(?:[^'\\]|\\.|'')*)'|'[^']*')""",
-    re.DOTALL | re.VERBOSE,
-)
-_RUNS_STRINGS = re.compile(r"(?i)(?:^|;)\s*do\b|\b(?:execute|function|procedure|dblink\w*)\b")
-_CONNECTS = re.compile(r"(?i)\b(?:dblink\w*\s*\(|(?:create|alter)\s+(?:server|subscription)\b)")
-_ON_DATABASE = r"(?i)\b(?:drop|alter|on|in)\s+database\b\s*(?:if\s+exists\b\s*)?"
-_OWNED = re.compile(r"(?is)\b(drop|reassign)\s+owned\s+by\b(.*?)(?:\bto\b|[;']|$)")
-_COMMENT_DELIMITER = re.compile(r"/\*|\*/")
-_CREATES_DATABASE = re.compile(
-    r'(?i)(?:^|;)\s*create\s+database\b\s*(?:u&)?(?:"([^"]*)"|([^\s;]+))'
-)
 _KEYWORDS = (b"database", b"owned", b"dblink", b"server", b"subscription")
-
-_ON_SERVER = re.compile(
-    r"""(?: ^ | ; | \$ | \b(?:begin|then|else|loop)\b
-        | \b(?:do|as|execute) \s* (?:format\s*\(\s*)? ' ) \s*
-    (?P<words> (?:create|alter|drop|comment\s+on) \s+
-            (?:role|user(?!\s+mapping\b)|group|tablespace|system) \b (?!\s*\S+\s+in\s+database\b)
-        | (?:grant|revoke) (?=\s) (?![^;]*\bon\s+(?!tablespace\s|parameter\s))
-    ) \s* (?: "(?P<quoted>[^"]*)" | (?P<plain>\w+) )?""",
-    re.IGNORECASE | re.VERBOSE,
-)
-"""Finds commands for roles, tablespaces and the server's settings, also in the body of DO."""
-
 _SERVER_VERBS = (b"create", b"alter", b"drop", b"comment", b"grant", b"revoke")
-
-
-class Original(NamedTuple):
-    """A database that must not change."""
-
-    name: str
-    roles: Mapping[str, Collection[str]]
-    """The roles for which `drop` OWNED would revoke rights on it, or `reassign` give it away."""
 
 
 class Catalog(NamedTuple):
@@ -74,66 +48,6 @@ class Catalog(NamedTuple):
     databases: list[Original]
     roles: set[str]
     slots: Slots
-
-
-def _text_and_code(statement: str) -> tuple[str, str]:
-    """Return a statement without its comments, and also without its strings."""
-    text, code, position = list[str](), list[str](), 0
-    while token := _TOKEN.search(statement, position):
-        plain, kept = statement[position : token.start()], " " if token["comment"] else token[0]
-        text += (plain, kept)
-        code += (plain, "''" if token["string"] else kept)
-        position = _end_of_comment(statement, token.start()) if token[0] == "/*" else token.end()
-    return "".join((*text, statement[position:])), "".join((*code, statement[position:]))
-
-
-def _end_of_comment(statement: str, start: int) -> int:
-    """Return the position after a block comment, which may contain other block comments."""
-    depth = 0
-    for delimiter in _COMMENT_DELIMITER.finditer(statement, start):
-        depth += 1 if delimiter[0] == "/*" else -1
-        if not depth:
-            return delimiter.end()
-    return start + 2  # The server rejects this, unless it is within a dollar-quoted string.
-
-
-def created_databases(statement: str) -> list[str]:
-    """Return the names of the databases that a statement creates."""
-    _, code = _text_and_code(statement)
-    return [quoted or plain.lower() for quoted, plain in _CREATES_DATABASE.findall(code)]
-
-
-def server_change(statement: str, roles: Collection[str]) -> str:
-    """Return the first words of a command that changes the whole server; otherwise "".
-
-    Creating one of the existing `roles` does not count, because it changes nothing. Migrations
-    often try that.
-    """
-    text, code = _text_and_code(statement)
-    for match in _ON_SERVER.finditer(text if _RUNS_STRINGS.search(code) else code):
-        words = " ".join(match["words"].upper().split())
-        name = match["quoted"] or (match["plain"] or "").lower()
-        if not (words in ("CREATE ROLE", "CREATE USER", "CREATE GROUP") and name in roles):
-            return words
-    return ""
-
-
-def reaches(statement: str, original: Original) -> bool:
-    """Whether a statement that runs in another database could change the `original` database."""
-    text, code = _text_and_code(statement)
-    name = rf"{re.escape(original.name)}(?![\w$-])"
-    if _CONNECTS.search(code) and re.search(rf"(?:dbname[\s=']+|://[^/']*/){name}", text):
-        return True
-    if _RUNS_STRINGS.search(code):
-        code = text
-        if re.search(f"{_ON_DATABASE}[%']", text) and f"'{original.name}'" in text:
-            return True
-    for verb, roles in _OWNED.findall(code):
-        names = {quoted or plain.lower() for quoted, plain in re.findall(r'"([^"]*)"|(\w+)', roles)}
-        affected = original.roles[verb.lower()]
-        if affected and ("%" in roles or not names or not names.isdisjoint(affected)):
-            return True
-    return bool(re.search(rf'{_ON_DATABASE}(?:[^\s,;]+\s*,\s*)*(?:u&)?"?{name}', code))
 
 
 class PostgresSession(Session):
@@ -304,7 +218,7 @@ class PostgresSession(Session):
 def _slot_uses(statement: bytes) -> list[SlotUse]:
     if b"slot" not in statement.lower():
         return []
-    return list(slot_uses(_text_and_code(statement.decode(errors="replace"))[0]))
+    return list(slot_uses(text_and_code(statement.decode(errors="replace"))[0]))
 
 
 def _values(fields: bytes) -> list[bytes]:

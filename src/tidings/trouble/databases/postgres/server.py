@@ -28,10 +28,11 @@ from tidings.trouble.databases.engine import (
     shift_of,
 )
 from tidings.trouble.databases.postgres.dumps import copy_by_dump
-from tidings.trouble.databases.postgres.gate import Catalog, Original, PostgresSession
+from tidings.trouble.databases.postgres.gate import Catalog, PostgresSession
 from tidings.trouble.databases.postgres.reader import Reader
 from tidings.trouble.databases.postgres.session import Session
 from tidings.trouble.databases.postgres.slots import Slots
+from tidings.trouble.databases.postgres.statements import Original
 from tidings.trouble.relays.addresses import HOST, Dependency
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.tls import Tls
