@@ -125,7 +125,9 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 bench: setup  ## Run every benchmark that the manual cites (hours; needs idle cores). The manual has each command.
 	tests/support/servers/install_from_debian
 	$(BIN)/python benchmarks/broker
+	$(BIN)/python benchmarks/broker --perf-tools
 	$(BIN)/python benchmarks/broker --grid
+	$(BIN)/python benchmarks/broker --scenarios typical-test typical-test-java
 	$(BIN)/python benchmarks/broker/holds.py
 	$(BIN)/python benchmarks/checker.py
 	$(BIN)/python benchmarks/churn.py

@@ -3,8 +3,9 @@
     python benchmarks/kafka_copy.py [--megabytes 200] [--record-bytes 1000] [--batch-bytes 16384]
     python benchmarks/kafka_copy.py --pause [--topics 200] [--partitions 10] [--groups 3000]
 
-The copy also runs on ten times the size. Its time includes its start; MirrorMaker's begins with its
-first record. The last round lasts from a last record in each partition until the command has ended.
+Both also run on ten times the size, where the start of a JVM matters less. The copy's time includes
+its start; MirrorMaker's begins with its first record.
+The last round lasts from a last record in each partition until the command has ended.
 With `--pause`, only that time is measured, for many partitions and groups. Requires Linux.
 """
 
@@ -70,7 +71,7 @@ def measure_mirror_maker(old: str, count: int, options: argparse.Namespace) -> s
             time.sleep(0.1)
             if TOPIC in client.list_topics(timeout=TIMEOUT_S).topics:
                 copied = sum(end.offset for end in client.offsets_for_times(ends, TIMEOUT_S))
-        rate = options.megabytes / (time.perf_counter() - started_s)
+        rate = count * options.record_bytes / 10**6 / (time.perf_counter() - started_s)
         process.kill()
         return f"{rate:.0f} | {usage(process.pid)[1]} |"
 
@@ -171,6 +172,8 @@ def main() -> None:
         print_line(f"| MirrorMaker, {size} MB | {measure_mirror_maker(old, count, options)} |")
         fill(old, 9 * count, options)
         print_line(f"| `tidings copy`, {10 * size} MB | {measure_copy(old, 10 * size, options)} |")
+        cells = measure_mirror_maker(old, 10 * count, options)
+        print_line(f"| MirrorMaker, {10 * size} MB | {cells} |")
 
 
 if __name__ == "__main__":

@@ -79,10 +79,8 @@ public class GridClient {
     private static void consume(Properties configs, String topic, int count) {
         List<TopicPartition> partitions =
             IntStream.range(0, partitionCount).mapToObj(number -> new TopicPartition(topic, number)).toList();
-        if (!configs.containsKey("fetch.min.bytes")) {
-            // Closing waits for the last fetch.
-            configs.put("fetch.max.wait.ms", "10");
-        }
+        // Closing waits for the last fetch.
+        configs.put("fetch.max.wait.ms", "10");
         ByteArrayDeserializer deserializer = new ByteArrayDeserializer();
         double elapsed;
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(configs, deserializer, deserializer)) {

@@ -1,9 +1,10 @@
-"""Workloads of ordinary applications: frequent commits, Java's defaults, many tailing consumers."""
+"""Workloads of ordinary applications: frequent commits, many tailing consumers, Java programs."""
 
 import os
 import subprocess
 import time
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import clients
@@ -52,9 +53,16 @@ def commit_each(address: str, topic: str, count: int) -> float:
     return ended - started
 
 
-def produce_with_java(address: str, topic: str, count: int) -> float:
-    """Send records of 1 KiB with a default Java producer; return the elapsed seconds."""
-    return float(run_java("DefaultProducer", address, topic, str(count)).splitlines()[-1])
+def commit_synchronously(address: str, topic: str, seconds: float) -> float:
+    """Commit one offset at a time, and wait for each response; return the commits per second."""
+    with clients.assigned_consumer(address, topic, 0, clients.FIRST_OFFSET) as consumer:
+        # This finds the coordinator.
+        consumer.committed([TopicPartition(topic, 0)], WAIT_TIMEOUT_S)
+        started, count = time.perf_counter(), 0
+        while (elapsed_s := time.perf_counter() - started) < seconds:
+            count += 1
+            consumer.commit(offsets=[TopicPartition(topic, 0, count)], asynchronous=False)
+    return count / elapsed_s
 
 
 def java_command(program: str, *arguments: str) -> list[str]:
@@ -78,28 +86,28 @@ def run_java(program: str, *arguments: str) -> str:
     return result.stdout
 
 
-def fan_out(address: str, topic: str, consumer_count: int, count: int) -> list[float]:
-    """Send records one at a time to consumers that wait at the end of one partition.
+@contextmanager
+def fan_out(address: str, topic: str, consumer_count: int) -> Iterator[Callable[[], None]]:
+    """Connect consumers that wait at the end of one partition.
 
-    Return for each record the seconds until the last consumer received it.
+    Yield a function that sends one record, and returns when all consumers have received it.
     """
+    (end,) = clients.end_offsets(address, topic, 1)
     with ExitStack() as stack:
         consumers = [
-            stack.enter_context(clients.assigned_consumer(address, topic, 1, clients.FIRST_OFFSET))
+            stack.enter_context(clients.assigned_consumer(address, topic, 1, end))
             for _ in range(consumer_count)
         ]
         producer = clients.new_producer(address, linger_ms=0)
-        latencies_s = []
-        for _ in range(count + 1):
-            started = time.perf_counter()
+
+        def deliver() -> None:
             producer.produce(topic, bytes(100))
             producer.flush(WAIT_TIMEOUT_S)
             for consumer in consumers:
                 message = consumer.poll(WAIT_TIMEOUT_S)
-                if message is None or message.error():
-                    raise MeasurementError(
-                        f"a consumer missed a record: {message and message.error()}"
-                    )
-            latencies_s.append(time.perf_counter() - started)
-    # The first sample includes the time to connect.
-    return latencies_s[1:]
+                if message is None or not clients.is_record(message):
+                    raise MeasurementError("a consumer missed a record")
+
+        # The first delivery includes the time to connect.
+        deliver()
+        yield deliver

@@ -1,8 +1,9 @@
-"""The topics that the consumers of the grid read.
+"""The topics that the consumers of the grid read, and the keyed backlog of the perf tools.
 
 Most are written with prepared requests, so that every broker gets the same batches, and quickly.
 """
 
+import math
 import os
 import socket
 import ssl
@@ -70,7 +71,9 @@ def _transactions(address: str, topic: str, scale: float) -> int:
 
     def write(producer_number: int) -> None:
         config = {"transactional.id": f"{topic}-{producer_number}", "enable.metrics.push": False}
-        producer = Producer({**clients.client_config(address), **config, "retry.backoff.ms": 5})
+        producer = Producer(
+            {**clients.client_config(address), **config, "retry.backoff.ms": 5, "log_level": 3}
+        )
         producer.init_transactions(WAIT_TIMEOUT_S)
         for number in range(transaction_count):
             producer.begin_transaction()
@@ -88,11 +91,16 @@ def _transactions(address: str, topic: str, scale: float) -> int:
 
 BACKLOGS: dict[str, Backlog] = {
     "16k": partial(_plain, 75, 500_000),
-    "10-records": partial(_plain, 10, 400_000),
     "1-record": partial(_plain, 1, 250_000),
     "transactions": _transactions,
     "compacted": _compacted,
 }
+
+
+def write_keyed(address: str, topic: str, partitions: int, count: int, batch_records: int) -> None:
+    """Append at least `count` records with keys. Each request has a batch for every partition."""
+    request = _request(topic, [b"key-%d" % number for number in range(batch_records)], partitions)
+    _send(address, [request] * math.ceil(count / (batch_records * partitions)))
 
 
 def _create(address: str, topic: str, configs: dict[str, str] | None = None) -> None:
@@ -101,12 +109,12 @@ def _create(address: str, topic: str, configs: dict[str, str] | None = None) -> 
     clients.warm_up_partitions(address, topic, PARTITIONS)
 
 
-def _request(topic: str, keys: Sequence[bytes | None]) -> bytes:
+def _request(topic: str, keys: Sequence[bytes | None], partition_count: int = PARTITIONS) -> bytes:
     """Encode a Produce request with the same batch for each partition."""
     now_ms = SystemClock().now_ms()
     records = [RecordFields(now_ms, key, value, ()) for key, value in zip(keys, cycle(VALUES))]
     batch = encode_batch(records, Compression.NONE)
-    partitions = [{"index": index, "records": batch} for index in range(PARTITIONS)]
+    partitions = [{"index": index, "records": batch} for index in range(partition_count)]
     topics = [{"name": topic, "partition_data": partitions}]
     values = {"acks": -1, "timeout": 600_000, "topic_data": topics}
     frame = request_frame("produce", PRODUCE_VERSION, values)

@@ -1,23 +1,21 @@
 """Measurements with one librdkafka (confluent-kafka) producer and one consumer."""
 
 import contextlib
-import itertools
-import multiprocessing
 import os
 import random
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from multiprocessing.synchronize import Barrier
 from threading import Thread
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
     AclPermissionType,
     AdminClient,
+    OffsetSpec,
     ResourcePatternType,
     ResourceType,
 )
@@ -101,24 +99,28 @@ def warm_up_partitions(address: str, topic: str, partitions: int) -> None:
         raise MeasurementError(f"not every partition of {topic} acknowledged a record")
 
 
-def await_partitions(address: str, topic: str, partitions: int) -> None:
-    """Wait until a broker serves all partitions of a topic, after its creation or a restart."""
-    deadline = time.perf_counter() + WAIT_TIMEOUT_S
-    with assigned_consumer(address, topic, 0, FIRST_OFFSET) as consumer:
-        while time.perf_counter() < deadline:
-            with contextlib.suppress(KafkaException):
-                for number in range(partitions):
-                    consumer.get_watermark_offsets(TopicPartition(topic, number), WAIT_TIMEOUT_S)
-                return
-            time.sleep(0.1)
-    raise MeasurementError(f"the partitions of {topic} did not become available")
+def end_offsets(address: str, topic: str, partitions: int) -> list[int]:
+    """Return the end offset of each partition."""
+    admin = AdminClient({**client_config(address), "log_level": 0})
+    latest = {TopicPartition(topic, number): OffsetSpec.latest() for number in range(partitions)}
+    futures = admin.list_offsets(latest, request_timeout=WAIT_TIMEOUT_S)
+    return [futures[partition].result().offset for partition in latest]
 
 
-def produce(
-    address: str, topic: str, count: int, size: int, *, is_idempotent: bool = False
-) -> float:
+def commit(address: str, group: str, topic: str, offsets: Sequence[int]) -> None:
+    """Commit an offset for each partition, in a group without members."""
+    positions = [TopicPartition(topic, number, offset) for number, offset in enumerate(offsets)]
+    with contextlib.closing(Consumer({**client_config(address), "group.id": group})) as consumer:
+        # Unlike a commit, this waits for a coordinator that is still loading.
+        consumer.committed(positions[:1], WAIT_TIMEOUT_S)
+        for result in consumer.commit(offsets=positions, asynchronous=False):
+            if result.error:
+                raise MeasurementError(f"a commit failed: {result.error}")
+
+
+def produce(address: str, topic: str, count: int, size: int) -> float:
     """Produce as fast as possible; return the seconds until all records are acknowledged."""
-    producer = new_producer(address, is_idempotent=is_idempotent)
+    producer = new_producer(address)
     value = random.Random(size).randbytes(size)
     failures: list[str] = []
     started = time.perf_counter()
@@ -141,7 +143,6 @@ def produce(
 def new_producer(
     address: str,
     *,
-    is_idempotent: bool = False,
     linger_ms: float = 5,
     batch_records_max: int = 10_000,
 ) -> Producer:
@@ -149,7 +150,6 @@ def new_producer(
     config = {
         **client_config(address),
         "acks": "all",
-        "enable.idempotence": is_idempotent,
         "linger.ms": linger_ms,
         "batch.num.messages": batch_records_max,
         "queue.buffering.max.messages": 1_000_000,
@@ -191,10 +191,11 @@ def _poll(consumer: Consumer, deadline: float, count_max: int = POLL_MESSAGES) -
     messages: list[Message] = consumer.consume(min(count_max, POLL_MESSAGES), timeout=0.1)
     if time.perf_counter() > deadline:
         raise MeasurementError(f"not all records arrived within {WAIT_TIMEOUT_S:g} s")
-    return [message for message in messages if _is_record(message)]
+    return [message for message in messages if is_record(message)]
 
 
-def _is_record(message: Message) -> bool:
+def is_record(message: Message) -> bool:
+    """Whether a message is a record, and not the end of a partition. An error is raised."""
     error = message.error()
     if error is not None and error.code() != KafkaError._PARTITION_EOF:  # noqa: SLF001 -- no public name
         raise MeasurementError(str(error))
@@ -213,28 +214,6 @@ def _consume_records(consumer: Consumer, count: int) -> None:
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     while count > 0:
         count -= len(_poll(consumer, deadline, count))
-
-
-def consume_tail(address: str, topic: str, count: int, size: int, partitions: int) -> float:
-    """Consume records while another process produces them; return the elapsed seconds."""
-    context = multiprocessing.get_context("spawn")
-    ready = context.Barrier(2)
-    process = context.Process(target=_produce_when_ready, args=(ready, address, topic, count, size))
-    with assigned_consumer(address, topic, partitions, END_OFFSET) as consumer:
-        process.start()
-        # The first record proves that the consumer has reached the end of the partition.
-        _reach_log_end(consumer, address, topic)
-        ready.wait(WAIT_TIMEOUT_S)
-        started = time.perf_counter()
-        _consume_records(consumer, count)
-        elapsed_s = time.perf_counter() - started
-    process.join(WAIT_TIMEOUT_S)
-    return elapsed_s
-
-
-def _produce_when_ready(ready: Barrier, address: str, topic: str, count: int, size: int) -> None:
-    ready.wait(WAIT_TIMEOUT_S)
-    produce(address, topic, count, size)
 
 
 def _reach_log_end(consumer: Consumer, address: str, topic: str) -> None:
@@ -301,7 +280,7 @@ def consume_latencies(
         while len(latencies_s) < count:
             message = consumer.poll(1)
             now = clock_ns()
-            if message is not None and _is_record(message):
+            if message is not None and is_record(message):
                 value = message.value() or b""
                 if len(value) == TIMESTAMPED_VALUE_BYTES:
                     latencies_s.append((now - int.from_bytes(value[:8], "big")) / 1e9)
@@ -325,28 +304,6 @@ def _produce_timestamps(producer: Producer, topic: str, rate: float, count: int)
     producer.flush(WAIT_TIMEOUT_S)
 
 
-@contextlib.contextmanager
-def lagging_consumer(address: str, topic: str, partitions: int) -> Iterator[None]:
-    """Run a process that repeatedly reads a topic from the beginning."""
-    process = multiprocessing.get_context("spawn").Process(
-        target=_read_repeatedly, args=(address, topic, partitions), daemon=True
-    )
-    process.start()
-    try:
-        yield
-    finally:
-        process.kill()
-        process.join()
-
-
-def _read_repeatedly(address: str, topic: str, partitions: int) -> None:
-    for _ in itertools.count():
-        with assigned_consumer(address, topic, partitions, FIRST_OFFSET) as consumer:
-            empty_polls = 0
-            while empty_polls < 5:
-                empty_polls = 0 if _poll(consumer, float("inf")) else empty_polls + 1
-
-
 def read_in_group(address: str, topic: str) -> None:
     """Join a group, and read one record from the beginning."""
     consumer = Consumer(
@@ -361,7 +318,7 @@ def read_in_group(address: str, topic: str) -> None:
     deadline = time.perf_counter() + WAIT_TIMEOUT_S
     while time.perf_counter() < deadline:
         message = consumer.poll(0.1)
-        if message is not None and _is_record(message):
+        if message is not None and is_record(message):
             # Leaving the group is not measured, so the consumer is not closed.
             return
     raise MeasurementError(f"the group received no record within {WAIT_TIMEOUT_S:g} s")

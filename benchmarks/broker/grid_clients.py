@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Protocol
 
 import applications
-from clients import POLL_MESSAGES, WAIT_TIMEOUT_S, MeasurementError, client_config
+from clients import WAIT_TIMEOUT_S, MeasurementError, client_config
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 PARTITIONS = 6
@@ -37,13 +37,10 @@ VALUES = _values()
 
 
 class Client(Protocol):
-    """A client library. Both methods return the elapsed seconds."""
+    """A client library."""
 
     def produce(self, address: str, topic: str, count: int, settings: Settings) -> float:
-        """Write one record to each partition, and then time `count` more."""
-
-    def consume(self, address: str, topic: str, count: int, settings: Settings) -> float:
-        """Read `count` records from the beginning."""
+        """Write one record to each partition, and return the seconds that `count` more take."""
 
 
 class Librdkafka:
@@ -67,21 +64,7 @@ class Librdkafka:
             producer.produce(topic, value)
         if producer.flush(WAIT_TIMEOUT_S) or errors:
             raise MeasurementError(f"not all records were acknowledged: {errors[:1]}")
-        elapsed_s = time.perf_counter() - started
-        # Without acknowledgements, the broker may still be at work.
-        return elapsed_s + seconds_until_stored(address, topic, count, settings)
-
-    def consume(self, address: str, topic: str, count: int, settings: Settings) -> float:
-        """See `Client`."""
-        with connected_consumer(address, topic, settings) as consumer:
-            started = time.perf_counter()
-            consumer.assign([TopicPartition(topic, number, 0) for number in range(PARTITIONS)])
-            while count > 0:
-                messages = consumer.consume(min(count, POLL_MESSAGES), WAIT_TIMEOUT_S)
-                if not messages or any(map(type(messages[0]).error, messages)):
-                    raise MeasurementError(f"{count} records of {topic} did not arrive")
-                count -= len(messages)
-            return time.perf_counter() - started
+        return time.perf_counter() - started
 
 
 def _config(address: str, settings: Settings) -> dict[str, Any]:
@@ -101,7 +84,7 @@ def connected_consumer(address: str, topic: str, settings: Settings) -> Iterator
         "queued.min.messages": 10_000_000,
         "queued.max.messages.kbytes": 1_000_000,
         # Closing waits for the last fetch.
-        "fetch.wait.max.ms": 500 if "fetch.min.bytes" in settings else 10,
+        "fetch.wait.max.ms": 10,
     }
     consumer = Consumer(_config(address, {**defaults, **settings}))
     try:
@@ -109,20 +92,6 @@ def connected_consumer(address: str, topic: str, settings: Settings) -> Iterator
         yield consumer
     finally:
         consumer.close()
-
-
-def seconds_until_stored(address: str, topic: str, count: int, settings: Settings) -> float:
-    """Return how long the records of a producer with `acks=0` still take to become readable."""
-    if settings.get("acks") != 0:
-        return 0.0
-    started = time.perf_counter()
-    names = [TopicPartition(topic, number) for number in range(PARTITIONS)]
-    with connected_consumer(address, topic, {}) as consumer:
-        while (elapsed_s := time.perf_counter() - started) < WAIT_TIMEOUT_S:
-            ends = [consumer.get_watermark_offsets(name, WAIT_TIMEOUT_S)[1] for name in names]
-            if sum(ends) == count + PARTITIONS:
-                return elapsed_s
-    raise MeasurementError(f"not all records of {topic} were stored")
 
 
 class Java:
@@ -133,11 +102,10 @@ class Java:
 
     def produce(self, address: str, topic: str, count: int, settings: Settings) -> float:
         """See `Client`."""
-        elapsed_s = self._run("produce", address, topic, count, settings)
-        return elapsed_s + seconds_until_stored(address, topic, count, settings)
+        return self._run("produce", address, topic, count, settings)
 
     def consume(self, address: str, topic: str, count: int, settings: Settings) -> float:
-        """See `Client`."""
+        """Read `count` records from the beginning; return the elapsed seconds."""
         return self._run("consume", address, topic, count, settings)
 
     def _run(self, action: str, address: str, topic: str, count: int, settings: Settings) -> float:

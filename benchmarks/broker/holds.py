@@ -14,10 +14,11 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 sys.path.append(str(Path(__file__).parents[1]))
 
 from dataclasses import replace
+from functools import partial
 
 from clients import WAIT_TIMEOUT_S, MeasurementError, create_topic, new_producer
 from harness.table import markdown_table
-from measures import PARTITIONS, QUICK, SCENARIOS, Figures, Load, RunningBroker, warm_up
+from measures import PARTITIONS, QUICK, SCENARIOS, Figures, Load, RunningBroker, busy_connections
 
 from tests.support.servers import brokers
 
@@ -58,7 +59,7 @@ def cleanup(broker: RunningBroker, load: Load) -> Figures:
     return {"cleanup, records/s": count / (time.perf_counter() - begun_s)}
 
 
-ALL_SCENARIOS = {**SCENARIOS, "cleanup": cleanup}
+ALL_SCENARIOS = {**SCENARIOS, "connections-200": partial(busy_connections, 200), "cleanup": cleanup}
 
 
 @contextmanager
@@ -107,8 +108,10 @@ def main() -> None:
     options = parser.parse_args()
     load = replace(QUICK if options.quick else Load(), seconds=options.seconds)
     with TemporaryDirectory() as folder, _timed_broker(folder) as broker:
-        running = RunningBroker.of(broker)
-        warm_up(running, QUICK if options.quick else Load())
+        running = RunningBroker.of(broker, Path(folder))
+        # The first request of each kind imports its modules.
+        for name in ("connections-50", "end-to-end", "commits"):
+            SCENARIOS[name](running, QUICK if options.quick else Load())
         for name in options.scenarios:
             _take_times(broker.process)
             figures = ALL_SCENARIOS[name](running, load)

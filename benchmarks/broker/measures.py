@@ -5,9 +5,9 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -22,34 +22,39 @@ from harness import processes
 from tests.support.servers import brokers, dependencies
 
 PARTITIONS = 4
-MANY_PARTITIONS = 1000
-JAVA_PARTITIONS = 100
 TAILING_CONSUMERS = 200
 LOAD_TIMEOUT_MARGIN_S = 120.0
 TYPICAL_TESTS = 5
 END_TO_END_RATE = 1000.0
 
+BUSY_PARTITIONS = 50
+"""Kafka syncs a partition under its lock, so a few partitions would limit its concurrent syncs."""
+
 Figures = dict[str, float]
-"""Results by table label, which includes the unit."""
+"""Results by table label, which includes the unit. A warm-up watches the first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
     """The size of each scenario."""
 
-    small: int = 200_000
-    """Records of 100 B."""
-    medium: int = 50_000
-    """Records of 1 KiB."""
-    large: int = 1_000
+    large: int = 2_000
     """Records of 100 KiB."""
-    singles: int = 1_000
+    singles: int = 2_000
     """Records that are produced synchronously."""
-    seconds: float = 3.0
+    seconds: float = 2.0
     """The duration of timed scenarios."""
+    grid_scale: float = 1.0
+    """The factor for the grid's record counts and durations."""
+    backlog_mb: int = 2_400
+    """The size of the backlogs of the perf tools."""
+    read_share: float = 1.0
+    """The part of a backlog that the perf tools read."""
+    warm_up_s_max: float = 75.0
+    """The timeout for the warm-up of one broker in one row."""
 
 
-QUICK = Load(small=20_000, medium=5_000, large=100, singles=100, seconds=1.0)
+QUICK = Load(large=100, singles=100, seconds=0.5, grid_scale=0.1, backlog_mb=24, warm_up_s_max=0)
 
 _topic_numbers = itertools.count()
 
@@ -60,54 +65,38 @@ class RunningBroker:
 
     address: str
     process_id: int
+    folder: Path
+    backlog_counts: dict[str, int] = field(default_factory=dict)
+    """The record count of each backlog that the grid has written."""
+    _topics: set[str] = field(default_factory=set)
 
     @classmethod
-    def of(cls, broker: brokers.Broker) -> "RunningBroker":
-        """Create an instance for a started broker."""
-        return cls(broker.address, broker.process.pid)
+    def of(cls, broker: brokers.Broker, folder: Path) -> "RunningBroker":
+        """Create an instance for a started broker, whose data is in `folder`."""
+        return cls(broker.address, broker.process.pid, folder)
 
-    def new_topic(self, partitions: int = PARTITIONS) -> str:
-        """Create a topic with a unique name."""
-        topic = f"benchmark-{next(_topic_numbers)}"
-        clients.create_topic(self.address, topic, partitions)
+    def topic(
+        self, name: str, partitions: int = PARTITIONS, configs: Mapping[str, str] | None = None
+    ) -> str:
+        """Return the topic for all rounds of a row.
+
+        The first call creates it and writes to every partition, because Kafka lists a topic while
+        it is still creating the partitions.
+        """
+        topic = f"benchmark-{name}-{partitions}"
+        if topic not in self._topics:
+            clients.create_topic(self.address, topic, partitions, dict(configs or {}))
+            clients.warm_up_partitions(self.address, topic, partitions)
+            self._topics.add(topic)
         return topic
 
 
 Scenario = Callable[[RunningBroker, Load], Figures]
 
 
-def produce_small(broker: RunningBroker, load: Load) -> Figures:
-    """Produce throughput with 100 B records."""
-    return _produce_small(broker, load, is_idempotent=False, title="100 B")
-
-
-def produce_small_idempotent(broker: RunningBroker, load: Load) -> Figures:
-    """Idempotent produce throughput with 100 B records."""
-    return _produce_small(broker, load, is_idempotent=True, title="100 B idempotent")
-
-
-def _produce_small(
-    broker: RunningBroker, load: Load, *, is_idempotent: bool, title: str
-) -> Figures:
-    topic = broker.new_topic()
-    cpu_s = processes.cpu_s(broker.process_id)
-    elapsed_s = clients.produce(broker.address, topic, load.small, 100, is_idempotent=is_idempotent)
-    cpu_s = processes.cpu_s(broker.process_id) - cpu_s
-    return {
-        f"produce {title}, records/s": load.small / elapsed_s,
-        f"produce {title}, broker CPU s per million": cpu_s / load.small * 1e6,
-    }
-
-
-def produce_medium(broker: RunningBroker, load: Load) -> Figures:
-    """Produce throughput with 1 KiB records."""
-    elapsed_s = clients.produce(broker.address, broker.new_topic(), load.medium, 1024)
-    return {"produce 1 KiB, MB/s": load.medium * 1024 / elapsed_s / 1e6}
-
-
 def produce_large(broker: RunningBroker, load: Load) -> Figures:
     """Produce throughput with 100 KiB records."""
-    elapsed_s = clients.produce(broker.address, broker.new_topic(), load.large, 100 * 1024)
+    elapsed_s = clients.produce(broker.address, broker.topic("large"), load.large, 100 * 1024)
     return {"produce 100 KiB, MB/s": load.large * 100 * 1024 / elapsed_s / 1e6}
 
 
@@ -126,53 +115,26 @@ def disk_limit(load: Load, folder: Path) -> Figures:
     return {"produce 100 KiB, MB/s": load.large * len(data) / elapsed_s / 1e6}
 
 
-def consume(broker: RunningBroker, load: Load) -> Figures:
-    """Read 100 B and 100 KiB records from the beginning."""
-    small, large = broker.new_topic(), broker.new_topic()
-    clients.produce(broker.address, small, load.small, 100)
-    clients.produce(broker.address, large, load.large, 100 * 1024)
-    small_s = clients.consume(broker.address, small, load.small, PARTITIONS)
-    large_s = clients.consume(broker.address, large, load.large, PARTITIONS)
-    return {
-        "consume 100 B, records/s": load.small / small_s,
-        "consume 100 KiB, MB/s": load.large * 100 * 1024 / large_s / 1e6,
-    }
-
-
-def consume_tail(broker: RunningBroker, load: Load) -> Figures:
-    """Read 100 B records while they are produced."""
-    topic = broker.new_topic()
-    elapsed_s = clients.consume_tail(broker.address, topic, load.small, 100, PARTITIONS)
-    return {"produce and consume at the tail 100 B, records/s": load.small / elapsed_s}
-
-
 def produce_synchronously(broker: RunningBroker, load: Load) -> Figures:
     """The latency of synchronously produced 100 B records."""
-    latencies_s = clients.produce_synchronously(broker.address, broker.new_topic(), load.singles)
+    latencies_s = clients.produce_synchronously(
+        broker.address, broker.topic("single"), load.singles
+    )
     return latencies("one record of 100 B", latencies_s)
 
 
 def end_to_end(broker: RunningBroker, load: Load) -> Figures:
     """End-to-end latency at a steady rate, and the disk traffic that could explain a stall."""
+    topic = broker.topic("end-to-end")
     own_mb, all_mb = processes.written_mb(broker.process_id), processes.written_mb()
-    figures = latencies("end to end at 1,000/s", _end_to_end(broker, load))
+    latencies_s = clients.end_to_end(
+        broker.address, topic, END_TO_END_RATE, load.seconds, PARTITIONS
+    )
+    figures = latencies("end to end at 1,000/s", latencies_s)
     return figures | {
         "end to end, MB written by the broker": processes.written_mb(broker.process_id) - own_mb,
         "end to end, MB written by the machine": processes.written_mb() - all_mb,
     }
-
-
-def end_to_end_with_lagging_consumer(broker: RunningBroker, load: Load) -> Figures:
-    """End-to-end latency while another consumer reads old records as fast as it can."""
-    backlog_topic = broker.new_topic()
-    clients.produce(broker.address, backlog_topic, load.small, 100)
-    with clients.lagging_consumer(broker.address, backlog_topic, PARTITIONS):
-        return latencies("the same beside a consumer far behind", _end_to_end(broker, load))
-
-
-def _end_to_end(broker: RunningBroker, load: Load) -> list[float]:
-    topic = broker.new_topic()
-    return clients.end_to_end(broker.address, topic, END_TO_END_RATE, load.seconds, PARTITIONS)
 
 
 def latencies(title: str, latencies_s: Sequence[float]) -> Figures:
@@ -183,21 +145,13 @@ def latencies(title: str, latencies_s: Sequence[float]) -> Figures:
     }
 
 
-def connections_50(broker: RunningBroker, load: Load) -> Figures:
-    """50 connections, each with one request in flight."""
-    return _connections(broker, load, 50)
-
-
-def connections_200(broker: RunningBroker, load: Load) -> Figures:
-    """200 connections, each with one request in flight."""
-    return _connections(broker, load, 200)
-
-
-def _connections(broker: RunningBroker, load: Load, count: int) -> Figures:
-    topic = broker.new_topic()
-    clients.warm_up_partitions(broker.address, topic, PARTITIONS)
+def busy_connections(count: int, broker: RunningBroker, load: Load) -> Figures:
+    """Many connections, each with one request in flight."""
+    topic = broker.topic("connections", BUSY_PARTITIONS)
     cpu_s = processes.cpu_s(broker.process_id)
-    output = generate_load(broker.address, topic, connections=count, seconds=load.seconds)
+    output = generate_load(
+        broker.address, topic, connections=count, seconds=load.seconds, partitions=BUSY_PARTITIONS
+    )
     cpu_s = processes.cpu_s(broker.process_id) - cpu_s
     requests = output["requests_per_s"] * output["seconds"]
     return {
@@ -218,8 +172,7 @@ def closed_loop_figures(output: dict[str, float], count: int) -> Figures:
 
 def connections_1000(broker: RunningBroker, load: Load) -> Figures:
     """1,000 connections, each with one request a second."""
-    topic = broker.new_topic()
-    clients.warm_up_partitions(broker.address, topic, PARTITIONS)
+    topic = broker.topic("connections")
     output = generate_load(broker.address, topic, connections=1000, seconds=load.seconds, rate=1)
     title = "1,000 connections at 1 request/s"
     return {f"{title}, p50 ms": output["p50_ms"], f"{title}, p99 ms": output["p99_ms"]}
@@ -278,95 +231,44 @@ def generator_limit(load: Load, count: int) -> Figures:
         return closed_loop_figures(output, count)
 
 
-def transactions(broker: RunningBroker, load: Load) -> Figures:
-    """Transactions with one record per partition, for 1 or 20 producers and 1 or 10 partitions."""
-    figures: Figures = {}
-    for producers in (1, 20):
-        for partitions in (1, 10):
-            topic = broker.new_topic(partitions)
-            rate, commit_latencies_s = transactional_clients.transact(
-                broker.address,
-                topic,
-                producers=producers,
-                partitions=partitions,
-                seconds=load.seconds,
-            )
-            title = f"transactions, {producers} producers, {partitions} partitions"
-            figures |= {
-                f"{title}, transactions/s": rate,
-                f"{title}, commit p50 ms": median(commit_latencies_s) * 1e3,
-            }
-    return figures
-
-
-def read_process_write(broker: RunningBroker, load: Load) -> Figures:
-    """Read transactional records, then copy some of them in transactions of 100 records."""
-    source, target = broker.new_topic(), broker.new_topic()
-    transactional_clients.fill(
-        broker.address, source, load.medium, records_per_transaction=1000, partitions=PARTITIONS
+def transactions(producers: int, partitions: int, broker: RunningBroker, load: Load) -> Figures:
+    """Transactions with one record for each partition."""
+    topic = broker.topic("transactions", partitions)
+    rate, commit_latencies_s = transactional_clients.transact(
+        broker.address, topic, producers=producers, partitions=partitions, seconds=load.seconds
     )
-    read_s = clients.consume(broker.address, source, load.medium, PARTITIONS)
-    count = load.medium // 5
-    copied_s = transactional_clients.copy(
-        broker.address, source, target, count, partitions=PARTITIONS
-    )
+    title = f"transactions, {producers} producers, {partitions} partitions"
     return {
-        "consume committed 100 B, records/s": load.medium / read_s,
-        "read-process-write, 100 records per transaction, records/s": count / copied_s,
-    }
-
-
-def many_partitions(broker: RunningBroker, load: Load) -> Figures:
-    """Create a topic with 1,000 partitions, produce to it, and consume from it."""
-    started = time.perf_counter()
-    topic = broker.new_topic(MANY_PARTITIONS)
-    created_s = time.perf_counter() - started
-    produce_s = clients.produce(broker.address, topic, load.small // 4, 100)
-    consume_s = clients.consume(broker.address, topic, load.small // 4, MANY_PARTITIONS)
-    return {
-        "1,000 partitions, s to create": created_s,
-        "1,000 partitions, produce 100 B, records/s": load.small // 4 / produce_s,
-        "1,000 partitions, consume 100 B, records/s": load.small // 4 / consume_s,
+        f"{title}, transactions/s": rate,
+        f"{title}, commit p50 ms": median(commit_latencies_s) * 1e3,
     }
 
 
 def commits(broker: RunningBroker, load: Load) -> Figures:
     """A consumer in a group that commits asynchronously after each record."""
-    topic, count = broker.new_topic(1), 10 * load.singles
+    topic, count = broker.topic("commits", 1), 5 * load.singles
     clients.produce(broker.address, topic, count, 100)
     elapsed_s = applications.commit_each(broker.address, topic, count)
-    return {"a commit after each record, records/s": count / elapsed_s}
+    return {"asynchronous commits (Python limits the fastest), commits/s": count / elapsed_s}
 
 
-def java_defaults(broker: RunningBroker, load: Load) -> Figures:
-    """A Java producer with default settings and a backlog, which fills its requests."""
-    topic = broker.new_topic(JAVA_PARTITIONS)
-    elapsed_s = applications.produce_with_java(broker.address, topic, load.medium)
-    return {"Java with defaults, 100 partitions, MB/s": load.medium * 1024 / elapsed_s / 1e6}
+def synchronous_commits(broker: RunningBroker, load: Load) -> Figures:
+    """A consumer that waits for each commit, so that no broker can combine commits."""
+    topic = broker.topic("commits", 1)
+    rate = applications.commit_synchronously(broker.address, topic, load.seconds)
+    return {"synchronous commits, commits/s": rate}
 
 
 def tailing_consumers(broker: RunningBroker, load: Load) -> Figures:
-    """200 consumers that wait at the end of one partition."""
-    topic, count = broker.new_topic(1), load.singles // 10
-    cpu_s = processes.cpu_s(broker.process_id)
-    latencies_s = applications.fan_out(broker.address, topic, TAILING_CONSUMERS, count)
-    cpu_s = processes.cpu_s(broker.process_id) - cpu_s
-    return {
-        "200 tailing consumers, until all have a record, p50 ms": median(latencies_s) * 1e3,
-        "200 tailing consumers, broker CPU µs per delivery": cpu_s
-        / count
-        / TAILING_CONSUMERS
-        * 1e6,
-    }
-
-
-def warm_up(broker: RunningBroker, load: Load) -> None:
-    """Send typical requests before measuring, to warm up the JVM of a Java broker."""
-    topic = broker.new_topic()
-    clients.produce(broker.address, topic, load.small, 100, is_idempotent=True)
-    clients.consume(broker.address, topic, load.small, PARTITIONS)
-    generate_load(broker.address, topic, connections=50, seconds=3 * load.seconds)
-    commits(broker, load)
+    """200 consumers that wait at the end of one partition. Python would dominate their latency."""
+    topic, count = broker.topic("tailing", 1), load.singles // 20
+    with applications.fan_out(broker.address, topic, TAILING_CONSUMERS) as deliver:
+        cpu_s = processes.cpu_s(broker.process_id)
+        for _ in range(count):
+            deliver()
+        cpu_s = processes.cpu_s(broker.process_id) - cpu_s
+    deliveries = count * TAILING_CONSUMERS
+    return {"200 tailing consumers, broker CPU µs per delivery": cpu_s / deliveries * 1e6}
 
 
 def typical_tests(client: str, broker: RunningBroker, _load: Load) -> Figures:
@@ -381,23 +283,16 @@ def typical_tests(client: str, broker: RunningBroker, _load: Load) -> Figures:
 
 
 SCENARIOS: dict[str, Scenario] = {
-    "produce-small": produce_small,
-    "produce-idempotent": produce_small_idempotent,
-    "produce-medium": produce_medium,
-    "produce-large": produce_large,
-    "consume": consume,
-    "tail": consume_tail,
+    # First, because its many requests warm up the code that all scenarios share.
+    "connections-50": partial(busy_connections, 50),
+    "connections-1000": connections_1000,
     "one-by-one": produce_synchronously,
     "end-to-end": end_to_end,
-    "laggard": end_to_end_with_lagging_consumer,
-    "connections-50": connections_50,
-    "connections-200": connections_200,
-    "connections-1000": connections_1000,
-    "transactions": transactions,
-    "read-process-write": read_process_write,
-    "partitions": many_partitions,
+    "produce-large": produce_large,
+    "transactions-20": partial(transactions, 20, 10),
+    "transactions-1": partial(transactions, 1, 1),
     "commits": commits,
-    "java": java_defaults,
+    "synchronous-commits": synchronous_commits,
     "tailing-200": tailing_consumers,
     "typical-test": partial(typical_tests, "librdkafka"),
     "typical-test-java": partial(typical_tests, "Java"),
@@ -406,6 +301,5 @@ SCENARIOS: dict[str, Scenario] = {
 LIMITS: dict[str, Callable[[Load, Path], Figures]] = {
     "produce-large": disk_limit,
     "connections-50": lambda load, _: generator_limit(load, 50),
-    "connections-200": lambda load, _: generator_limit(load, 200),
 }
 """The upper bound of each scenario. The folder is on the same disk as the brokers' data."""

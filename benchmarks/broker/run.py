@@ -1,33 +1,40 @@
 """Benchmarks Tidings against other brokers: `.venv/bin/python benchmarks/broker --quick`.
 
-Each scenario runs on each broker in turn, for several rounds, and the table shows the median and
-the worst round. `--grid` measures tuned clients instead. All brokers stay up with their default
-settings, and are idle while another is measured. The first run needs Java, Maven and Go, and caches
-its downloads; see `tests/support/servers/dependencies.py`.
+Each row is warmed up, and then runs on each broker in turn, for several rounds. The table shows the
+median and the worst round. `--perf-tools` measures throughput with Kafka's own tools instead, and
+`--grid` with tuned clients. All brokers stay up with their default settings, and are idle while
+another is measured. The first run needs Java, Maven and Go, and caches its downloads; see
+`tests/support/servers/dependencies.py`.
 """
 
 import argparse
 import contextlib
+import os
 import platform
 import sys
 import sysconfig
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
+from fnmatch import fnmatch
+from functools import partial
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import grid
 import grid_clients
+import grid_run
 import instructions
 import lifetime
-from grid_run import GridBroker
+import perf_rows
 from harness import processes
 from harness.brokers import TIDINGS, Peer, at_commit
 from harness.session import Session, stopping_on_sigterm
-from harness.table import Table, format_figure
-from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, warm_up
-from servers import OPTIONAL_PEERS, PEERS, SECURED
+from harness.table import Table, format_figure, speed
+from harness.warm_up import warm_up
+from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, Scenario
+from servers import OPTIONAL_PEERS, PEERS, SECURED, with_slow_syncs
 
 from tests.support.servers import dependencies, old_versions
 
@@ -37,7 +44,12 @@ LIMIT = "limit"
 LIFETIME = "lifetime"
 
 INSTRUCTIONS = "instructions"
-"""This scenario needs valgrind, so it is not run by default. It measures only Tidings."""
+"""This scenario needs valgrind, and measures only Tidings."""
+
+ONLY_ON_REQUEST = (INSTRUCTIONS, "typical-test", "typical-test-java")
+
+SHORT_WARM_UP_READ_SHARE = 0.1
+"""The part of a backlog that warms up a broker without a JVM."""
 
 
 class Benchmark:
@@ -51,10 +63,11 @@ class Benchmark:
         self._load = load
         self._folder: Path | None = options.folder
         self._markdown: Path | None = options.markdown
-        self._grid: Sequence[grid.Row] = options.grid or ()
+        self._grid: Sequence[grid.Row] = [row for row in grid.ROWS if row.name in options.grid]
         self._grid_clients: Sequence[str] = options.clients
         # The generator's upper bound is measured only without TLS.
         self._limits = {} if options.secured else LIMITS
+        self._unsettled: list[str] = []
 
     def measure_lifetimes(self) -> None:
         """Measure the startup and shutdown of every broker."""
@@ -76,53 +89,89 @@ class Benchmark:
 
     def measure_under_load(self, names: Sequence[str]) -> None:
         """Run scenarios on brokers that stay up."""
-        with contextlib.ExitStack() as stack:
-            running = {}
-            for peer in self._peers:
-                with self._attempt(peer.name, "start"):
-                    data_folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
-                    running[peer.name] = RunningBroker.of(
-                        stack.enter_context(peer.start(data_folder))
-                    )
-                    warm_up(running[peer.name], self._load)
+        with self._running(self._peers) as running:
             for name in names:
-                self._run(name, running)
-            for peer_name, broker in running.items():
-                self._add(peer_name, memory_figures(broker.process_id))
+                self.measure_row(name, SCENARIOS[name], running)
+                if name in self._limits:
+                    with TemporaryDirectory(dir=self._folder) as folder:
+                        for column in self.session.turns(name, [LIMIT]):
+                            self._add(column, self._limits[name](self._load, Path(folder)))
+            for peer, broker in running.items():
+                self._add(peer.name, memory_figures(broker.process_id))
+
+    def measure_with_perf_tools(self, names: Sequence[str]) -> None:
+        """Run rows of `perf_rows`. Only brokers whose syncs can be delayed get slow syncs."""
+        ordinary = [name for name in names if name != perf_rows.SLOW_SYNC_ROW]
+        with self._running(self._peers if ordinary else []) as running:
+            for name in ordinary:
+                self.measure_row(name, perf_rows.ROWS[name], running, prefix=f"{name}, ")
+        if (name := perf_rows.SLOW_SYNC_ROW) in names:
+            slow_peers = [
+                with_slow_syncs(peer)
+                for peer in self._peers
+                if peer.is_tidings or peer.name == grid.KAFKA_WITH_FLUSH
+            ]
+            with self._running(slow_peers) as running:
+                self.measure_row(name, perf_rows.ROWS[name], running, prefix=f"{name}, ")
 
     def measure_grid(self) -> None:
         """Run rows of the grid. Of the two Kafkas, only a row's reference takes part."""
-        scale = self._load.small / Load().small
         with contextlib.ExitStack() as stack:
             libraries: dict[str, grid_clients.Client] = {
                 name: stack.enter_context(grid_clients.java())
-                if name == "java"
+                if name == grid.JAVA
                 else grid_clients.Librdkafka()
                 for name in self._grid_clients
             }
-            running: dict[str, GridBroker] = {}
-            for peer in self._peers:
-                if any(_takes_part(peer, row) for row in self._grid):
-                    with self._attempt(peer.name, "start"):
-                        folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
-                        broker = running[peer.name] = GridBroker(peer, folder, scale)
-                        stack.callback(broker.close)
-                        broker.warm_up(libraries.values())
+            peers = [
+                peer for peer in self._peers if any(_takes_part(peer, row) for row in self._grid)
+            ]
+            running = stack.enter_context(self._running(peers))
             for row, (name, library) in product(self._grid, libraries.items()):
-                for peer in self.session.turns(row.name, self._peers):
-                    if peer.name in running and _takes_part(peer, row):
-                        with self._attempt(peer.name, row.name):
-                            self._add(peer.name, running[peer.name].measure(row, name, library))
+                if name in row.clients:
+                    title, scenario = grid.title(row, name), partial(grid_run.measure, row, library)
+                    brokers = {peer: running[peer] for peer in running if _takes_part(peer, row)}
+                    self.measure_row(title, scenario, brokers, prefix=f"{title}, ")
 
-    def _run(self, name: str, running: dict[str, RunningBroker]) -> None:
-        for peer in self.session.turns(name, self._peers):
-            if peer.name in running:
-                with self._attempt(peer.name, name):
-                    figures = SCENARIOS[name](running[peer.name], self._load)
-                    self._add(peer.name, figures)
-            if peer is self._peers[-1] and name in self._limits:
-                with TemporaryDirectory(dir=self._folder) as data_folder:
-                    self._add(LIMIT, self._limits[name](self._load, Path(data_folder)))
+    @contextlib.contextmanager
+    def _running(self, peers: Sequence[Peer]) -> Iterator[dict[Peer, RunningBroker]]:
+        with contextlib.ExitStack() as stack:
+            running = {}
+            for peer in peers:
+                with self._attempt(peer.name, "start"):
+                    folder = Path(stack.enter_context(TemporaryDirectory(dir=self._folder)))
+                    broker = stack.enter_context(peer.start(folder))
+                    running[peer] = RunningBroker.of(broker, folder)
+            yield running
+
+    def measure_row(
+        self,
+        title: str,
+        scenario: Scenario,
+        running: Mapping[Peer, RunningBroker],
+        prefix: str = "",
+    ) -> None:
+        """Warm up each broker, and then measure the rounds. `prefix` begins each label."""
+
+        def warm_up_pass(peer: Peer, load: Load) -> float:
+            os.sync()
+            name, figure = next(iter(scenario(running[peer], load).items()))
+            print(f"  {peer.name}, warm-up: {prefix}{name}: {format_figure(figure)}", flush=True)
+            return speed(name, figure)
+
+        # The grid's clients share a JVM, which needs a long warm-up even without Kafka.
+        warming = [peer for peer in running if peer.is_jvm] or (list(running) if self._grid else [])
+        for peer in running:
+            with self._attempt(peer.name, title):
+                if peer not in warming:
+                    warm_up_pass(peer, replace(self._load, read_share=SHORT_WARM_UP_READ_SHARE))
+                elif not warm_up(partial(warm_up_pass, peer, self._load), self._load.warm_up_s_max):
+                    self._unsettled.append(f"{peer.name}: {title}")
+                    print(f"  {peer.name}, warm-up: {title} did not settle", flush=True)
+        for peer in self.session.turns(title, list(running)):
+            with self._attempt(peer.name, title):
+                figures = scenario(running[peer], self._load)
+                self._add(peer.name, {prefix + name: figure for name, figure in figures.items()})
 
     def _add(self, column: str, figures: Figures) -> None:
         """Record, print and save a result at once, so that an interruption loses nothing."""
@@ -137,8 +186,11 @@ class Benchmark:
         conditions = f"{self.session.conditions()}, {self._load}. {_describe_python()}."
         page = f"{conditions} Medians, with the worst round in brackets.\n\n{self.table.markdown()}"
         if self._grid:
-            summary = grid.summary(self.table, TIDINGS, self._grid, self._grid_clients)
+            summary = grid.summary(self.table, TIDINGS)
             page += f"\nThousands of records per second:\n\n{summary}"
+        if self._unsettled:
+            page += "\nThese warm-ups did not settle, so the broker may be faster than shown:\n\n"
+            page += "".join(f"- {row}\n" for row in self._unsettled)
         return page
 
     def _attempt(self, column: str, scenario: str) -> AbstractContextManager[None]:
@@ -146,8 +198,6 @@ class Benchmark:
 
 
 def _takes_part(peer: Peer, row: grid.Row) -> bool:
-    if peer in OPTIONAL_PEERS and isinstance(row, grid.Consume) and row.is_cold:
-        return False
     return peer.name == row.reference or peer.name not in (grid.KAFKA, grid.KAFKA_WITH_FLUSH)
 
 
@@ -174,12 +224,16 @@ def main() -> None:
             SECURED[options.secured](Path(folder)) if options.secured else (*PEERS, *OPTIONAL_PEERS)
         )
         peers = [peer for peer in available if peer.name in options.peers]
-        peers += [at_commit(available[0], commit) for commit in options.commits]
+        current = peers[0] if peers and peers[0] in OPTIONAL_PEERS else available[0]
+        peers += [at_commit(current, commit) for commit in options.commits]
         _measure(peers, options)
 
 
 def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
-    benchmark = Benchmark(peers, QUICK if options.quick else Load(), options)
+    load = QUICK if options.quick else Load()
+    if options.backlog_mb:
+        load = replace(load, backlog_mb=options.backlog_mb)
+    benchmark = Benchmark(peers, load, options)
     if INSTRUCTIONS in options.scenarios:
         benchmark.count_instructions()
     if set(options.scenarios) - {INSTRUCTIONS}:
@@ -190,6 +244,8 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
     names = [name for name in SCENARIOS if name in options.scenarios]
     if names:
         benchmark.measure_under_load(names)
+    if options.perf_tools:
+        benchmark.measure_with_perf_tools(options.perf_tools)
     if options.grid:
         benchmark.measure_grid()
     print(f"\n{benchmark.page()}")
@@ -204,16 +260,44 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
             print(f"No row is more than {options.growth_max:g} % above {commit}.")
 
 
+def select(names: Sequence[str], patterns: Sequence[str] | None) -> list[str]:
+    """Return the names that match a shell pattern: all for an empty list, and none for None.
+
+    Raises:
+        ValueError: A pattern matches no name.
+    """
+    if patterns is None:
+        return []
+    for pattern in patterns:
+        if not any(fnmatch(name, pattern) for name in names):
+            raise ValueError(f"no row matches {pattern!r}; the rows are {', '.join(names)}")
+    return [name for name in names if any(fnmatch(name, pattern) for pattern in patterns or ["*"])]
+
+
 def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benchmarks/broker", description=__doc__)
     names = [peer.name for peer in PEERS]
-    scenarios = [LIFETIME, *SCENARIOS]
+    scenarios = [LIFETIME, *(name for name in SCENARIOS if name not in ONLY_ON_REQUEST)]
     parser.add_argument("--quick", action="store_true", help="use a small load, for a trial run")
     parser.add_argument("--rounds", type=int, default=3)
     choices = [*names, *(peer.name for peer in OPTIONAL_PEERS)]
     parser.add_argument("--peers", nargs="+", choices=choices)
-    parser.add_argument("--commits", nargs="+", default=[], help="also measure these commits")
-    parser.add_argument("--scenarios", nargs="+", choices=[*scenarios, INSTRUCTIONS])
+    parser.add_argument(
+        "--commits",
+        nargs="+",
+        default=[],
+        help="also measure these commits, on a folder unless --peers names only a cluster store",
+    )
+    parser.add_argument("--scenarios", nargs="+", choices=[*scenarios, *ONLY_ON_REQUEST])
+    parser.add_argument(
+        "--perf-tools",
+        nargs="*",
+        metavar="ROW",
+        help=f"measure these rows, such as 'read-*', or all: {', '.join(perf_rows.ROWS)}",
+    )
+    parser.add_argument(
+        "--backlog-mb", type=int, help=f"for --perf-tools (default: {Load().backlog_mb})"
+    )
     parser.add_argument(
         "--grid",
         nargs="*",
@@ -237,11 +321,14 @@ def _parse_arguments() -> argparse.Namespace:
         help="fail if a count of instructions exceeds that of a commit by more than this",
     )
     options = parser.parse_args()
-    if options.grid is not None:
-        try:
-            options.grid = grid.select(options.grid)
-        except ValueError as error:
-            parser.error(str(error))
+    try:
+        options.perf_tools = select(list(perf_rows.ROWS), options.perf_tools)
+        options.grid = select([row.name for row in grid.ROWS], options.grid)
+    except ValueError as error:
+        parser.error(str(error))
+    if options.perf_tools:
+        names, scenarios = [TIDINGS, grid.KAFKA], []
+    if options.grid:
         names, scenarios = [TIDINGS, grid.KAFKA, grid.KAFKA_WITH_FLUSH], []
     options.peers, options.scenarios = options.peers or names, options.scenarios or scenarios
     if options.growth_max is not None and not (

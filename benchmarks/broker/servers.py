@@ -1,15 +1,17 @@
 """The brokers to compare, each with its own data folder and default settings."""
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import clients
 import harness.brokers
 from harness.brokers import TIDINGS, Peer, tidings_on
 
-from tests.support.servers import brokers, databases
+from tests.support.servers import brokers, databases, dependencies
 from tidings.clock import SystemClock
 from tidings.testing.authority import Authority
 
@@ -17,7 +19,44 @@ HOST = "127.0.0.1"
 
 FLUSH_EVERY_RECORD = "log.flush.interval.messages=1"
 
+TRANSACTION_LOG_PARTITIONS = "transaction.state.log.num.partitions=50"
+"""Kafka's default. With the tests' single partition, all producers would wait for the same lock."""
+
 ROUND_TRIP_S = 0.005
+SLOW_SYNC_MS = 3
+
+
+def kafka_on(
+    folder: Path, *settings: str, more_listeners: Sequence[str] = ()
+) -> AbstractContextManager[brokers.Broker]:
+    """Start Kafka with additional properties."""
+    lines = [TRANSACTION_LOG_PARTITIONS, *settings]
+    return brokers.kafka(settings=lines, more_listeners=more_listeners, data_folder=folder)
+
+
+def _both_kafkas(start: Callable[..., AbstractContextManager[brokers.Broker]]) -> list[Peer]:
+    """Return Kafka without and with syncs. `start` takes a folder and additional properties."""
+    return [
+        Peer("Kafka", start, is_jvm=True),
+        Peer("Kafka, flush", lambda folder: start(folder, FLUSH_EVERY_RECORD), is_jvm=True),
+    ]
+
+
+def with_slow_syncs(peer: Peer) -> Peer:
+    """Return a peer whose syncs take `SLOW_SYNC_MS`, if it calls them through the C library."""
+    source = Path(__file__).with_name("slow_sync.c")
+
+    @contextmanager
+    def start(folder: Path) -> Iterator[brokers.Broker]:
+        library = str(folder.resolve() / "slow_sync.so")
+        options = ["-shared", "-fPIC", f"-DSYNC_NS={SLOW_SYNC_MS * 10**6}", "-o", library]
+        dependencies.run([dependencies.find_program("cc"), *options, str(source)])
+        with ExitStack() as stack:
+            with mock.patch.dict(os.environ, LD_PRELOAD=library):
+                broker = stack.enter_context(peer.start(folder))
+            yield broker
+
+    return replace(peer, start=start)
 
 
 @contextmanager
@@ -44,11 +83,7 @@ def tidings_on_s3(_folder: Path) -> Iterator[brokers.Broker]:
 PEERS = (
     Peer(TIDINGS, tidings_on),
     Peer("Tidings --memory", lambda _: brokers.tidings()),
-    Peer("Kafka", lambda folder: brokers.kafka(data_folder=folder)),
-    Peer(
-        "Kafka, flush",
-        lambda folder: brokers.kafka(settings=[FLUSH_EVERY_RECORD], data_folder=folder),
-    ),
+    *_both_kafkas(kafka_on),
     Peer("kfake", lambda _: brokers.kfake()),
     Peer("kfake -sync", lambda folder: brokers.kfake(str(folder))),
     Peer("Tansu", lambda _: brokers.tansu()),
@@ -59,7 +94,7 @@ Tansu keeps everything in memory, because its prebuilt binary lacks SQLite.
 """
 
 OPTIONAL_PEERS = (Peer("PostgreSQL, 5 ms", tidings_on_postgres), Peer("etcd and S3", tidings_on_s3))
-"""Peers that are measured only if `--peers` names them. Their data does not survive a restart."""
+"""Peers that are measured only if `--peers` names them."""
 
 
 def with_tls(folder: Path) -> Sequence[Peer]:
@@ -93,15 +128,12 @@ def with_tls(folder: Path) -> Sequence[Peer]:
             f"ssl.keystore.location={keystore}",
             *settings,
         ]
-        with brokers.kafka(
-            settings=lines, more_listeners=[f"SSL://{HOST}:{port}"], data_folder=data
-        ) as broker:
+        with kafka_on(data, *lines, more_listeners=[f"SSL://{HOST}:{port}"]) as broker:
             yield brokers.Broker(f"{HOST}:{port}", broker.process, broker.started_s)
 
     return (
         Peer(TIDINGS, tidings),
-        Peer("Kafka", kafka),
-        Peer("Kafka, flush", lambda data: kafka(data, FLUSH_EVERY_RECORD)),
+        *_both_kafkas(kafka),
         Peer("kfake", lambda _: brokers.kfake(certificate=keystore)),
         Peer("kfake -sync", lambda data: brokers.kfake(str(data), certificate=keystore)),
     )
@@ -126,17 +158,8 @@ def with_acls(_folder: Path) -> Sequence[Peer]:
     ]
     return (
         Peer(TIDINGS, lambda data: with_created_acls(tidings_on(data, tidings_option))),
-        Peer(
-            "Kafka",
-            lambda data: with_created_acls(
-                brokers.kafka(settings=kafka_settings, data_folder=data)
-            ),
-        ),
-        Peer(
-            "Kafka, flush",
-            lambda data: with_created_acls(
-                brokers.kafka(settings=[*kafka_settings, FLUSH_EVERY_RECORD], data_folder=data)
-            ),
+        *_both_kafkas(
+            lambda data, *settings: with_created_acls(kafka_on(data, *kafka_settings, *settings))
         ),
     )
 

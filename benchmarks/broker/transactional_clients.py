@@ -2,11 +2,10 @@
 
 import random
 import time
-from collections.abc import Sequence
 from threading import Thread
 
 from clients import WAIT_TIMEOUT_S, MeasurementError, client_config
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 
 RECORD_BYTES = 100
 
@@ -65,69 +64,3 @@ _VALUE = random.Random(RECORD_BYTES).randbytes(RECORD_BYTES)
 def _new_producer(address: str, name: str) -> Producer:
     config = {**client_config(address), "transactional.id": name, "linger.ms": 0}
     return Producer({**config, "enable.metrics.push": False})
-
-
-def fill(
-    address: str, topic: str, count: int, *, records_per_transaction: int, partitions: int
-) -> None:
-    """Produce `count` records in several transactions."""
-    producer = _new_producer(address, f"{topic}-fill")
-    producer.init_transactions(WAIT_TIMEOUT_S)
-    for first in range(0, count, records_per_transaction):
-        producer.begin_transaction()
-        for number in range(first, min(first + records_per_transaction, count)):
-            producer.produce(topic, _VALUE, partition=number % partitions)
-        producer.commit_transaction(WAIT_TIMEOUT_S)
-
-
-def copy(address: str, source: str, target: str, count: int, *, partitions: int) -> float:
-    """Copy committed records to another topic with exactly-once semantics.
-
-    Return the elapsed seconds.
-    """
-    consumer = Consumer(
-        {
-            **client_config(address),
-            "group.id": f"{target}-copier",
-            "enable.auto.commit": False,
-            "isolation.level": "read_committed",
-            "enable.metrics.push": False,
-        }
-    )
-    consumer.assign([TopicPartition(source, number, 0) for number in range(partitions)])
-    producer = _new_producer(address, f"{target}-copier")
-    producer.init_transactions(WAIT_TIMEOUT_S)
-    started = time.perf_counter()
-    remaining = count
-    while remaining > 0:
-        records = consumer.consume(min(remaining, COPY_TRANSACTION_RECORDS), 1.0)
-        errors = [str(record.error()) for record in records if record.error()]
-        if errors:
-            raise MeasurementError(errors[0])
-        if records:
-            _copy_in_transaction(producer, records, target, consumer)
-            remaining -= len(records)
-        elif time.perf_counter() - started > WAIT_TIMEOUT_S:
-            raise MeasurementError(f"{remaining} of {count} records were not copied")
-    elapsed_s = time.perf_counter() - started
-    consumer.close()
-    return elapsed_s
-
-
-COPY_TRANSACTION_RECORDS = 100
-"""Records per transaction."""
-
-
-def _copy_in_transaction(
-    producer: Producer, records: Sequence, target: str, consumer: Consumer
-) -> None:  # type: ignore[type-arg]
-    producer.begin_transaction()
-    for record in records:
-        producer.produce(target, record.value(), partition=record.partition())
-    positions = consumer.position(consumer.assignment())
-    producer.send_offsets_to_transaction(
-        [position for position in positions if position.offset >= 0],
-        consumer.consumer_group_metadata(),
-        WAIT_TIMEOUT_S,
-    )
-    producer.commit_transaction(WAIT_TIMEOUT_S)

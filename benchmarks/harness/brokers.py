@@ -20,6 +20,8 @@ class Peer:
     """Starts the broker with the given data folder."""
     package: Path | None = None
     """The installation folder, if this is Tidings at an earlier commit."""
+    is_jvm: bool = False
+    """Whether the broker gets faster as it runs, and so needs a long warm-up."""
 
     @property
     def is_tidings(self) -> bool:

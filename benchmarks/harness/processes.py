@@ -1,10 +1,14 @@
 """Reads process and machine statistics from /proc."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _KIB_PER_MB = 1000 / 1.024
+_RESET_PEAK_MEMORY = "5"
 
 
 def cpu_s(process_id: int) -> float:
@@ -14,10 +18,35 @@ def cpu_s(process_id: int) -> float:
     return (int(fields[11]) + int(fields[12])) / _TICKS_PER_S
 
 
-def written_bytes(process_id: int) -> int:
-    """Return how many bytes a process has caused to be written to disks."""
-    lines = Path(f"/proc/{process_id}/io").read_text().splitlines()
-    return int(dict(line.split(": ") for line in lines)["write_bytes"])
+@dataclass(slots=True)
+class Usage:
+    """The resources that a process used during a measurement."""
+
+    cpu_s: float = 0.0
+    read_bytes: int = 0
+    """Bytes from `read`, `sendfile` and their variants, including hits in the page cache."""
+    disk_read_bytes: int = 0
+    written_bytes: int = 0
+    """Bytes that were written to disks, or that wait for it in the page cache."""
+    peak_resident_mb: float = 0.0
+
+
+@contextmanager
+def measuring(process_id: int) -> Iterator[Usage]:
+    """Yield a `Usage` that is filled in when the block ends. This resets the peak memory."""
+
+    def io_counters() -> list[int]:
+        path = Path(f"/proc/{process_id}/io")
+        return [_counter(path, name) for name in ("rchar:", "read_bytes:", "write_bytes:")]
+
+    Path(f"/proc/{process_id}/clear_refs").write_text(_RESET_PEAK_MEMORY)
+    usage, cpu_before_s, io_before = Usage(), cpu_s(process_id), io_counters()
+    yield usage
+    usage.cpu_s = cpu_s(process_id) - cpu_before_s
+    usage.read_bytes, usage.disk_read_bytes, usage.written_bytes = (
+        after - before for before, after in zip(io_before, io_counters(), strict=True)
+    )
+    usage.peak_resident_mb = peak_resident_mb(process_id)
 
 
 def resident_mb(process_id: int) -> float:

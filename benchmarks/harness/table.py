@@ -90,6 +90,11 @@ class Table:
         return [name, *cells]
 
 
+def speed(name: str, figure: float) -> float:
+    """Convert a rate or a duration to a number for which more is better."""
+    return figure if _MORE_IS_BETTER.search(name) else 1 / figure
+
+
 def markdown_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Render a table, without a final line break."""
     lines = [markdown_row(headings), f"|{'---|' * len(headings)}", *map(markdown_row, rows)]

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -26,7 +27,7 @@ import many_connections
 import many_groups
 import many_topics
 import simulated_year
-from costs import BrokerRunner, Report, Start
+from costs import BrokerRunner, Report
 from harness.brokers import tidings_on
 from harness.session import Session, stopping_on_sigterm
 from sizes import SMALL, Sizes
@@ -54,10 +55,12 @@ KAFKA_SETTINGS = [
     # Restore Kafka's default, which the test helper lowers to speed up the first group.
     "offsets.topic.num.partitions=50",
 ]
-HEAP = "-Xmx4g"
+
+HEAPS = {"topics": "-Xmx4g"}
+"""The parts in which Kafka gets more than its default heap. A JVM fills the heap that it has."""
 
 
-def _tidings(folder: Path) -> AbstractContextManager[brokers.Broker]:
+def _tidings(_part: str, folder: Path) -> AbstractContextManager[brokers.Broker]:
     intervals = [
         "--retention-check-interval-ms",
         str(CHECK_INTERVAL_MS),
@@ -67,12 +70,14 @@ def _tidings(folder: Path) -> AbstractContextManager[brokers.Broker]:
     return tidings_on(folder, *intervals, timeout_s=WAIT_TIMEOUT_S)
 
 
-BROKERS: dict[str, Start] = {
-    "tidings": _tidings,
-    "kafka": lambda folder: brokers.kafka(
-        data_folder=folder, settings=KAFKA_SETTINGS, heap=HEAP, timeout_s=WAIT_TIMEOUT_S
-    ),
-}
+def _kafka(part: str, folder: Path) -> AbstractContextManager[brokers.Broker]:
+    heap = HEAPS.get(part, brokers.HEAP)
+    return brokers.kafka(
+        data_folder=folder, settings=KAFKA_SETTINGS, heap=heap, timeout_s=WAIT_TIMEOUT_S
+    )
+
+
+BROKERS = {"tidings": _tidings, "kafka": _kafka}
 
 
 def main() -> None:
@@ -102,7 +107,7 @@ def run(part: str, name: str, sizes: Sizes, report: Report, parent_folder: Path 
     """Run one part on a broker, and remove its data."""
     started_s = time.perf_counter()
     with TemporaryDirectory(prefix="tidings-scale-", dir=parent_folder) as folder:
-        PARTS[part](BrokerRunner(name, BROKERS[name], report, Path(folder)), sizes)
+        PARTS[part](BrokerRunner(name, partial(BROKERS[name], part), report, Path(folder)), sizes)
     print(f"{name}: {part} took {time.perf_counter() - started_s:,.0f} s", flush=True)
 
 

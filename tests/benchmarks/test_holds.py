@@ -39,5 +39,5 @@ def test_table_lists_the_longest_steps_first_and_counts_those_above_the_limit() 
 @pytest.mark.real
 def test_timed_broker_reports_the_steps_of_its_tasks(tmp_path) -> None:
     with holds._timed_broker(str(tmp_path)) as broker:
-        holds.cleanup(holds.RunningBroker.of(broker), holds.Load(seconds=0.2))
+        holds.cleanup(holds.RunningBroker.of(broker, tmp_path), holds.Load(seconds=0.2))
         assert holds._take_times(broker.process)["Publisher.run"]

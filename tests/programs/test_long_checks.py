@@ -37,7 +37,7 @@ SHORT_RUNS = {
     "image": f"{COLLECT} tests/programs/image",
     "kubernetes": f"{COLLECT} tests/programs/kubernetes",
     "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings --scenarios lifetime "
-    "one-by-one --grid produce-1m --clients librdkafka",
+    "one-by-one --grid produce-16k --clients librdkafka",
     "checker.py": "benchmarks/checker.py --sizes 100",
     "churn.py": "benchmarks/churn.py --connections 60 --idle 0",
     "data.py": "benchmarks/data.py --rows 100",

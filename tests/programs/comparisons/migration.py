@@ -24,6 +24,7 @@ from tidings.inputs.topic_configs import OWN_CONFIGS
 
 PAGE = (ROOT / "docs" / "guides" / "migrating.md").read_text()
 TOPIC, GROUP, PARTITIONS = "orders", "billing", (0, 1)
+MIRROR_MAKER_HEAP = ("-Xms256M", "-Xmx2G")  # as in connect-mirror-maker.sh
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"
 TOOLS = {
     "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
@@ -102,7 +103,11 @@ def mirror_maker(properties: str, *, is_measured: bool = False) -> Iterator[subp
         file = Path(folder, "mirror.properties")
         file.write_text(properties)
         command = java(
-            dependencies.software_jars(), MIRROR_MAKER, str(file), is_measured=is_measured
+            dependencies.software_jars(),
+            *MIRROR_MAKER_HEAP,
+            MIRROR_MAKER,
+            str(file),
+            is_measured=is_measured,
         )
         with subprocess.Popen(command, stdout=log, stderr=log) as process:
             try:
