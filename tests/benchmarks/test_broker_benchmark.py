@@ -55,10 +55,10 @@ def test_producer_rate_requires_a_summary_of_all_records():
 
 
 TWO_GROUPS = """\
-1970-01-01T00:00:00.000+0000, 1970-01-01T00:00:03.000+0000, 6.0, 2.0, 60, 20.0, 1000, 2000, 3.0, 30.0
+1970-01-01T00:00:00.000+0000, 1970-01-01T00:00:03.000+0000, 6.0, 2.0, 60, 20.0, 1000, 2000, 3, 30
 consumer-metrics:incoming-byte-total:{client-id=a}      : 700.000
 consumer-node-metrics:incoming-byte-total:{client-id=a, node-id=node-1} : 690.000
-1970-01-01T00:00:00.000+0000, 1970-01-01T00:00:05.000+0000, 6.0, 1.2, 61, 12.2, 2000, 3000, 2.0, 20.3
+1970-01-01T00:00:00.000+0000, 1970-01-01T00:00:05.000+0000, 6.0, 1.2, 61, 12.2, 2000, 3000, 2, 20
 consumer-metrics:incoming-byte-total:{client-id=b}      : 800.000
 """
 
