@@ -23,6 +23,7 @@ SOURCES = [
     Path("src/tidings/protocol/batches/_walk.c"),
     Path("src/tidings/core/_fold.c"),
     Path("src/tidings/engine/read/_joining.c"),
+    Path("src/tidings/stores/files/_ranges.c"),
     Path("src/tidings/kafka/handlers/_produce.c"),
     Path("src/tidings/data/columns/registered/_wire.c"),
 ]

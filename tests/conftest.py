@@ -4,6 +4,7 @@ import gc
 import logging
 import os
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,13 @@ def quick_nested_sessions():
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTEST_ADDOPTS", "-p no:hypothesispytest -p no:anyio")
         yield
+
+
+@pytest.fixture(autouse=True)
+def new_connection():
+    """Keep a test's full Fetch response from deciding where that of the next test begins."""
+    if support := sys.modules.get("tests.support.kafka.broker_in_memory"):
+        support.PEER.turn.first_partition = None
 
 
 @pytest.fixture(autouse=True)

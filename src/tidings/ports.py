@@ -394,10 +394,13 @@ BlobSpan = tuple[str, int, int]
 
 @runtime_checkable
 class ScatteredBlobStore(BlobStore, Protocol):
-    """A blob store that reads many small ranges at once, for less than a call for each."""
+    """A blob store that reads many small ranges at once, so cheaply that they need no cache."""
 
-    async def get_ranges(self, spans: Sequence[BlobSpan]) -> list[bytes | None]:
-        """Return the bytes of each span, unverified, or None if its blob is missing or damaged.
+    async def get_ranges(self, spans: Sequence[BlobSpan]) -> bytes | None:
+        """Return the concatenated bytes of the spans, unverified.
+
+        The result is None if a span cannot be read completely. `get_range` then reports the cause.
+        The result may be a bytearray, which belongs to the caller.
 
         Raises:
             Unavailable: The call timed out.

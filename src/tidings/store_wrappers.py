@@ -228,7 +228,7 @@ class BlobStoreWrapper:
     def _is_empty(self) -> Pending[bool]:
         return self._around(Call.IS_EMPTY, cast("Any", self.inner).is_empty)
 
-    def _get_ranges(self, spans: Sequence[BlobSpan]) -> Pending[list[bytes | None]]:
+    def _get_ranges(self, spans: Sequence[BlobSpan]) -> Pending[bytes | None]:
         return self._around(Call.GET_RANGE, partial(cast("Any", self.inner).get_ranges, spans))
 
     # The variants of a read. A wrapper overrides `around_get` instead. ----------------------------

@@ -23,6 +23,7 @@ TESTS = {
     "_fold": ["tests/core/test_append_fast_path.py"],
     "_joining": ["tests/engine/read/test_joining.py"],
     "_produce": ["tests/kafka/handlers/test_produce_codec.py"],
+    "_ranges": ["tests/stores/files/test_ranges.py"],
     "_wire": ["tests/data/columns/registered/test_bulk.py"],
 }
 """The tests of each module. A module without an entry is an error."""

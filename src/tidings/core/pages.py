@@ -258,8 +258,10 @@ def find_tree(spine: Spine, reaches: IndexPredicate) -> SectionRef | None:
 
 def step_down(section: Section, reaches: IndexPredicate) -> SectionRef | None:
     """Return the subtree with the first matching entry, or None if that entry is in the root."""
-    children = (section.older, section.newer)
-    return next((tree for tree in children if tree is not None and reaches(tree)), None)
+    for tree in section.older, section.newer:
+        if tree is not None and reaches(tree):
+            return tree
+    return None
 
 
 class _Parts(msgspec.Struct, frozen=True, array_like=True):
@@ -285,6 +287,7 @@ class _SectionParts(msgspec.Struct, frozen=True, array_like=True):
 _decoder = msgspec.msgpack.Decoder(Page)
 _parts_decoder = msgspec.msgpack.Decoder(_Parts)
 _section_decoder = msgspec.msgpack.Decoder(_SectionParts)
+_whole_section_decoder = msgspec.msgpack.Decoder(Section)
 _entries_decoder = msgspec.msgpack.Decoder(list[IndexEntry])
 
 
@@ -393,6 +396,11 @@ def decode_section(stored: msgspec.Raw) -> Section:
     # The collector needs only these two, and can skip a section that fails here.
     _first, _last = entries[:1], entries[-1:]
     return Section(entries, parts.newer, parts.older)
+
+
+def decode_whole_section(stored: msgspec.Raw) -> Section:
+    """Like `decode_section`, but decode all index entries at once, which is faster for a few."""
+    return _decode_with(_whole_section_decoder, stored)
 
 
 def _decode_entries(data: bytes) -> list[IndexEntry]:

@@ -199,7 +199,7 @@ class Parts:
             "publisher": self.publisher.run,
             "submitter": self.submitter.run,
             **({} if self.journal.store.is_exclusive else for_peers),
-            "read-ahead": self.reader.read_ahead.run,
+            "read-ahead": self.reader.run,
             **({"background reads": self.background_reads.run} if self._has_remote_blobs else {}),
             "upkeep": self.trimming.run,
             "retention": partial(self._restart_at_jumps, self.retention.run),

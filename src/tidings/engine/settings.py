@@ -135,7 +135,7 @@ class Settings:
     read_ahead_share: float = 0.0
     """The share of the blob cache that holds the batches which sequential readers need next.
 
-    Their verified copies briefly take as much memory again.
+    If the store is remote, their verified copies briefly take as much memory again.
     """
     has_remote_blobs: bool = False
     """Whether each read of a blob is slow and costs money. Partitions then share blocks, and slow

@@ -339,7 +339,7 @@ class Broker:
 class Turn(Sender):
     """Preserves request order on a connection while a request takes effect in several steps."""
 
-    __slots__ = ("_next", "_wait", "is_hurried", "is_stuck")
+    __slots__ = ("_next", "_wait", "first_partition", "is_hurried", "is_stuck")
 
     def __init__(self) -> None:
         super().__init__()
@@ -347,6 +347,8 @@ class Turn(Sender):
         self._wait: asyncio.Timeout | None = None
         self.is_hurried = False
         """Whether the client no longer wants the running request to wait for records."""
+        self.first_partition: TopicPartition | None = None
+        """The partition at which the client's last Fetch response was full, and the next begins."""
         self.is_stuck: Callable[[], bool] | None = None
         """Returns whether the client, if it stays silent, needs a disconnect to continue."""
 

@@ -50,6 +50,7 @@ from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_
 from tidings.protocol.batches.walk import walk_in_python, walk_records
 from tidings.stores.folder_lock import is_wanted
 from tidings.system.event_loop import loop_factory
+from tidings.system.memory_limit import reuse_freed_buffers
 from tidings.system.open_files import allow_open_files, open_files_max, reserve_of
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.web.limits import CONNECTIONS_MAX as PAGE_CONNECTIONS_MAX
@@ -139,10 +140,11 @@ def run(
 
 
 def tune_process(settings: BrokerSettings) -> None:
-    """Adapt the process's limit of open files, thread switching and garbage collection."""
+    """Adapt the process's limit of open files, thread switching and memory management."""
     allow_open_files(settings.connections_max + _OTHER_FILES)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     tune_garbage_collection()
+    reuse_freed_buffers()
 
 
 def _log_limitations(settings: BrokerSettings) -> None:

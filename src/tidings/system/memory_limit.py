@@ -12,6 +12,9 @@ _LIMIT_FILES = {"cgroup": ("memory.limit_in_bytes",), "cgroup2": ("memory.max", 
 RETURNED_BYTES_MIN = 96 * 1024
 """The size from which `return_freed_buffers` applies."""
 
+REUSED_BLOCK_BYTES = 31 * 1024 * 1024
+"""Just below the largest block to which glibc adapts. Its pages are never touched."""
+
 _M_MMAP_THRESHOLD = -3
 
 _UNLIMITED = 2**60
@@ -25,6 +28,16 @@ def read_memory_limit() -> int | None:
     except (OSError, ValueError):
         return None  # This is not Linux, or a sandbox hides the files.
     return min(limits, default=None)
+
+
+def reuse_freed_buffers() -> None:
+    """Make glibc keep the buffers of a large response for the next one.
+
+    Otherwise it returns them to the system, and faulting them in again costs more than filling
+    them. glibc keeps up to twice the size of the largest block that was ever freed; see mallopt(3).
+    This has no effect after `return_freed_buffers`, or with other C libraries.
+    """
+    bytes(REUSED_BLOCK_BYTES)
 
 
 def return_freed_buffers() -> None:

@@ -4,6 +4,7 @@ The history is several times the size of the cache. `benchmarks/replays.py` has 
 """
 
 import asyncio
+import math
 from dataclasses import replace
 
 import pytest
@@ -19,8 +20,10 @@ from tests.support.engine.replay import (
 )
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InBlob
-from tidings.core.pages import PageFormat, covers
+from tidings.core.pages import IndexEntry, PageFormat, covers
 from tidings.engine.read.blob_cache import EAGER_BLOCKS, BlobCache
+from tidings.engine.read.horizon import DEFERRED_FETCHES_MAX, DEFERRED_S_MAX, set_horizon
+from tidings.engine.read.streams import Stream
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -55,6 +58,30 @@ async def test_requests_do_not_grow_with_the_partitions(member_count, density, m
         assert (
             broker.log._reader.blob_cache.size_bytes <= SMALL.blob_cache_bytes < history.size_bytes
         )
+
+
+@pytest.mark.parametrize("member_count", [1, pytest.param(2, marks=pytest.mark.extended)])
+@on_virtual_time
+async def test_partitions_that_skip_most_blobs_read_each_block_about_once(member_count):
+    history = History(100, 200, 8000, 0.1, replace(SETTINGS, blob_cache_bytes=3 * MIB))
+    await history.write()
+    async with history.broker() as broker:
+        assert await replay(broker, 100, member_count) == history.size_bytes
+        assert history.blobs.counts["range_bytes"] <= 1.3 * history.size_bytes
+
+
+@on_virtual_time
+async def test_partition_does_not_wait_for_ever_behind_older_ones():
+    cache, streams = BlobCache(History(0, 0, 0).blobs, SMALL), []
+    for number in range(3):
+        streams.append(stream := Stream(TopicPartition(TOPIC, number), 0, bool, joins=True))
+        stream.entries = [IndexEntry(0, 0, number, InBlob(f"{number}", 0, 1), 0, 0, 1)]
+    await asyncio.sleep(DEFERRED_S_MAX + 1)
+    for _ in range(DEFERRED_FETCHES_MAX):
+        set_horizon(streams, cache, 2)
+        assert [stream.horizon_ms for stream in streams] == [1, 1, 1]
+    set_horizon(streams, cache, 2)
+    assert [stream.horizon_ms for stream in streams] == [1, 1, math.inf]
 
 
 @on_virtual_time

@@ -186,6 +186,9 @@ def test_only_the_first_partition_may_exceed_the_response_limit() -> None:
     small, large = fetch(log, fetch_partition(0), fetch_partition(1), max_bytes=len(BATCH) + 100)
     assert (len(small.records), large.records) == (len(BATCH), b"")
     assert large.high_watermark == 1
+    # The next response begins with the partition that was left out.
+    small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
+    assert (len(small.records), len(large.records)) == (len(BATCH), len(LARGE))
     small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
     assert (len(small.records), large.records) == (len(BATCH), b"")
 

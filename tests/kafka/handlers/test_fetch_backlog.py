@@ -204,7 +204,8 @@ async def test_stream_is_not_served_after_its_records_are_gone(change):
 
 @on_virtual_time
 async def test_streams_stay_within_their_memory_and_expire():
-    async with broker_with_backlog(blob_cache_bytes=40 * 1024) as (broker, _):
+    settings = {"blob_cache_bytes": 40 * 1024, "has_remote_blobs": True}
+    async with broker_with_backlog(**settings) as (broker, _):
         streams = broker.log._reader.streams
         for offset in range(300, 0, -20):
             await fetch(broker, offset, 500)
@@ -217,7 +218,7 @@ async def test_streams_stay_within_their_memory_and_expire():
 @on_virtual_time
 async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
     async with broker_with_backlog() as (broker, _):
-        await fill(broker.log, bytes(5000))
+        await fill(broker.log, bytes(5000), 400)
         offset = end_of((await fetch(broker, 0, 300_000)).records)
         monkeypatch.setattr(record_bytes, "crc32c", checksum := Mock(wraps=record_bytes.crc32c))
         for _ in range(3):
@@ -228,6 +229,7 @@ async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
             assert size_of_batches(batches) >= 300_000
             assert not checksum.called
             offset = batches[-1].last_offset + 1
+            broker.log.prefetch(A, offset, 300_000)
 
 
 @pytest.mark.extended

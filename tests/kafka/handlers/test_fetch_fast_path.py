@@ -233,7 +233,7 @@ async def test_fast_path_response_matches_the_general_handler() -> None:
     async with guarded_broker(super_users=(PEER.client.principal,)) as broker:
         ids = await populate(broker)
         fast_path_count = 0
-        for turn in range(400):
+        for turn in range(1000):
             frame = request_frame("fetch", rng.choice(VERSIONS), random_request(rng, ids))
             broker.fetch_turn = turn
             response = await fetch_fast_path(broker, frame, PEER)
@@ -241,8 +241,9 @@ async def test_fast_path_response_matches_the_general_handler() -> None:
             assert broker.fetch_turn == turn + (response is not None)
             broker.fetch_turn = turn
             assert response in (None, await fetch_general_path(broker, frame, PEER))
+            assert response is None or PEER.turn.first_partition is None
             fast_path_count += response is not None
-        # The remaining requests have an invalid offset or leader epoch.
+        # The remaining requests have an invalid offset or leader epoch, or involve a full response.
         assert fast_path_count > 300
 
 

@@ -52,6 +52,10 @@ def test_batches_between_the_offsets_are_stamped_up_to_the_limit(implementation,
             expected_end = batch.last_offset + 1
     items = [join(batches[first:last]) for first, last in pairwise(cuts)]
     items = [item for item in items if item.last_offset >= offset]
+    if data.draw(st.booleans()):
+        items = [RecordBatch(i.base_offset, i.last_offset, 0, bytearray(i.data)) for i in items]
+        # Another consumer has been served from the same buffers.
+        stamp_batches(items, offset, 2**62, 500)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(stamping, "stamp_joined", IMPLEMENTATIONS[implementation])
         buffers, size_bytes, read_end = stamp_batches(items, offset, end, limit)

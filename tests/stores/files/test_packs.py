@@ -84,7 +84,12 @@ def test_scattered_ranges_equal_single_ones(tmp_path: Path, monkeypatch) -> None
     Random(0).shuffle(spans)
     open_files = open_fd_count()
     for store in (files, BlobFiles(tmp_path)):
-        assert store.get_ranges(spans) == [store.get_range(*span) for span in spans]
+        expected = {span: store.get_range(*span) or b"" for span in spans}
+        complete = [span for span in spans if len(expected[span]) == span[2]]
+        assert 10 < len(complete) < len(spans)
+        assert store.get_ranges(complete) == b"".join(map(expected.get, complete))
+        for span in set(spans) - set(complete):
+            assert store.get_ranges([*complete, span]) is None
     assert open_fd_count() == open_files
 
 
@@ -94,7 +99,15 @@ def test_scattered_read_prefers_the_file_that_replaced_a_torn_blob(tmp_path: Pat
     pack.write_bytes(pack.read_bytes()[:-100] + bytes(100))
     files = open_blob_files(tmp_path)
     files.put(name_of(5), data_of(5))
-    assert files.get_ranges([(name_of(5), 0, 200_000)]) == [data_of(5)]
+    assert files.get_ranges([(name_of(5), 0, len(data_of(5)))]) == data_of(5)
+
+
+def test_scattered_read_forgets_the_location_of_a_deleted_blob(tmp_path: Path) -> None:
+    files = create_blobs(tmp_path)
+    spans = [(name_of(5), 10_000, 100)]
+    assert files.get_ranges(spans) == data_of(5)[10_000:10_100]
+    files.delete(name_of(5))
+    assert files.get_ranges(spans) is None
 
 
 def test_put_waits_neither_for_a_scan_nor_for_a_deletion(tmp_path: Path) -> None:

@@ -117,6 +117,8 @@ class RecordsLog(ConfiguredLog):
     def expect_fetch(self, *_fetch: object) -> None:
         """Do nothing: this log has no read-ahead."""
 
+    prefetch = expect_fetch
+
     def has_room_to_linger(self) -> bool:
         return False
 

@@ -11,7 +11,7 @@ otherwise reads that hang would keep out all other reads.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from tidings.engine.read.batches import RecordBatch
@@ -47,6 +47,8 @@ class BackgroundReads:
         self._running: dict[tuple[TopicPartition, Offset], bool] = {}
         # Those of them whose first batches a request has meanwhile found in memory.
         self._overtaken: set[tuple[TopicPartition, Offset]] = set()
+        # Those of them that are overdue, and for which no other partition should wait.
+        self._overdue: set[tuple[TopicPartition, Offset]] = set()
         # The partitions whose watchers are not woken yet.
         self._ended: dict[TopicPartition, None] = {}
         # The size of the reads that are not overdue.
@@ -75,6 +77,11 @@ class BackgroundReads:
             for stream in self._reader.streams.by_partition.get(name, ())
         )
 
+    async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
+        """Keep the reads of a consumer's partitions together; see `horizon`."""
+        if self._reader.streams.by_partition:
+            await self._reader.align(one for one in positions if one not in self._overdue)
+
     def begin(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, is_urgent: bool
     ) -> bool:
@@ -92,6 +99,8 @@ class BackgroundReads:
             return False
         stream = self._reader.streams.resume(name, offset, joins=True)
         if stream and (stream.batches or stream.error):
+            return False
+        if stream and self._reader.read_ahead.is_deferred(stream, size_bytes_max):
             return False
         self._running[name, offset] = is_urgent
         self._tasks.create_task(self._read(name, offset, size_bytes_max))
@@ -142,6 +151,7 @@ class BackgroundReads:
             nonlocal promised_bytes
             self._promised_bytes -= promised_bytes
             promised_bytes = 0
+            self._overdue.add((name, offset))
 
         outcome: list[RecordBatch] | TidingsError = []
         try:
@@ -158,6 +168,7 @@ class BackgroundReads:
                 overdue.cancel()
             withdraw()
             del self._running[name, offset]
+            self._overdue.remove((name, offset))
             is_overtaken = (name, offset) in self._overtaken
             self._overtaken.discard((name, offset))
         if outcome and not is_overtaken:

@@ -21,7 +21,7 @@ import sys
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -30,10 +30,10 @@ from tidings.crc import crc32c
 from tidings.engine.journal import Missing
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import RANGE_BYTES
-from tidings.engine.settings import KIB, MIB, Settings
+from tidings.engine.settings import MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import slices
-from tidings.ports import BlobStore, ScatteredBlobStore
+from tidings.ports import BlobStore
 from tidings.types import TopicPartition
 
 BLOCK_BYTES_MAX: Final = 4 * MIB
@@ -76,10 +76,6 @@ On a slow link, concurrent reads would delay each other until all of them time o
 """
 
 FLYING_BYTES_MIN: Final = MIB
-
-SCATTERED_BYTES_MAX: Final = 256 * KIB
-SCATTERED_PIECES_MAX: Final = 128
-"""The size and number of the pieces that share a call, if the store can read scattered ranges."""
 
 _start_of = attrgetter("start")
 _end_of = attrgetter("end")
@@ -126,7 +122,6 @@ class BlobCache:
 
     def __init__(self, store: BlobStore, settings: Settings) -> None:
         self._store = store
-        self._scattered_store = store if isinstance(store, ScatteredBlobStore) else None
         self._size_bytes_max = settings.blob_cache_bytes
         self._old = _Pool(settings.blob_cache_bytes)
         self._fresh = _Pool(settings.fresh_blob_bytes)
@@ -287,12 +282,6 @@ class BlobCache:
         size_bytes = sum([piece.end - piece.start for piece in pieces])
         self._flying_bytes += size_bytes
         try:
-            if self._scattered_store is not None and len(pieces) > 1:
-                small = [one for one in pieces if one.end - one.start <= SCATTERED_BYTES_MAX]
-                for first in range(0, len(small), SCATTERED_PIECES_MAX):
-                    chunk = small[first : first + SCATTERED_PIECES_MAX]
-                    await self._read_scattered(self._scattered_store, chunk)
-                unclaimed = [wanted for wanted in unclaimed if wanted.data is None]
             if unclaimed and len(unread) > 1:
                 async with asyncio.TaskGroup() as tasks:
                     async for some in slices(unclaimed):
@@ -303,23 +292,6 @@ class BlobCache:
                     await self._read_once(wanted, is_live=is_live)
         finally:
             self._flying_bytes -= size_bytes
-
-    async def _read_scattered(self, store: ScatteredBlobStore, pieces: list[BlobRange]) -> None:
-        """Read pieces in one call. Those that stay unread report their error when read alone."""
-        claimed: list[BlobRange] = []
-        try:
-            for piece in pieces:
-                # Waiting for a lock while holding others could deadlock.
-                if piece.data is None and not piece.lock.locked():
-                    await piece.lock.acquire()
-                    claimed.append(piece)
-            spans = [(piece.name, piece.start, piece.end - piece.start) for piece in claimed]
-            with suppress(TidingsError):
-                for piece, data in zip(claimed, await store.get_ranges(spans), strict=True):
-                    piece.data = piece.data or data
-        finally:
-            for piece in claimed:
-                piece.lock.release()
 
     async def _read_once(self, wanted: BlobRange, *, is_live: bool, may_ask: bool = True) -> None:
         async with wanted.lock:

@@ -16,12 +16,20 @@ OPERATION_BYTES = 300
 SECTION_BYTES = 240
 """The memory used by an undecoded page section and its partition name."""
 
+PASSED_SECTION_BYTES = 800
+"""The memory used by a cached section without its entries, and by its key."""
+
 UNDECODED_ENTRY_BYTES = 160
 """The memory used by a view of an undecoded index entry."""
 
+DECODED_ENTRY_BYTES = 520
+"""The memory used by an index entry with its numbers and its location."""
+
 
 def section_footprint(data: Sized, entries: Sized) -> int:
-    """Estimate the memory used by a section whose index entries are decoded on access."""
+    """Estimate the memory used by a section whose index entries are decoded, or will be."""
+    if isinstance(entries, list):
+        return 3 * HELD_BYTES + DECODED_ENTRY_BYTES * len(entries)
     return 3 * HELD_BYTES + len(data) + UNDECODED_ENTRY_BYTES * len(entries)
 
 

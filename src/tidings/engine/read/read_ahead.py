@@ -1,4 +1,4 @@
-"""Reads the next batches of consumers that are catching up, before the consumers ask for them.
+"""Reads a remote store ahead of the consumers that are catching up.
 
 A client sends its next fetch only when it has processed the previous response. Meanwhile, this
 module adds further index entries to the client's stream, reads the bytes of these entries into the
@@ -17,8 +17,15 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch, batches_of, size_of_batches
 from tidings.engine.read.joining import CHOSEN_BYTES_MAX, JOINED_BYTES_MAX
 from tidings.engine.read.record_bytes import RecordBytes
-from tidings.engine.read.streams import Stream, Streams, now_s
-from tidings.engine.settings import KIB, MIB, Settings
+from tidings.engine.read.streams import (
+    AHEAD_BYTES_MIN,
+    AHEAD_BYTES_PER_ENTRY,
+    STREAM_ENTRIES,
+    Stream,
+    Streams,
+    now_s,
+)
+from tidings.engine.settings import MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import yield_to_requests
 from tidings.types import Offset, TopicPartition
@@ -27,12 +34,6 @@ AHEAD_FACTOR: Final = 8
 """A stream is read ahead by this multiple of the bytes that it consumed in the last `RECENT_S`."""
 
 RECENT_S: Final = 0.5
-
-AHEAD_BYTES_MIN: Final = 512 * KIB
-"""A read has a fixed cost, so even a slow stream is read ahead by this much."""
-
-LOCAL_AHEAD_BYTES_MAX: Final = 2 * MIB
-"""The maximum read-ahead of a stream if the store is local, and so has no latency to hide."""
 
 PREPARED_BYTES_MAX: Final = 2 * MIB
 """The maximum size of the batches that are verified ahead of a stream, in one step."""
@@ -77,17 +78,18 @@ class ReadAhead:
 
     def follow(self, stream: Stream, offset: Offset, index: list[IndexEntry]) -> None:
         """Begin or continue a stream with the entries that a fetch has looked up."""
-        # A reader that does not join searches the index itself, so it could only save latency.
-        if self._tasks is None or not (stream.joins or self._settings.has_remote_blobs):
+        if self._tasks is None:
             return
         if stream not in self._streams:
             self._streams.add(stream)
         is_further = index and (stream.joins or index[-1].last_offset >= stream.entries_end)
         if is_further and stream.offset == offset:
-            self._set_entries(stream, list(index))
+            self._set_entries(stream, index)
 
     def _set_entries(self, stream: Stream, entries: list[IndexEntry]) -> None:
-        stream.entries = entries
+        # Beyond their share, the streams of many partitions would evict each other.
+        count_max = self._bytes.share_bytes // AHEAD_BYTES_PER_ENTRY - 2 * STREAM_ENTRIES
+        stream.entries = entries[: max(count_max, STREAM_ENTRIES)]
         stream.has_caught_up = stream.entries_end >= self._journal.state.end_offset(stream.name)
         self._streams.recount(stream)
 
@@ -103,6 +105,13 @@ class ReadAhead:
         size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
         return stream.entries_from(offset, size_bytes_max)[:count_max]
 
+    def is_deferred(self, stream: Stream, size_bytes_max: int) -> bool:
+        """Whether a fetch would return nothing, because it must wait for its horizon."""
+        if not stream.entries or stream.entries[0].appended_ms <= stream.horizon_ms:
+            return False
+        index = self.entries_of(stream, stream.offset, size_bytes_max)
+        return not self._bytes.window(index, stream.horizon_ms)
+
     def take(self, stream: Stream, size_bytes_max: int) -> list[RecordBatch]:
         """Return the batches that are in memory for a fetch that accepts joined batches."""
         if stream.batches and self._streams.is_awaited(stream):
@@ -110,29 +119,9 @@ class ReadAhead:
         batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
         if missing_bytes > 0 and self._prepare(stream, missing_bytes):
             batches, missing_bytes = _covering(stream, stream.offset, size_bytes_max)
-        if missing_bytes > 0 and self._is_worth_a_wait(stream, size_bytes_max):
-            return []
         if batches and batches[-1].last_offset >= stream.next_offset:
             self.advance(stream, batches, size_bytes_max)
         return batches
-
-    def _is_worth_a_wait(self, stream: Stream, size_bytes: int) -> bool:
-        """Whether a fetch should wait for a read from the local disk.
-
-        For the next batches of a stream, that is quicker than letting the client send another
-        fetch.
-        """
-        if self._settings.has_remote_blobs or 2 * size_bytes > self._bytes.share_bytes:
-            return False
-        following = stream.entries_from(stream.batches_end, 0)
-        return type(following[0].where) is InBlob if following else not stream.has_caught_up
-
-    def entries_to_read(self, stream: Stream, size_bytes: int) -> list[IndexEntry]:
-        """Return the index entries for a fetch that waits; empty if it must search the index."""
-        if self._settings.has_remote_blobs:
-            return self.entries_of(stream, stream.offset, size_bytes)
-        index = self.entries_of(stream, stream.offset, size_bytes + 2 * CHOSEN_BYTES_MAX)
-        return index if len(index) > 1 and size_of(index[1:]) >= size_bytes else []
 
     def advance(self, stream: Stream, returned: list[RecordBatch], size_bytes_max: int) -> None:
         """Record the batches that a fetch has returned, and read further batches ahead."""
@@ -146,14 +135,11 @@ class ReadAhead:
         if stream.has_caught_up and stream.next_offset >= stream.entries_end:
             self._bytes.note_end(stream.name)
             return
-        is_remote = self._settings.has_remote_blobs
         # Readers of fresh blobs have no entries. A single fetch is not worth further requests.
-        if not stream.entries or (is_remote and stream.offset == stream.first_offset):
+        if not stream.entries or stream.offset == stream.first_offset:
             return
         self._bytes.note_reader(stream.name)
         ahead_bytes = max(AHEAD_BYTES_MIN, int(AHEAD_FACTOR * stream.recent_bytes))
-        if not is_remote:
-            ahead_bytes = min(ahead_bytes, LOCAL_AHEAD_BYTES_MAX)
         share_bytes = self._bytes.share_bytes // sum(
             other.used_s > stream.used_s - RECENT_S
             for other in self._streams.by_partition[stream.name]
@@ -200,11 +186,10 @@ class ReadAhead:
         stream.is_locating = False
         index = stream.entries_from(stream.next_offset, size_bytes)
         index = [entry for entry in index if type(entry.where) is InBlob]
-        if index := self._bytes.window(index, is_ahead=True):
+        if index := self._bytes.window(index, stream.horizon_ms, is_ahead=True):
             # Wait until a good part is used up, so that reads are large.
             stream.refill_offset = Offset(index[len(index) // 4].base_offset + 1)
-            if self._settings.has_remote_blobs:
-                self._prepare_next(stream, fetch_bytes)
+            self._prepare_next(stream, fetch_bytes)
             await self._bytes.preload(stream.name, index)
         self._prepare_next(stream, fetch_bytes)
 

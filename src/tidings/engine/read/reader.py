@@ -1,25 +1,18 @@
 """Reads record batches.
 
-A partition's index records the location of each batch. The newest index entries are in memory, and
-the rest are in index pages. The bytes come from caches or from the stores. Reading does not change
-the state.
+The bytes come from streams, from caches or from the stores. Reading does not change the state.
 """
 
-import asyncio
 import logging
 import math
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from operator import attrgetter
 from typing import Protocol, TypeVar
 
 from tidings.core.entry import InBlob
-from tidings.core.extents import Extent, find_in_extent
 from tidings.core.pages import (
-    IndexEnd,
     IndexEntry,
-    IndexPredicate,
-    Page,
     covers,
     end_within,
     last_offset_of,
@@ -27,20 +20,20 @@ from tidings.core.pages import (
 )
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
-from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.batches import RecordBatch, batches_of
 from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.read.cache import Cache
-from tidings.engine.read.index_pages import IndexPages
-from tidings.engine.read.joining import JOINED_BYTES_MAX, join_entries, unjoined_count
+from tidings.engine.read.direct_reads import read_directly
+from tidings.engine.read.horizon import set_horizon
+from tidings.engine.read.locator import Locator
+from tidings.engine.read.prefetcher import Prefetcher
 from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
-from tidings.engine.read.sections import SectionFinder
 from tidings.engine.read.streams import Stream, Streams
 from tidings.engine.settings import Settings
-from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
-from tidings.pacing import pause_after, with_pauses
+from tidings.errors import Corrupt, Unavailable
+from tidings.pacing import pause_after, slices
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
@@ -74,7 +67,7 @@ class Admit(Protocol):
         """Return False to end the read without batches."""
 
 
-class Reader:
+class Reader(Locator):
     """Reads the records of the folded journal."""
 
     def __init__(
@@ -85,20 +78,21 @@ class Reader:
         is_intact: IsIntact | None = None,
     ) -> None:
         """`is_intact` verifies the batches whose index entries have no checksum."""
-        self._journal = journal
-        self._settings = settings
+        super().__init__(journal, blobs, settings)
         self._logged: Cache[str, bool] = Cache(LOGGED_LOSSES_MAX)
-        self._index_pages = IndexPages(blobs)
         self.blob_cache = BlobCache(blobs, settings)
         self.failure_counts = {"unavailable": 0, "lost": 0}
         """The number of reads that failed, by reason."""
-        page_reads = asyncio.Semaphore(settings.concurrent_reads_max)
-        self.sections = SectionFinder(
-            journal, self._index_pages, page_reads, settings.page_cache_bytes
-        )
         self._bytes = RecordBytes(journal, self.blob_cache, settings=settings, is_intact=is_intact)
         self.streams = Streams(settings.read_ahead_bytes)
         self.read_ahead = ReadAhead(journal, self.streams, self._bytes, self._locate, settings)
+        self._prefetcher = Prefetcher(self.streams, self._read_local)
+        self._prefetches = bool(settings.read_ahead_share) and not settings.has_remote_blobs
+        self._is_intact = is_intact
+
+    async def run(self) -> None:
+        """Read ahead of consumers until cancelled."""
+        await (self._prefetcher if self._prefetches else self.read_ahead).run()
 
     async def fetch(
         self,
@@ -134,8 +128,10 @@ class Reader:
             nonlocal attempts
             attempts += 1
             is_current = self._watch_validity(name, offset)
-            if attempts == 1:
-                batches = await self._read_from(name, offset, size_bytes_max, admit, joins=joins)
+            if attempts == 1 and self._settings.has_remote_blobs:
+                batches = await self._fetch_remote(name, offset, size_bytes_max, admit, joins=joins)
+            elif attempts == 1:
+                batches = await self._fetch_local(name, offset, size_bytes_max, joins=joins)
             else:
                 # Of many batches, another may move during each attempt, or be the damaged one.
                 index = await self._locate(name, offset, 0)
@@ -149,7 +145,38 @@ class Reader:
 
         return await self._with_retries(name, read)
 
-    async def _read_from(
+    async def _fetch_local(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+    ) -> list[RecordBatch]:
+        if stream := self.streams.resume(name, offset, joins=joins):
+            await self._prefetcher.settle(stream)
+            # Another consumer may have moved the stream meanwhile.
+            stream = self.streams.resume(name, offset, joins=joins)
+        end_offset = self._readable(name, offset).end_offset
+        if not (stream and stream.batches):
+            return await self._read_local(name, offset, size_bytes_max, joins=joins)
+        if batches := self._prefetcher.take(stream, size_bytes_max, end_offset):
+            return batches
+        batches, missing_bytes = stream.batches, stream.missing_bytes(size_bytes_max)
+        return batches + await self._read_local(name, stream.batches_end, missing_bytes)
+
+    async def _read_local(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = True
+    ) -> list[RecordBatch]:
+        index = await self._locate(name, offset, size_bytes_max, joins=joins)
+        await pause_after(len(index))
+        batches: list[RecordBatch] = []
+        if self._scattered is not None:
+            batches, index = await read_directly(
+                self._scattered, index, self._is_intact, joins=joins
+            )
+        if index:
+            data = await self._bytes.load(index, None, is_live=False)
+            await pause_after(len(index))
+            batches += batches_of(index, data, joins=joins)
+        return batches
+
+    async def _fetch_remote(
         self,
         name: TopicPartition,
         offset: Offset,
@@ -170,7 +197,7 @@ class Reader:
             await self._bytes.take_turn()
         stream = self.streams.resume(name, offset, joins=joins)
         stream = stream or self.new_stream(name, offset, joins=joins)
-        index = self.read_ahead.entries_to_read(stream, size_bytes_max) if joins else []
+        index = self.read_ahead.entries_of(stream, offset, size_bytes_max) if joins else []
         # Batches that were in the journal may have moved to a segment since.
         if not (index and isinstance(index[-1].where, InBlob)):
             index = await self._locate(name, offset, size_bytes_max, joins=joins)
@@ -178,7 +205,7 @@ class Reader:
                 self.read_ahead.follow(stream, offset, index)
         sharer = name if joins and not is_fresh else None
         if sharer:
-            index = self._bytes.window(index)
+            index = self._bytes.window(index, stream.horizon_ms if admit else math.inf)
         if not index or (admit and not admit(size_of(index), is_live=bool(live))):
             return []
         await pause_after(len(index))
@@ -198,8 +225,7 @@ class Reader:
         merged blobs, which take fewer requests to read.
         """
         state = self._journal.state
-        may_be_merged = self._settings.has_remote_blobs and state.collection.rewritten
-        if may_be_merged and offset < self._partition(name).durable_offset:
+        if state.collection.rewritten and offset < self._partition(name).durable_offset:
             state.forget_places(name)
 
     def _live_entry(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
@@ -225,6 +251,40 @@ class Reader:
         """Start reading ahead from a remote store, because a fetch from `offset` is expected."""
         if self._settings.has_remote_blobs and not self.streams.resume(name, offset, joins=True):
             self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
+
+    async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
+        """Set the horizons for the background reads of a consumer that is at these positions."""
+        by_topic: dict[str, list[Stream]] = {}
+        async for chunk in slices(positions):
+            for name, offset in chunk:
+                if stream := self.streams.resume(name, offset, joins=True):
+                    stream.horizon_ms = math.inf
+                    if self._has_backlog(name, offset) and not self._live_entry(name, offset):
+                        by_topic.setdefault(name.topic, []).append(stream)
+        for streams in by_topic.values():
+            set_horizon(streams, self.blob_cache, self._bytes.window_blocks)
+
+    def prefetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
+        """Announce a consumer's next fetch from a local store, and free the batches before it.
+
+        Nothing is read if `size_bytes_max` is 0, or if the next batch is new and still in memory.
+        """
+        if not self._prefetches:
+            return
+        stream = self.streams.resume(name, offset, joins=True)
+        if size_bytes_max <= 0 or not self._has_backlog(name, offset):
+            return
+        live = self._live_entry(name, offset)
+        if live and (type(live.where) is not InBlob or self.blob_cache.is_fresh(live.where)):
+            return
+        if stream is None and self.streams.has_room(name):
+            self.streams.add(stream := self.new_stream(name, offset, joins=True))
+        if stream is not None:
+            self._prefetcher.announce(stream, size_bytes_max)
+
+    def _has_backlog(self, name: TopicPartition, offset: Offset) -> bool:
+        state = self._journal.state
+        return state.has_partition(name) and offset < state.end_offset(name)
 
     def _watch_validity(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
         """Return a function that tells whether the batches that are read now are still valid."""
@@ -290,6 +350,10 @@ class Reader:
         stream = None
         if name in self.streams.by_partition:
             stream = self.streams.resume(name, offset, joins=joins)
+            if stream and self._prefetches:
+                if batches := self._prefetcher.take(stream, size_bytes_max, partition.end_offset):
+                    return batches
+                stream = None
             if stream and joins and (batches := self.read_ahead.take(stream, size_bytes_max)):
                 return batches
         entries = partition.entries
@@ -414,153 +478,6 @@ class Reader:
             offset = Offset(index[-1].last_offset + 1)
         return await self._read_one(newest) if newest else None
 
-    # Locating ------------------------------------------------------------------------------------
-
-    def _partition(self, name: TopicPartition) -> Partition:
-        """Return a partition from the state."""
-        if not self._journal.state.has_partition(name):
-            raise UnknownTopicOrPartition(
-                f"partition {name.partition} of {name.topic} does not exist"
-            )
-        return self._journal.state.partitions.get(name) or Partition()
-
-    def _readable(self, name: TopicPartition, offset: Offset) -> Partition:
-        partition = self._partition(name)
-        if not partition.log_start_offset <= offset <= partition.end_offset:
-            raise OffsetOutOfRange(
-                f"offset {offset} does not exist: the valid offsets are "
-                f"{partition.log_start_offset} to {partition.end_offset - 1}"
-            )
-        return partition
-
-    async def _locate(
-        self,
-        name: TopicPartition,
-        offset: Offset,
-        size_bytes_max: int,
-        *,
-        joins: bool = False,
-    ) -> list[IndexEntry]:
-        """Return the index entries of the batches that a fetch returns."""
-        chosen: list[IndexEntry] = []
-        count_left = self._settings.fetch_batches_max
-        topic = self._journal.state.topics.get(name.topic)
-        # Once the limit is exceeded, the next page is not read: it may be the one that is lost.
-        while count_left > 0 and (size_bytes_max >= 0 or not chosen):
-            if chosen and not self._still_contains(name, topic, offset):
-                break
-            if offset == self._readable(name, offset).end_offset:
-                break
-            entries = await self.find(name, covers(offset), count_left, joins=joins)
-            await pause_after(unjoined_count(entries) if joins else len(entries))
-            if chosen and not self._still_contains(name, topic, offset):
-                break
-            if not entries:
-                raise Missing(f"no index entry covers offset {offset} of {name}")
-            if chosen and entries[0].where.size_bytes > size_bytes_max:
-                break
-            fitting = entries[: end_within(entries, 0, size_bytes_max)]
-            joined = join_entries(fitting) if joins else fitting
-            chosen += joined
-            if len(fitting) < len(entries):
-                break
-            size_bytes = size_of(fitting)
-            size_bytes_max -= size_bytes
-            # Joined batches count by their size, because the response copies them in one step.
-            count_left -= max(len(joined), min(len(fitting), size_bytes // JOINED_BYTES_MAX))
-            offset = Offset(chosen[-1].last_offset + 1)
-        return chosen
-
-    def _still_contains(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
-        """Whether `topic` has not been deleted or recreated, and still contains `offset`."""
-        now = self._journal.state.topics.get(name.topic)
-        return (
-            now is not None
-            and topic is not None
-            and now.topic_id == topic.topic_id
-            and offset >= self._journal.state.log_start_offset(name)
-        )
-
-    async def find(
-        self,
-        name: TopicPartition,
-        reaches: IndexPredicate,
-        count_max: int = 1,
-        *,
-        joins: bool = False,
-    ) -> list[IndexEntry]:
-        """Return up to `count_max` index entries, starting with the first that satisfies `reaches`.
-
-        More entries may follow them. The list is empty if no entry matches.
-
-        Raises:
-            UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
-        """
-        in_extents = await self._find_in_extents(name, reaches, count_max, joins=joins)
-        if in_extents:
-            return in_extents
-        partition = self._partition(name)
-        in_memory = partition.locate(reaches, count_max)
-        compacted = partition.compacted_offset
-        if partition.start_offset <= compacted or (
-            in_memory and in_memory[0] is not partition.entries[0]
-        ):
-            return in_memory
-
-        def reaches_left(part: IndexEnd) -> bool:
-            return part.last_offset >= compacted and reaches(part)
-
-        # An earlier match may exist among the entries that were pruned from memory.
-        found = await self.sections.search(name, partition.spine, reaches_left, joins=joins)
-        if found is None:
-            return in_memory
-        return found.entries(bisect_left(found.section.entries, 1, key=reaches_left), count_max)
-
-    async def first(
-        self,
-        name: TopicPartition,
-        start: Offset,
-        end: float,
-        may_match: IndexPredicate,
-        matches: Callable[[IndexEntry], bool],
-    ) -> IndexEntry | None:
-        """Return the first batch from `start` on that `matches`, searching up to about `end`.
-
-        `may_match` lets the index skip the batches that cannot match.
-
-        Raises:
-            UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
-        """
-        # The first candidate usually matches, so the others are not decoded with it.
-        count_max = 1
-        while start < end:
-            entries = await self.find(name, _from(start, may_match), count_max)
-            first = next(filter(matches, entries), None)
-            if first is not None or not entries:
-                return first
-            start, count_max = Offset(entries[-1].last_offset + 1), self._settings.fetch_batches_max
-            await asyncio.sleep(0)
-        return None
-
-    async def _find_in_extents(
-        self, name: TopicPartition, reaches: IndexPredicate, count_max: int, *, joins: bool
-    ) -> list[IndexEntry]:
-        """Like `find`, but search only the partition's extents."""
-        searched: Extent | None = None
-        while True:
-            extents = self._partition(name).extents
-            # An extent may match only because of records that compaction removed.
-            after = -1 if searched is None else searched.last_offset
-            extent = next((x for x in extents if x.last_offset > after and reaches(x)), None)
-            if extent is None:
-                return []
-            section = await self.sections.in_document(extent.document, name, joins=joins)
-            assert section is not None, f"P5: {extent} has no section of {name}"
-            entries = await with_pauses(find_in_extent(section, extent, reaches, count_max))
-            if entries:
-                return entries
-            searched = extent
-
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
         """Return the total size of all batches before the batch at `offset`, even deleted ones.
 
@@ -572,11 +489,6 @@ class Reader:
             return entries[0].end_bytes - entries[0].where.size_bytes
         return self._partition(name).end_bytes
 
-    async def page(self, number: int, *, with_sections: bool = True) -> Page | None:
-        """Return the newest version of a durable page; see `IndexPages.page`."""
-        document = self._journal.state.collection.document_of(number)
-        return await self._index_pages.page(document, with_sections=with_sections)
-
     async def load(self, index: list[IndexEntry]) -> list[bytes]:
         """Return the record bytes of batches, in order. This bypasses the blob cache.
 
@@ -587,7 +499,3 @@ class Reader:
 
     async def _read_one(self, entry: IndexEntry) -> RecordBatch:
         return batches_of([entry], await self._bytes.load([entry], None, is_live=False))[0]
-
-
-def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:
-    return lambda part: part.last_offset >= start and reaches(part)

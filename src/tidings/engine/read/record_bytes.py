@@ -109,17 +109,29 @@ class RecordBytes:
         """The read-ahead memory of each partition."""
         return self._settings.read_ahead_bytes // max(1, len(self._active) - len(self._finished))
 
-    def window(self, index: list[IndexEntry], *, is_ahead: bool = False) -> list[IndexEntry]:
+    @property
+    def _block_bytes(self) -> int:
+        """The part of the read-ahead memory that a block in a window stands for."""
+        return max(
+            BLOCK_WINDOWS * self._cache.expected_block_bytes,
+            self._settings.read_ahead_bytes // WINDOW_BLOCKS_MAX,
+        )
+
+    @property
+    def window_blocks(self) -> int:
+        """The number of blocks in a window."""
+        return max(1, self._settings.read_ahead_bytes // max(1, self._block_bytes))
+
+    def window(
+        self, index: list[IndexEntry], horizon_ms: float, *, is_ahead: bool = False
+    ) -> list[IndexEntry]:
         """Return the leading index entries whose batches fit into the memory for reads.
 
-        Unless the read `is_ahead` of any fetch, the result has at least one entry.
+        The result is empty only if the read `is_ahead` of any fetch, or would have to load a block
+        beyond the horizon.
         """
-        if not (is_ahead or self._settings.has_remote_blobs):
-            return index
         cache, memory_bytes = self._cache, self._settings.read_ahead_bytes
-        block_bytes = max(
-            BLOCK_WINDOWS * cache.expected_block_bytes, memory_bytes // WINDOW_BLOCKS_MAX
-        )
+        block_bytes = self._block_bytes
         if is_ahead:
             index = self._affordable(index)
         room_bytes = memory_bytes
@@ -128,6 +140,8 @@ class RecordBytes:
             if not shared_bytes:
                 room_bytes -= memory_bytes // WINDOW_PIECES_MAX
             elif previous != (block := cache.block_of(piece)):
+                if index[positions[0]].appended_ms > horizon_ms and not cache.find(piece):
+                    return index[: positions[0]]
                 room_bytes -= max(block_bytes, BLOCK_WINDOWS * shared_bytes * len(self._active))
                 previous = block
             if room_bytes < 0 and (positions[0] or is_ahead):

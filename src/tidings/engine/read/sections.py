@@ -3,6 +3,7 @@
 import asyncio
 
 import msgspec
+from msgspec.structs import replace
 
 from tidings.core.entry import InBlob
 from tidings.core.pages import (
@@ -12,13 +13,14 @@ from tidings.core.pages import (
     SectionRef,
     Spine,
     decode_section,
+    decode_whole_section,
     find_tree,
     step_down,
 )
 from tidings.core.rewriting import call_own_blob
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.cache import Cache, LoadingCache
-from tidings.engine.read.footprint import section_footprint
+from tidings.engine.read.footprint import PASSED_SECTION_BYTES, section_footprint
 from tidings.engine.read.index_pages import Document, IndexPages, Sections
 from tidings.engine.read.joining import join_section
 from tidings.errors import Corrupt
@@ -26,6 +28,9 @@ from tidings.types import TopicPartition
 
 ENTRIES_PER_TURN = 1024
 """The number of index entries to search before yielding to other tasks."""
+
+DECODED_BYTES_MAX = 4096
+"""A joined section of up to this size is decoded at once, instead of entry by entry."""
 
 
 class FoundSection(msgspec.Struct, frozen=True):
@@ -63,14 +68,18 @@ class SectionFinder:
         self._pages: LoadingCache[Document, Sections] = LoadingCache(
             pages.load_parts, cache_bytes * 7 // 8
         )
-        # Each fetch passes the same few sections near the roots of a partition's trees.
-        self._joined: Cache[tuple[Document, TopicPartition], Section] = Cache(cache_bytes // 8)
+        self._joined: Cache[tuple[Document, TopicPartition], Section] = Cache(cache_bytes * 3 // 32)
+        # Each fetch passes the same few sections near the roots of a partition's trees, and needs
+        # none of their entries.
+        self._passed: Cache[tuple[Document, TopicPartition, SectionRef], Section] = Cache(
+            cache_bytes // 32
+        )
         self._decoded_entries = 0
 
     @property
     def size_bytes(self) -> int:
         """The current size of the caches."""
-        return self._pages.size + self._joined.size
+        return self._pages.size + self._joined.size + self._passed.size
 
     async def search(
         self, name: TopicPartition, spine: Spine, reaches: IndexPredicate, *, joins: bool = False
@@ -83,6 +92,10 @@ class SectionFinder:
         """
         tree = find_tree(spine, reaches)
         while tree is not None:
+            key = self._journal.state.collection.document_of(tree.page), name, tree
+            if (passed := self._passed.get(key)) and (child := step_down(passed, reaches)):
+                tree = child
+                continue
             try:
                 found = await self.in_page(tree.page, name, joins=joins)
             except Corrupt as error:
@@ -95,6 +108,8 @@ class SectionFinder:
             child = step_down(found.section, reaches)
             if child is None:
                 return found
+            if joins:
+                self._passed.put(key, replace(found.section, entries=()), PASSED_SECTION_BYTES)
             tree = child
         return None
 
@@ -122,15 +137,19 @@ class SectionFinder:
         """Like `in_page`, for the page at a location."""
         if joins and (section := self._joined.get((document, name))):
             return section
-        async with self._reads:
-            stored = (await self._pages.fetch(document)).get(name)
+        if (sections := self._pages.get(document)) is None:
+            async with self._reads:
+                sections = await self._pages.fetch(document)
+        stored = sections.get(name)
         if stored is None:
             return None
         if joins:
             stored = join_section(stored)
-        section = decode_section(stored)
-        if joins:
+            is_small = len(stored) <= DECODED_BYTES_MAX
+            section = decode_whole_section(stored) if is_small else decode_section(stored)
             self._joined.put((document, name), section, section_footprint(stored, section.entries))
+        else:
+            section = decode_section(stored)
         self._decoded_entries += len(section.entries)
         if self._decoded_entries >= ENTRIES_PER_TURN:
             # Cached pages need no I/O, so a search through them would hold the event loop.

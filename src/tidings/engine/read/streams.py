@@ -6,6 +6,7 @@ batches, which are already verified.
 """
 
 import asyncio
+import math
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from typing import Final
 
 from tidings.core.pages import IndexEntry, end_within, last_offset_of
 from tidings.engine.read.batches import RecordBatch, size_of_batches
+from tidings.engine.settings import KIB
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
@@ -33,6 +35,9 @@ HEADROOM: Final = 1.25
 
 KEPT_S: Final = 10.0
 """How long a stream keeps batches that no fetch has taken."""
+
+AHEAD_BYTES_MIN: Final = 512 * KIB
+"""A read has a fixed cost, so even a slow stream is read ahead by this much."""
 
 EXPIRY_INTERVAL_S: Final = 1.0
 
@@ -59,7 +64,13 @@ class Stream:
         self.error: TidingsError | None = None
         self.next_offset = offset
         """The end of the batches that fetches have taken."""
+        self.filled_for = offset, 0
+        """The offset and the size limit of the fetch for which the batches were prefetched."""
         self.refill_offset = offset
+        self.horizon_ms = math.inf
+        """Batches that were appended later must not load a block yet; see `horizon`."""
+        self.deferred_count = 0
+        """The number of consecutive fetches at which the next batch was beyond the horizon."""
         self.recent_bytes = 0.0
         self.used_s = now_s()
         self.is_locating = False
@@ -81,6 +92,19 @@ class Stream:
         if first == len(entries):
             return []
         return entries[first : end_within(entries, first, size_bytes_max)]
+
+    def missing_bytes(self, size_bytes_max: int) -> int:
+        """Estimate how many more bytes a fetch at the stream's offset could return."""
+        if not self.batches:
+            return max(size_bytes_max, 1)
+        if self.filled_for[0] == self.offset and size_bytes_max <= self.filled_for[1]:
+            return 0
+        first = self.batches[0]
+        taken_share = (self.offset - first.base_offset) / (
+            first.last_offset + 1 - first.base_offset
+        )
+        taken_bytes = int(max(0.0, taken_share) * len(first.data))
+        return max(0, size_bytes_max + taken_bytes - size_of_batches(self.batches))
 
 
 class Streams:
@@ -149,11 +173,16 @@ class Streams:
             self.recount(found)
         return found
 
+    def has_room(self, name: TopicPartition) -> bool:
+        """Whether a partition can get another stream without losing batches."""
+        streams = self.by_partition.get(name, ())
+        return len(streams) < PARTITION_STREAMS_MAX or not all(one.batches for one in streams)
+
     def add(self, stream: Stream) -> None:
-        """Add a stream, and evict the least recently used stream if the partition has too many."""
+        """Add a stream. If the partition has too many, evict an empty or the least recent one."""
         others = [one for one in self.by_partition.get(stream.name, ()) if one not in self._awaited]
         if len(others) >= PARTITION_STREAMS_MAX:
-            self._remove(min(others, key=lambda other: other.used_s))
+            self._remove(min(others, key=lambda other: (other in self._spare, other.used_s)))
         self.by_partition.setdefault(stream.name, []).append(stream)
         self.recount(stream)
 

@@ -7,6 +7,8 @@ before it.
 Remote stores are read in the background. A partition whose read has not ended by the deadline is
 returned without records, and the next request gets them. So it delays no other partition.
 
+A local store is read while the client processes the previous response: see `fetch_planning`.
+
 A client with many partitions gets a session (KIP-227): see `fetch_sessions`. Other clients get
 session id 0, and send all their partitions each time.
 
@@ -32,6 +34,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
+from tidings.kafka.handlers.fetch_planning import ends_response, plan_next_fetch
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
@@ -90,7 +93,8 @@ class _Turn(msgspec.Struct, frozen=True):
     first: int
     """The index of the partition that is read first.
 
-    It changes with each request, so that no partition is always served last.
+    It is where a full response has ended. Otherwise it changes with each request, so that no
+    partition is always served last.
     """
     size_bytes_max: int
     is_committed: bool
@@ -122,6 +126,7 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
     if redirects := await _redirects(broker, context, request, turn.wanted):
         return await _response(context, turn, turn.wanted, redirects, None)
     fetched = await _fetch_with_wait(broker.log, request, turn)
+    await _plan_next(broker.log, turn, fetched)
     opened = None
     if epoch == OPENS_SESSION:
         opened = await sessions.open(
@@ -151,6 +156,7 @@ async def _fetch_changes(
         return Encoded(encode(context.api_version, (), error_code=gone))
     turn = _turn(broker, context, request, session.due(broker.log.state), held)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
+    await _plan_next(broker.log, turn, fetched)
     changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
     items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
@@ -173,9 +179,17 @@ def _turn(
     held: HeldMemory,
 ) -> _Turn:
     first = broker.next_fetch_turn() % len(requested) if requested else 0
+    if (resumed := context.turn.first_partition) is not None:
+        first = next((n for n, item in enumerate(requested) if item.name == resumed), first)
     is_committed = request.isolation_level == _READ_COMMITTED
     size_bytes_max = _size_bytes_max(broker, context, request)
     return _Turn(context, requested, first, size_bytes_max, is_committed, held, set())
+
+
+async def _plan_next(log: Log, turn: _Turn, fetched: Sequence[FetchedPartition]) -> None:
+    turn.context.turn.first_partition = await plan_next_fetch(
+        log, turn.wanted, fetched, turn.first, turn.size_bytes_max, is_committed=turn.is_committed
+    )
 
 
 async def _response(
@@ -328,6 +342,11 @@ async def _fetch_in_session(
 async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
     """Fetch from every partition once, discarding earlier results."""
     turn.held.add(-turn.held.size_bytes)
+    if log.background_reads.is_enabled:
+        end_of = log.state.stable_offset if turn.is_committed else log.state.end_offset
+        await log.background_reads.align(
+            (item.name, item.offset) for item in turn.wanted if item.offset < end_of(item.name)
+        )
     fetched = await _fetch_from(log, turn, range(len(turn.wanted)))
     return [fetched[place] for place in range(len(turn.wanted))]
 
@@ -357,7 +376,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     """
     left_bytes = paused_at_bytes = turn.size_bytes_max
     fetched: dict[int, FetchedPartition] = {}
-    has_batch = False
+    has_batch = is_full = False
     first = bisect_left(places, turn.first)
     topic, refusal = None, None
     ordered = (*places[first:], *places[:first])
@@ -368,7 +387,9 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
         if item.topic is not topic:
             topic = item.topic
             refusal = check_topic(log.state, turn.context, topic)
-        partition = look_at(log.state, item, refusal, is_committed=turn.is_committed)
+        partition = look_at(
+            log.state, item, refusal, is_committed=turn.is_committed, is_full=is_full
+        )
         if partition is None:
             # Others may have used up the memory since this request began.
             room_bytes = min(left_bytes, turn.held.room_bytes)
@@ -390,6 +411,13 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                 )
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
+            if has_batch and not log.background_reads.is_enabled:
+                is_full = ends_response(
+                    partition,
+                    turn.size_bytes_max - left_bytes,
+                    len(turn.wanted),
+                    lacked_room=size_bytes < item.size_bytes_max,
+                )
             has_batch = has_batch or bool(partition.records)
             # The topic may have been deleted meanwhile.
             topic = None

@@ -1,6 +1,7 @@
 """The Fetch fast path, for requests with few partitions and no records to load from storage.
 
-The requested records are either in memory or have not been produced yet.
+The requested records are either in memory or have not been produced yet, and each partition gets
+its share of the response.
 
 `tidings.kafka.handlers.fetch` handles all other requests and every error. It would give the same
 responses to these requests, but slower. `tidings.kafka.state.fast_paths` lists the configs that
@@ -22,6 +23,7 @@ from tidings.core.state import State
 from tidings.engine.read.batches import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
+from tidings.kafka.handlers.fetch_planning import had_share
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack
 from tidings.kafka.partitions import NO_LEADER_EPOCH, partition_name
 from tidings.kafka.security.rights import READ_TOPIC
@@ -47,6 +49,9 @@ from tidings.types import Offset, TopicPartition
 
 _LEADER_EPOCHS = (LEADER_EPOCH, NO_LEADER_EPOCH)
 """The valid leader epochs."""
+
+BACKLOG_BYTES_MAX = 8 * 1024 * 1024
+"""A larger response from a backlog is left to the general handler, which builds it in steps."""
 
 _READ_COMMITTED = 1
 
@@ -325,7 +330,8 @@ class SharedFetch:
         state = log.state
         # Nothing is awaited until the response is sent, so its records need not be counted.
         left_bytes = min(self._asked.size_bytes_max, broker.large_answers.memory.answer_bytes_max)
-        has_batch = False
+        limit_bytes, has_batch = left_bytes, False
+        lagging: tuple[tuple[TopicPartition, Offset, int], ...] = ()
         by_partition: dict[TopicPartition, FetchedPartition] = {}
         names = list(self._known)
         if first := broker.fetch_turn % len(names):
@@ -352,8 +358,27 @@ class SharedFetch:
                     may_exceed=not has_batch,
                     is_committed=self._is_committed,
                 )
+                if result.next_offset < (
+                    result.last_stable_offset if self._is_committed else result.high_watermark
+                ):
+                    if not self._suits_backlog(requested, result, left_bytes, limit_bytes):
+                        return None
+                    if result.records:
+                        lagging += ((name, Offset(result.next_offset), size_bytes_max),)
                 if result.records:
                     left_bytes -= result.size_bytes
                     has_batch = True
             by_partition[name] = result
+        for next_fetch in lagging:
+            log.prefetch(*next_fetch)
         return by_partition
+
+    def _suits_backlog(
+        self, requested: _Wanted, result: FetchedPartition, left_bytes: int, limit_bytes: int
+    ) -> bool:
+        """Whether this path may respond although a partition has further records.
+
+        Only the general handler plans the response after a full one.
+        """
+        is_small = len(self._wanted) * requested.size_bytes_max <= BACKLOG_BYTES_MAX
+        return is_small and had_share(result, requested.size_bytes_max, left_bytes, limit_bytes)

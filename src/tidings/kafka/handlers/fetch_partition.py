@@ -35,17 +35,23 @@ def check_topic(state: State, context: Context, topic: NamedTopic) -> ErrorCode 
 
 
 def look_at(
-    state: State, item: SessionPartition, refusal: ErrorCode | None, *, is_committed: bool
+    state: State,
+    item: SessionPartition,
+    refusal: ErrorCode | None,
+    *,
+    is_committed: bool,
+    is_full: bool = False,
 ) -> FetchedPartition | None:
     """Return a partition's result if no records have to be read for it, otherwise None.
 
-    `refusal` is the error of its topic, if there is one.
+    `refusal` is the error of its topic, if there is one. `is_full` means that the response takes no
+    further records.
     """
     error_code = refusal or _check(state, item)
     if error_code is not None:
         return FetchedPartition(item.name.partition, error_code)
     end, stable = state.end_offset(item.name), state.stable_offset(item.name)
-    if not (stable if is_committed else end) <= item.offset <= end:
+    if not (is_full or (stable if is_committed else end) <= item.offset <= end):
         return None
     start = state.log_start_offset(item.name)
     return FetchedPartition(item.name.partition, ErrorCode.none, end, stable, start)
@@ -84,10 +90,10 @@ def read_from(
         return FetchedPartition(name.partition, code_of(error))
     aborted: Sequence[AbortedTransaction] = ()
     if size_bytes > size_bytes_max and not may_exceed:
-        records, size_bytes = [], 0
+        records, size_bytes, read_end = [], 0, offset
     elif is_committed and records:
         aborted = state.aborted_between(name, offset, Offset(read_end))
     start = state.log_start_offset(name)
     return FetchedPartition(
-        name.partition, NO_ERROR, end, stable, start, records, size_bytes, aborted
+        name.partition, NO_ERROR, end, stable, start, records, size_bytes, aborted, read_end
     )

@@ -302,7 +302,7 @@ class CountedBlobStore(BlobStoreWrapper):
         self._metrics.carried("blob", "get" if span is None else "get_range", len(data or b""))
         return data
 
-    async def _get_ranges(self, spans: Sequence[BlobSpan]) -> list[bytes | None]:
-        ranges = await super()._get_ranges(spans)
-        self._metrics.carried("blob", "get_range", sum(map(len, filter(None, ranges))))
-        return ranges
+    async def _get_ranges(self, spans: Sequence[BlobSpan]) -> bytes | None:
+        data = await super()._get_ranges(spans)
+        self._metrics.carried("blob", "get_range", len(data or b""))
+        return data

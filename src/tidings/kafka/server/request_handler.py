@@ -86,7 +86,7 @@ class Peer(msgspec.Struct, frozen=True):
 
     client: Client
     listener: Listener
-    turn: Turn = Turn()
+    turn: Turn = msgspec.field(default_factory=Turn)
     """Keeps the connection's pipelined requests in order."""
     is_only_asked: bool = False
     """Whether the client queries only this broker.
@@ -302,7 +302,7 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> InlineRequest | None:
     """
     api, prefix, frame = pending.api, pending.prefix, pending.frame
     if api.key == FETCH_KEY:
-        if broker.quotas.concerns(peer.client):
+        if peer.turn.first_partition or broker.quotas.concerns(peer.client):
             return None
         return fetch_fast_path.begin(broker, peer.client, prefix, frame)
     if api.begin is None or len(frame) > BYTES_ON_LOOP_MAX:

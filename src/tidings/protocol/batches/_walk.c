@@ -498,16 +498,29 @@ static void write_big_endian(char *out, int size, uint64_t value)
         out[--size] = (char)value;
 }
 
+static PyObject *view_of(PyObject *buffer, Py_ssize_t start, Py_ssize_t end)
+{
+    PyObject *whole = PyMemoryView_FromObject(buffer);
+    PyObject *part = whole == NULL ? NULL : PySequence_GetSlice(whole, start, end);
+    Py_XDECREF(whole);
+    return part;
+}
+
 static PyObject *stamp_joined(PyObject *module, PyObject *args)
 {
-    const char *data;
-    Py_ssize_t size_bytes, position = 0, first = 0, selected = 0;
+    PyObject *joined;
+    Py_ssize_t position = 0, first = 0, selected = 0;
     long long base, last, offset, end_offset, room_bytes, first_base = 0;
     int may_exceed, leader_epoch;
     (void)module;
-    if (!PyArg_ParseTuple(args, "y#LLLLLpi", &data, &size_bytes, &base, &last, &offset, &end_offset,
+    if (!PyArg_ParseTuple(args, "OLLLLLpi", &joined, &base, &last, &offset, &end_offset,
             &room_bytes, &may_exceed, &leader_epoch))
         return NULL;
+    bool is_in_place = PyByteArray_CheckExact(joined);
+    char *data = is_in_place ? PyByteArray_AsString(joined) : PyBytes_AsString(joined);
+    if (data == NULL)
+        return NULL;
+    Py_ssize_t size_bytes = is_in_place ? PyByteArray_Size(joined) : PyBytes_Size(joined);
     for (bool is_open = true; position + HEADER_BYTES <= size_bytes;) {
         int64_t size = (int64_t)LEADER_EPOCH_AT + read_int32(data + position + LENGTH_AT);
         int32_t delta = read_int32(data + position + LAST_OFFSET_DELTA_AT);
@@ -530,10 +543,12 @@ static PyObject *stamp_joined(PyObject *module, PyObject *args)
     }
     if (position != size_bytes || base - 1 != last)
         Py_RETURN_NONE;
-    PyObject *batches = PyBytes_FromStringAndSize(NULL, selected);
+    PyObject *batches = is_in_place
+        ? view_of(joined, first, first + selected)
+        : PyBytes_FromStringAndSize(NULL, selected);
     if (batches == NULL)
         return NULL;
-    char *out = memcpy(PyBytes_AsString(batches), data + first, selected);
+    char *out = is_in_place ? data + first : memcpy(PyBytes_AsString(batches), data + first, selected);
     for (char *end = out + selected; out < end; out += LEADER_EPOCH_AT + read_int32(out + LENGTH_AT)) {
         write_big_endian(out, 8, first_base);
         write_big_endian(out + LEADER_EPOCH_AT, 4, leader_epoch);

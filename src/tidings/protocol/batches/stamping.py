@@ -41,7 +41,8 @@ def stamp_batches(
 
     Returns:
         The buffers to send, their total size, and the offset after the last batch. Large batches
-        are not copied.
+        are not copied, and joined batches in a bytearray may be stamped in place. Every consumer
+        gets the same stamps, so they can share the bytearray.
 
     Raises:
         Corrupt: Joined batches do not have the offsets that the index says.
@@ -57,8 +58,9 @@ def stamp_batches(
         if batch.last_offset > base and _holds_several(data):
             bounds = offset, end_offset, room_bytes, not size_bytes
             selected = stamp_joined(data, base, batch.last_offset, *bounds, LEADER_EPOCH)
-            data, offset = selected or _corrupt(batch)
-            parts: Sequence[bytes | memoryview] = (data,)
+            part, offset = selected or _corrupt(batch)
+            parts: Sequence[bytes | memoryview] = (part,) if part else ()
+            size_bytes += len(part)
         elif size_bytes and len(data) > room_bytes:
             break
         elif len(data) <= COPIED_BYTES_MAX:
@@ -67,11 +69,11 @@ def stamp_batches(
             continue
         else:
             parts, offset = stamped(data, base), batch.last_offset + 1
+            size_bytes += len(data)
         if small:
             buffers.append(bytes(small))
             small.clear()
-        buffers += parts if data else ()
-        size_bytes += len(data)
+        buffers += parts
         if offset <= batch.last_offset:
             break
     if small:
@@ -121,7 +123,7 @@ def stamp_joined_in_python(  # noqa: PLR0917 -- as in C
     return (bytes(selected), offset) if (position, base) == (len(data), last + 1) else None
 
 
-def _load() -> Callable[[bytes, int, int, int, int, int, bool, int], tuple[bytes, int] | None]:
+def _load() -> Callable[..., tuple[bytes | memoryview, int] | None]:
     try:
         from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional
     except ImportError:

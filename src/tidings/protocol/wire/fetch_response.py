@@ -67,6 +67,8 @@ class FetchedPartition(msgspec.Struct, frozen=True, gc=False):
     """The total size of `records`."""
     aborted: Sequence[AbortedTransaction] = ()
     """Aborted transactions, whose records a `read_committed` consumer skips."""
+    next_offset: int = NO_OFFSET
+    """The offset after `records`, if there are any. It is not sent."""
     preferred_replica: int = NO_REPLICA
     """The broker from which the consumer should fetch instead."""
 

@@ -25,6 +25,7 @@ from tidings.errors import Corrupt
 from tidings.ports import BlobSpan
 from tidings.stores.files.layout import BlobHeader, encode_header
 from tidings.stores.files.packs import Packs, numbered
+from tidings.stores.files.ranges import FileRange, read_ranges
 from tidings.stores.files.reader import (
     BlobLocation,
     Salvaged,
@@ -38,6 +39,9 @@ from tidings.stores.files.system_calls import CREATE, READ, open_file, remove, s
 from tidings.stores.files.writer import write_blob
 
 T = TypeVar("T")
+
+KNOWN_BLOBS_MAX = 8192
+"""The number of blobs whose locations are cached. One call may add its blobs beyond this limit."""
 
 
 class BlobFiles:
@@ -56,6 +60,9 @@ class BlobFiles:
         self._synced: dict[str, bool] = {}
         self._packed = packed
         self._packs = Packs(folder / "packs")
+        # The locations of recently read blobs. The dictionary is replaced instead of cleared, so
+        # that a read in progress cannot add a blob that has just been deleted.
+        self._data_ranges: dict[str, FileRange] = {}
 
     @property
     def is_prepared(self) -> bool:
@@ -145,18 +152,37 @@ class BlobFiles:
         """Like `get_range`, but verify only the blob's header."""
         return self._read(name, partial(read_unverified, first=position, size_bytes=size_bytes))
 
-    def get_ranges(self, spans: Sequence[BlobSpan]) -> list[bytes | None]:
-        """Return unverified ranges, with None for each blob that is missing or damaged.
+    def get_ranges(self, spans: Sequence[BlobSpan]) -> bytes | None:
+        """Return the concatenated, unverified bytes of spans; None if a span cannot be read.
 
         Raises:
-            OSError: They cannot be read.
+            OSError: A blob cannot be located.
         """
-        ranges = self._packs.read(spans)
-        for index, span in enumerate(spans):
-            if ranges[index] is None:
-                with contextlib.suppress(Corrupt):
-                    ranges[index] = self.get_unverified(*span)
-        return ranges
+        if len(self._data_ranges) > KNOWN_BLOBS_MAX:
+            self._data_ranges = {}
+        data_ranges = self._data_ranges
+        ranges: list[FileRange] = []
+        for name, position, size_bytes in spans:
+            if (data_range := data_ranges.get(name)) is None:
+                if (data_range := self._data_range(name)) is None:
+                    return None
+                data_ranges[name] = data_range
+            path, start, data_bytes = data_range
+            if position + size_bytes > data_bytes:
+                return None
+            ranges.append((path, start + position, size_bytes))
+        return read_ranges(tuple(ranges))
+
+    def _data_range(self, name: str) -> FileRange | None:
+        """Return the location of a blob's data; None if the blob is missing or damaged."""
+        number = numbered(name)
+        if number and (data_range := self._packs.data_range(number)):
+            return data_range
+        with contextlib.suppress(Corrupt), self._opened(name) as blob:
+            if blob is not None:
+                _, (path, position), header = blob
+                return bytes(path), position + header.data_position, header.data_bytes
+        return None
 
     def salvage(self, name: str) -> Salvaged | None:
         """Return the undamaged blocks of a blob, or None if it does not exist.
@@ -175,30 +201,39 @@ class BlobFiles:
             return self._read_once(name, read)
 
     def _read_once(self, name: str, read: Callable[[int, int, BlobHeader], T]) -> T | None:
+        with self._opened(name) as blob:
+            if blob is None:
+                return None
+            file, place, header = blob
+            return read(file, place.position, header)
+
+    @contextlib.contextmanager
+    def _opened(self, name: str) -> Iterator[tuple[int, BlobLocation, BlobHeader] | None]:
+        """Provide a blob's open file, location and verified header; None if it does not exist."""
         found = self._open(name)
         if found is None:
-            return None
-        file, position = found
+            yield None
+            return
+        file, place = found
         try:
-            header = read_header(file, position, f"blob {name}")
+            header = read_header(file, place.position, f"blob {name}")
             if header.name != name:
                 raise Corrupt(f"blob {name} is damaged: found blob {header.name} instead")
-            if header.is_deleted:
-                return None
-            return read(file, position, header)
+            yield None if header.is_deleted else (file, place, header)
         finally:
             os.close(file)
 
-    def _open(self, name: str) -> tuple[int, int] | None:
-        """Open the file that contains a blob; return its descriptor and the blob's position."""
+    def _open(self, name: str) -> tuple[int, BlobLocation] | None:
+        """Open the file that contains a blob; return its descriptor and the blob's location."""
+        path = self.path(name)
         # A separate file takes precedence over what a crash left in a pack.
         with contextlib.suppress(FileNotFoundError):
-            return open_file(self.path(name), READ), 0
+            return open_file(path, READ), BlobLocation(path)
         number = numbered(name)
         place = self._packs.find(number) if number else None
         if place is not None:
             with contextlib.suppress(FileNotFoundError):
-                return open_file(place.path, READ), place.position
+                return open_file(place.path, READ), place
         return None
 
     def delete(self, *names: str) -> None:
@@ -207,11 +242,14 @@ class BlobFiles:
         Raises:
             OSError: The blobs may still exist, or reappear after a crash.
         """
-        for path in map(self.path, names):
-            with contextlib.suppress(FileNotFoundError):
-                remove(path)
-                sync_folder(path.parent)
-        self._packs.delete(filter(None, map(numbered, names)))
+        try:
+            for path in map(self.path, names):
+                with contextlib.suppress(FileNotFoundError):
+                    remove(path)
+                    sync_folder(path.parent)
+            self._packs.delete(filter(None, map(numbered, names)))
+        finally:
+            self._data_ranges = {}
 
     def places(self) -> Iterator[BlobLocation]:
         """Yield the location of each blob for `check`, in a stable order."""

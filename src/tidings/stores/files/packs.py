@@ -22,7 +22,7 @@ import os
 import re
 from bisect import bisect_right
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
@@ -32,8 +32,8 @@ from typing import NamedTuple
 import msgspec
 
 from tidings.errors import Corrupt
-from tidings.ports import BlobSpan
 from tidings.stores.files.layout import DELETED_MAGIC
+from tidings.stores.files.ranges import FileRange
 from tidings.stores.files.reader import BlobLocation, header_at
 from tidings.stores.files.system_calls import (
     CHANGE,
@@ -41,7 +41,6 @@ from tidings.stores.files.system_calls import (
     READ,
     open_file,
     punch_hole,
-    read_at,
     remove,
     sync,
     sync_file,
@@ -165,39 +164,24 @@ class Packs:
                 raise Corrupt(f"blob {name.number} of pack {path.name} is damaged at {damaged}")
         return None
 
-    def read(self, spans: Sequence[BlobSpan]) -> list[bytes | None]:
-        """Read ranges without their blobs' headers, so nothing is verified.
+    def data_range(self, name: Numbered) -> FileRange | None:
+        """Return the location of a blob's data, without reading the blob's header.
 
         The result is None for a blob that is not in a pack, or is the last one of a closed pack:
         that one may be incomplete (D3), and replaced by a file of its own.
 
         Raises:
-            OSError: A pack cannot be read.
+            OSError: The pack cannot be read.
         """
-        ranges: list[bytes | None] = []
-        # The pack of the previous span, which usually has the next one too.
-        series, positions, file, doubtful = "", dict[int, _Place](), -1, -1
-        with contextlib.ExitStack() as open_pack:
-            for blob, position, size_bytes in spans:
-                name = numbered(blob)
-                if name and (name.series != series or name.number not in positions):
-                    open_pack.close()
-                    series, positions = name.series, {}
-                    with self._looking:
-                        if (path := self._pack_of(name)) is not None:
-                            contents = self._look(path)
-                            file = open_pack.enter_context(_opened(path, READ))
-                            positions = contents.positions
-                            doubtful = (
-                                -1 if self._is_growing(series, path) else contents.last_number
-                            )
-                place = positions.get(name.number) if name and name.number != doubtful else None
-                if place is None:
-                    ranges.append(None)
-                    continue
-                start = place.data_start + position
-                ranges.append(read_at(file, max(0, min(size_bytes, place.end - start)), start))
-        return ranges
+        with self._looking:
+            path = self._pack_of(name)
+            if path is None:
+                return None
+            contents = self._look(path)
+            if name.number == contents.last_number and not self._is_growing(name.series, path):
+                return None
+        place = contents.positions.get(name.number)
+        return (bytes(path), place.data_start, place.end - place.data_start) if place else None
 
     def places(self) -> Iterator[BlobLocation]:
         """Yield the location of each blob, including those with a damaged header."""
@@ -222,7 +206,7 @@ class Packs:
         return sorted(path for path in paths if _PACK_NAME.fullmatch(path.name))
 
     def _path(self, series: str, first: int) -> Path:
-        return self.folder / f"{series}-{first}"
+        return _path_of(self.folder, series, first)
 
     def _pack_of(self, name: Numbered) -> Path | None:
         """Return the only pack that may contain a blob."""
@@ -372,6 +356,12 @@ class Packs:
             if not self._firsts[series]:
                 del self._firsts[series]
         sync_folder(self.folder)
+
+
+@lru_cache(maxsize=KNOWN_PACKS_MAX)
+def _path_of(folder: Path, series: str, first: int) -> Path:
+    # Creating and hashing a path takes longer than reading a batch.
+    return folder / f"{series}-{first}"
 
 
 def _first_of(pack: Path) -> int:

@@ -68,7 +68,7 @@ class FileBlobStore:
         read = self._files.get_range if self.verifies_ranges else self._files.get_unverified
         return await _answer(self._readers, lambda: read(name, position, size_bytes))
 
-    async def get_ranges(self, spans: Sequence[BlobSpan]) -> list[bytes | None]:
+    async def get_ranges(self, spans: Sequence[BlobSpan]) -> bytes | None:
         """See `ScatteredBlobStore`."""
         return await _answer(self._readers, lambda: self._files.get_ranges(spans))
 

@@ -1,0 +1,3 @@
+VERSION: int
+
+def read_ranges(ranges: tuple[tuple[bytes, int, int], ...], /) -> bytes | None: ...
