@@ -101,7 +101,7 @@ def check_extras(requirement: str) -> None:
         assert set(match[1].split(",")) <= set(extras)
 
 
-def check_command(words: list[str]) -> None:
+def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each program
     match words:
         case ["tidings", "version" | "--version"]:
             pass  # test_help.py runs both

@@ -24,7 +24,7 @@ _NATIVE_VERSION = 5
 class FoldAppends(Protocol):
     """Applies a submission's operations, stopping at the first that is not an ordinary append."""
 
-    def __call__(  # noqa: PLR0917 -- it is written in C
+    def __call__(
         self,
         operations: list[Operation],
         results: list[Result],

@@ -180,7 +180,7 @@ class State(Contents):
         self.open_blobs[self.current_blob] = None
         return True
 
-    def _apply_operation(self, operation: Operation, place: JournalPosition, now_ms: int) -> Result:
+    def _apply_operation(self, operation: Operation, place: JournalPosition, now_ms: int) -> Result:  # noqa: C901 -- one case for each operation
         if not is_within_limits(operation):
             return INVALID
         # Each case that is tried takes time, so the frequent operations come first.

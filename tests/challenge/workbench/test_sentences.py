@@ -4,7 +4,7 @@ The test reads the printed text as a person would, without the checker's own dat
 sentence that no rule here understands is a failure.
 """
 
-# ruff: noqa: PLR0917 -- a rule takes one argument for each group of its pattern
+
 
 import json
 import re

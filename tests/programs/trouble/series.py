@@ -21,10 +21,11 @@ from typing import NamedTuple
 
 from tests import ROOT
 from tests.support.servers.dependencies import Missing
-from tidings.cli.applications.trouble.command import task_of, trouble
+from tidings.cli.applications.trouble.command import trouble
 from tidings.cli.applications.trouble.fault_options import FaultOptions
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.applications.trouble.short_form import ResultOptions
+from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.promise_options import PromiseOptions
 from tidings.testing.real_broker import RunningBroker
 from tidings.trouble.history import Event, save_events
@@ -108,7 +109,9 @@ def task_of_arguments(arguments: list[str]) -> tuple[Task, Resources]:
     results = ResultOptions(*map(values.pop, ResultOptions._fields))
     for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "strict", "junit", "port"):
         del values[name]
-    return task_of(promised=promised, files=files, faults=faults, results=results, **values)
+    return task_of(
+        TaskOptions(promised=promised, files=files, faults=faults, results=results, **values)
+    )
 
 
 def runner_of(task: Task, resources: Resources, kafka: RunningBroker) -> Runner:

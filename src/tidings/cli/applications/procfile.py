@@ -94,7 +94,7 @@ class Procfile:
         services = list(self._services(task.application.instance_count))
         if self._release:
             lines = filter(None, (self._release, task.setup))
-            task = task._replace(setup=" && ".join(f"({line}\n)" for line in lines))
+            task = replace(task, setup=" && ".join(f"({line}\n)" for line in lines))
         return task, replace(resources, services=services)
 
     def _services(self, instance_count: int) -> Iterator[Service]:

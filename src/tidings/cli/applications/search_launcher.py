@@ -170,7 +170,7 @@ def launched_search(
         task = task.with_application(environment=SPRING_REFERENCES)
     check_registry_variables(context.params["registry_variables"], broker.values)
     if not broker.values["schema_registry"]:
-        task = task._replace(registry_variables=())
+        task = replace(task, registry_variables=())
     is_local = broker.settings.every_listener[0].host == "127.0.0.1"
     facts = {"is_broker_local": is_local, "has_compose_file": bool(options.compose)}
     if command and (advice := advice_on(command, **facts)):
@@ -221,7 +221,7 @@ def _with_services(
         services.append(Service("the command", start, may_start, is_suite=True, is_consumer=False))
     # Scaling out would start the services one after the other.
     topics = [source._replace(may_scale=False) for source in task.input.topics]
-    task = task._replace(input=task.input.with_topics(topics))
+    task = replace(task, input=task.input.with_topics(topics))
     return task.with_application(instance_count=len(services)), replace(
         resources, services=services
     )

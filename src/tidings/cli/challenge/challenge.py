@@ -303,7 +303,7 @@ _strict_commits_option = click.option(
 @click.option("--log-net-recv", is_flag=True, help="Show each message when it arrives.")
 @without_effect
 @click.argument("node_arguments", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE_ARGUMENTS]")
-def challenge(
+def challenge(  # noqa: PLR0913 -- one for each option
     *,
     workload: str,
     binary: Path | None,

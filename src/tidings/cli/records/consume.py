@@ -120,7 +120,7 @@ _PRINTED = JsonDialect.PRINTED
 )
 @broker_option
 @json_option
-def consume(
+def consume(  # noqa: PLR0913 -- one for each option
     *,
     topics: tuple[str, ...],
     partition: int | None,
@@ -303,7 +303,7 @@ class _Cursor:
 class _Reader:
     """Reads topics, and passes the matching records to a printer."""
 
-    def __init__(  # noqa: PLR0917 -- private, with one caller
+    def __init__(
         self,
         cluster: Cluster,
         schemas: RegisteredSchemas,

@@ -232,7 +232,7 @@ class _SchemaChoice(NamedTuple):
     help="Name each record that the topic refuses for its content, and go on without it.",
 )
 @broker_option
-def produce(
+def produce(  # noqa: PLR0913 -- one for each option
     *,
     topic: str,
     source: BinaryIO,

@@ -215,7 +215,7 @@ class SharedFetch:
         "wait_s",
     )
 
-    def __init__(  # noqa: PLR0917 -- keywords are slower
+    def __init__(
         self,
         broker: Broker,
         version: int,

@@ -92,7 +92,7 @@ class _Acceptor(msgspec.Struct, frozen=True):
     budget: DecompressionBudget
     now_ms: int
 
-    def accept(  # noqa: PLR0917 -- a plan binds the first two
+    def accept(
         self,
         topic_id: bytes,
         rules: AppendRules,

@@ -91,7 +91,7 @@ def _corrupt(batch: StoredBatch) -> NoReturn:
     )
 
 
-def stamp_joined_in_python(  # noqa: PLR0917 -- as in C
+def stamp_joined_in_python(
     data: bytes,
     base: int,
     last: int,

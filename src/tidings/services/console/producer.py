@@ -91,7 +91,7 @@ async def append(
         raise failure[1]
 
 
-async def content_of(  # noqa: PLR0917 -- all of them are required
+async def content_of(
     cluster: Cluster,
     schemas: Schemas,
     topic: str,

@@ -271,7 +271,7 @@ def _unedited(
     ]
 
 
-async def _edited(  # noqa: PLR0917 -- private, with one caller
+async def _edited(
     cluster: Cluster,
     schemas: Schemas,
     request: Request,

@@ -45,7 +45,7 @@ class ProxySchemas:
         self._registry = registry
         self._schemas = RegisteredSchemas()
 
-    async def serializer(  # noqa: PLR0917 -- the fields of a request
+    async def serializer(
         self,
         request: Request,
         cluster: Cluster,

@@ -116,7 +116,7 @@ def take_survey(
             notes += _unprompted_records(roles, behaviors, growing_inputs)
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
-            if task.is_short_form and roles[name] is Role.DEPENDENCY:
+            if task.compares_databases and roles[name] is Role.DEPENDENCY:
                 compared += _compared(project, container, behaviors[name].ports, notes)
             elif roles[name] is Role.SERVICE:
                 notes += _remarks_on(container.definition, behaviors[name])
@@ -275,9 +275,7 @@ def _growing_inputs(thread: HostedBroker, task: Task) -> list[str]:
     """Return the input topics to which the running services keep writing records."""
     topics = thread.with_log(lambda log: log.topics())
     read = list(filter(thread.trouble.cluster.instances.is_reading, topics))
-    names = [source.topic for source in task.input.topics]
-    if task.unknown_sources is not None:
-        names = read if len(read) == 1 else list(task.unknown_sources.file_names)
+    names = task.input_topics(read)
 
     async def ends(log: EmbeddedLog) -> dict[str, object]:
         return {name: await log.offsets(name) for name in names if name in topics}

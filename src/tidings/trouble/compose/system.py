@@ -8,8 +8,6 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from msgspec.structs import replace
-
 from tidings.errors import InvalidRequest
 from tidings.services.registry.web_part import NAME as REGISTRY_PART
 from tidings.system.local_ports import is_taken
@@ -169,7 +167,7 @@ class ComposeSystem:
         commands = [*application.command, *task.shell_commands]
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
-        for entry in project.started if task.is_short_form else ():
+        for entry in project.started if task.compares_databases else ():
             if (protocol := served_protocol(entry)) in (POSTGRESQL, MYSQL):
                 require_driver(protocol)  # before the survey
         resources.protection.guard_ports = self._ports.decide_for_shell
@@ -208,7 +206,7 @@ class ComposeSystem:
             self._say(note)
         if task.rules is not None and (topics := connect_topics(project.started)):
             self._say(f"Kafka Connect's own topics are not compared: {', '.join(topics)}.")
-            task = task._replace(rules=replace(task.rules, ignored=(*task.rules.ignored, *topics)))
+            task = task.ignoring(topics)
         task = task.with_application(dependencies=stack.relayed, environment=environment)
         forwardings = dict(_forwardings(project, survey)) if task.input.endpoints else {}
         return task, Resources(resources.protection, databases, services, stack, forwardings)

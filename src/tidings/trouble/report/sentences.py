@@ -41,7 +41,7 @@ def actor_of(event: Event) -> str:
     return event.client or ("the application" if event.what in _OF_THE_PROCESS else "the test")
 
 
-def action_of(event: Event) -> str:
+def action_of(event: Event) -> str:  # noqa: C901 -- one case for each event
     """Return the rest of the sentence that starts with the actor."""
     partition = f"{event.topic}/{event.partition}"
     match event.what:

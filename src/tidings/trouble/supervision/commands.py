@@ -41,6 +41,7 @@ from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.learning.baselines import Baselines
 from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.learning.learned import Learned
+from tidings.trouble.supervision.learning.short_form import ShortFormBaselines
 from tidings.trouble.supervision.learning.variations import Role
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import End, Result
@@ -56,6 +57,7 @@ from tidings.trouble.supervision.task import (
     FOLDER_VARIABLE,
     RUN_VARIABLE,
     Application,
+    ShortFormTask,
     Task,
     UnnamedStores,
 )
@@ -83,7 +85,8 @@ class CommandRunner:
             brokers, task.application.instance_count, is_automatic=is_automatic
         )
         self.scheduler = Scheduler(self.neighbors, self._attempt)
-        self.baselines = Baselines(task, resources, self.scheduler.run_baselines)
+        learner = ShortFormBaselines if isinstance(task, ShortFormTask) else Baselines
+        self.baselines = learner(task, resources, self.scheduler.run_baselines)
         self.examiner = Examiner(self.baselines, self.scheduler)
         self.queue = PlanQueue(self.examiner, self.scheduler, self.neighbors)
         self._footprints = Footprints(self.neighbors.close) if is_automatic else None
@@ -176,7 +179,7 @@ class CommandRunner:
                 self._position_groups(broker, task, learned, role)
             elif role.until is not None:
                 broker.record()
-            if task.is_short_form:
+            if task.imitates_deployment:
                 broker.trouble.create_requested_topics()
             context = RunContext(
                 broker,
@@ -219,7 +222,7 @@ class CommandRunner:
         is_paced = role.variation is not None and role.variation.is_paced
         if learned.starts_at_end or task.input.shell_command or is_paced:
             broker.trouble.position_groups(learned.promise.sources)
-        elif task.is_short_form or self.resources.services:
+        elif task.imitates_deployment or self.resources.services:
             broker.trouble.position_groups(learned.promise.sources, in_sources=False)
 
     def _watching(self, folder: Path, turn: Turn) -> AbstractContextManager[Footprint | None]:

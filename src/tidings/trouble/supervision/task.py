@@ -1,14 +1,16 @@
-"""The specification of a search: what the user has said. No run changes it.
+"""The immutable specification of a search, with one class for each form of the command line.
 
-What runs have shown is in `learned`, and live objects are in `resources`.
+`Task` runs a test suite, `PromiseTask` checks a stated promise, and `ShortFormTask` compares all
+results with those of baselines. Their class variables list how the rest of the search differs.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple, Self
 
-from msgspec.structs import replace
+from msgspec import structs
 
 from tidings.embedded import NewRecord
 from tidings.system.process import STOP_TIMEOUT_S
@@ -79,19 +81,31 @@ class UnknownSources(NamedTuple):
     """Returns the registry's records if the files go to these topics."""
 
 
-class Task(NamedTuple):
-    """An application, its input, and the commands and checks around each run."""
+@dataclass(frozen=True)
+class Task:
+    """A command that must exit successfully, such as a test suite, and the set-up of each run."""
+
+    may_overlap_runs: ClassVar[bool] = False
+    """Whether runs overlap without `--jobs`, if they share nothing."""
+    replans_missed_faults: ClassVar[bool] = False
+    """Whether a planned fault that did not occur gets another run."""
+    needs_control_run: ClassVar[bool] = True
+    """Whether shrinking must check again that the application passes without trouble."""
+    compares_databases: ClassVar[bool] = False
+    """Whether the databases of a compose file are compared."""
+    imitates_deployment: ClassVar[bool] = False
+    """Whether the application finds the topics and offsets that it would have in production."""
 
     application: Application
     folder: Path
     """The directory for the log and the private folder of each run."""
-    promise: Promise | None = None
+    promise: Promise | None = field(default=None, init=False)
     """The promise to check. If set, the command is stopped when it has finished its work."""
     scope: Scope = UNLIMITED
-    input: InputSource = NO_INPUT
-    topics: Mapping[str, int] = {}
+    input: InputSource = field(default_factory=lambda: NO_INPUT)
+    topics: Mapping[str, int] = field(default_factory=dict)
     """Topics to create before each run, with their partition counts."""
-    listings: Mapping[str, str] = {}
+    listings: Mapping[str, str] = field(default_factory=dict)
     """The shell command for each source or sink of the promise that is outside Kafka."""
     setup: str = ""
     check: str = ""
@@ -103,16 +117,8 @@ class Task(NamedTuple):
     """Whether the baseline decides which of the promise's sinks each need an output."""
     restarts_if_set_up: bool = False
     """Whether the application is restarted if `setup` writes its input."""
-    is_short_form: bool = False
-    """Whether several baselines precede the first run, and all results are compared with theirs.
-
-    The application then also finds the topics and offsets that a deployed application would have.
-    Otherwise there is one baseline, and further baselines follow only after a difference.
-    """
     rules: Rules | None = None
     """How results are compared with the results of baselines; None if they are not compared."""
-    unknown_sources: UnknownSources | None = None
-    """Set if a first start has to show the sources, which have placeholder names until then."""
 
     @property
     def shell_commands(self) -> list[str]:
@@ -120,13 +126,59 @@ class Task(NamedTuple):
         commands = (self.setup, self.check, self.input.shell_command, *self.listings.values())
         return [command for command in commands if command]
 
-    def with_application(self, **changes: Any) -> "Task":  # noqa: ANN401 -- those of its fields
+    def with_application(self, **changes: Any) -> Self:  # noqa: ANN401 -- those of its fields
         """Return the task with some fields of its application replaced."""
-        return self._replace(application=self.application._replace(**changes))
+        return replace(self, application=self.application._replace(**changes))
 
-    def with_sources(self, sources: Sequence[str]) -> "Task":
+    def ignores_table(self, name: str) -> bool:
+        """Whether the user has excluded a table from the comparison."""
+        return self.rules is not None and self.rules.ignores(name)
+
+    def ignoring(self, names: Sequence[str]) -> Self:
+        """Return the task with additional `--ignore` options. It must have `rules`."""
+        assert self.rules is not None
+        return replace(
+            self, rules=structs.replace(self.rules, ignored=(*self.rules.ignored, *names))
+        )
+
+    def input_topics(self, read_topics: Sequence[str]) -> Sequence[str]:
+        """Return the topics that will get the input, given those that the application reads."""
+        del read_topics
+        return [source.topic for source in self.input.topics]
+
+
+@dataclass(frozen=True)
+class PromiseTask(Task):
+    """An application that must keep a stated promise.
+
+    It gets one baseline. Further baselines follow only if a run's results differ.
+    """
+
+    promise: Promise = field()
+
+
+@dataclass(frozen=True)
+class ShortFormTask(PromiseTask):
+    """A service whose promise is learned from several baselines, before the first fault."""
+
+    may_overlap_runs = True
+    replans_missed_faults = True
+    needs_control_run = False
+    compares_databases = True
+    imitates_deployment = True
+
+    rules: Rules = field(kw_only=True)
+    unknown_sources: UnknownSources | None = None
+    """Set if a first start has to show the sources, which have placeholder names until then."""
+
+    def input_topics(self, read_topics: Sequence[str]) -> Sequence[str]:
+        """See `Task`."""
+        if self.unknown_sources is None:
+            return super().input_topics(read_topics)
+        return read_topics if len(read_topics) == 1 else self.unknown_sources.file_names
+
+    def with_sources(self, sources: Sequence[str]) -> Self:
         """Return the task with real topics instead of the placeholders for unknown sources."""
-        assert self.promise is not None
         assert self.unknown_sources is not None
         names = dict(zip(self.promise.sources, sources, strict=True))
         counts = self.unknown_sources.partition_counts
@@ -140,14 +192,13 @@ class Task(NamedTuple):
         ]
         # A count from --topic comes first in the task, and so has the last word here.
         topics = {names.get(name, name): count for name, count in reversed([*self.topics.items()])}
-        return self._replace(
+        return replace(
+            self,
             input=self.input.with_topics(inputs),
-            promise=replace(self.promise, source=sources[0], other_sources=tuple(sources[1:])),
+            promise=structs.replace(
+                self.promise, source=sources[0], other_sources=tuple(sources[1:])
+            ),
             topics={name: n for name, n in topics.items() if not (inputs and name in sources)},
             schemas=self.unknown_sources.schemas_of(sources),
             unknown_sources=None,
         )
-
-    def ignores_table(self, name: str) -> bool:
-        """Whether the user has excluded a table from the comparison."""
-        return self.rules is not None and self.rules.ignores(name)

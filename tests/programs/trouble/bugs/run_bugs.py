@@ -24,12 +24,12 @@ from tidings.trouble.kinds import excluded_kinds
 from tidings.trouble.promises import promise
 from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.task import Application, Task
+from tidings.trouble.supervision.task import Application, PromiseTask
 
 ORDERS = [(b"customer %d" % (number % 5), b'{"order_id": %d}' % number) for number in range(24)]
 
 
-def task_of(release: Release, trial: Trial, folder: Path) -> Task:
+def task_of(release: Release, trial: Trial, folder: Path) -> PromiseTask:
     """Return what `tidings trouble --input` would run.
 
     Raises:
@@ -41,7 +41,7 @@ def task_of(release: Release, trial: Trial, folder: Path) -> Task:
         is_restarted=not trial.no_restart,
     )
     records = [NewRecord(value, key) for key, value in ORDERS]
-    return Task(
+    return PromiseTask(
         application,
         folder,
         promise("orders", "invoices", "order_id", once=trial.once, ordered=trial.ordered),

@@ -28,6 +28,7 @@ from tidings.trouble.supervision import commands, phases
 from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.shell import Shell
+from tidings.trouble.supervision.task import PromiseTask, ShortFormTask, Task, UnnamedStores
 
 pytestmark = pytest.mark.real
 
@@ -260,3 +261,19 @@ def test_failure_is_saved_before_it_is_shrunk(monkeypatch) -> None:
 def test_suite_gets_outages_only_on_request(options: list[str], outage_s: float) -> None:
     task, _ = task_of_arguments([*options, "--output=runs", "true"])
     assert task.scope.outage_s == outage_s
+
+
+@pytest.mark.parametrize(
+    ("options", "form", "stores"),
+    [
+        ("--setup=true", Task, UnnamedStores.UNWATCHED),
+        ("--source=a --sink=b", PromiseTask, UnnamedStores.UNWATCHED),
+        ("--source=a --input-command=true", PromiseTask, UnnamedStores.WARNED),
+        ("--source-command=true", PromiseTask, UnnamedStores.WARNED),
+        ("--input-command=true", ShortFormTask, UnnamedStores.DENIED),
+        ("--source-command=true --database=SHOP=shop.db", ShortFormTask, UnnamedStores.WARNED),
+    ],
+)
+def test_options_choose_the_form_and_its_protection(options, form, stores) -> None:
+    task, _ = task_of_arguments([*options.split(), "--output=runs", "true"])
+    assert (type(task), task.application.unnamed_stores) == (form, stores)

@@ -1,11 +1,8 @@
 """`tidings trouble`: runs a command repeatedly, with different broker trouble each time."""
 
-import os
 import sys
-import tempfile
 from collections.abc import Sequence
 from contextlib import closing
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,11 +18,10 @@ from tidings.cli.applications.launcher import system_options
 from tidings.cli.applications.search_launcher import (
     TakesBrokerSettings,
     fixed_resource,
-    has_compose_file,
     launched_search,
 )
-from tidings.cli.applications.trouble.fault_options import FaultOptions, fault_options, repeatable
-from tidings.cli.applications.trouble.input_files import InputOptions, input_options
+from tidings.cli.applications.trouble.fault_options import fault_options, repeatable
+from tidings.cli.applications.trouble.input_files import input_options
 from tidings.cli.applications.trouble.session import (
     INCONCLUSIVE,
     PASSED,
@@ -33,42 +29,25 @@ from tidings.cli.applications.trouble.session import (
     describe_obstacle,
 )
 from tidings.cli.applications.trouble.short_form import (
-    ResultOptions,
-    learned_promise,
     result_options,
-    sources_of,
-    stand_ins,
 )
+from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
 from tidings.cli.output import say
-from tidings.cli.promise_options import PromiseOptions, promise_options
-from tidings.cli.settings.topics import TopicCounts
+from tidings.cli.promise_options import promise_options
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
-from tidings.system import extras
 from tidings.system.headroom import cpu_count
 from tidings.system.process import STOP_TIMEOUT_S
-from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
-from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.planning.plan import Plan, read_plan
-from tidings.trouble.promises.baseline import Rules
-from tidings.trouble.relays.addresses import Dependency, read_dependency
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.trouble.supervision.commands import CommandRunner
-from tidings.trouble.supervision.guards.protection import Protection
-from tidings.trouble.supervision.inputs.command import CommandInput
-from tidings.trouble.supervision.inputs.records import RecordInput
-from tidings.trouble.supervision.inputs.source import InputSource
-from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import SetUpFailed, engine_arguments
 from tidings.trouble.supervision.task import (
     INSTANCES_MAX,
     TIME_LIMIT_S,
-    Application,
     Task,
-    UnknownSources,
-    UnnamedStores,
 )
 
 _ARGUMENTS = "tidings.trouble.arguments"
@@ -226,7 +205,7 @@ def trouble(
     strict: bool,
     junit: Path | None,
     port: int,
-    **options: Any,  # noqa: ANN401 -- those of task_of
+    **options: Any,  # noqa: ANN401 -- the fields of TaskOptions
 ) -> None:
     """Find an application's bugs: run COMMAND with the trouble that real Kafka clusters cause.
 
@@ -254,10 +233,10 @@ def trouble(
     if port and max(jobs or 1, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
     try:
-        task, resources = task_of(**options)
+        task, resources = task_of(TaskOptions(**options))
         arguments = click.get_current_context().meta[_ARGUMENTS]
         replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
-        is_free = task.is_short_form and not (jobs or plan) and runs > 1
+        is_free = task.may_overlap_runs and not (jobs or plan) and runs > 1
         automatic_count = _automatic_count(task, port) if is_free else 0
         search = launched_search(
             task,
@@ -304,202 +283,6 @@ def _automatic_count(task: Task, port: int) -> int:
             say(describe_obstacle(reason, allows_jobs=not fixed), err=True)
             return 0
     return min(AUTOMATIC_JOBS_MAX, max(2, round(JOBS_PER_CPU * cpu_count())))
-
-
-def task_of(
-    *,
-    time_limit: float,
-    promised: PromiseOptions,
-    results: ResultOptions,
-    any_sink: bool,
-    sink_command: tuple[str, ...],
-    source_command: tuple[str, ...],
-    setup: str | None,
-    check: str | None,
-    relay: tuple[str, ...],
-    instances: int,
-    files: InputOptions,
-    input_command: str | None,
-    idle_timeout: float | None,
-    stop_timeout: float,
-    no_restart: bool,
-    faults: FaultOptions,
-    topics: TopicCounts,
-    partitions: int | None,
-    variables: tuple[str, ...],
-    registry_variables: tuple[str, ...],
-    output: Path | None,
-    command: tuple[str, ...],
-) -> tuple[Task, Resources]:
-    """Return the task and the databases of the command's options, and create the output directory.
-
-    Raises:
-        click.UsageError, InvalidRequest: The options are invalid.
-    """
-    sources, sinks = _named("source", source_command), _named("sink", sink_command)
-    # With --source, any file has records.
-    files, direct = (files, None) if promised.source else files.without_direct_input()
-    listed = (direct.name,) if direct else ()
-    if direct and (input_command or sources or promised.key):
-        raise click.UsageError(
-            f"With a file of {direct.noun}s, omit --input-command, --source-command and --key."
-        )
-    named = (*promised.source, *sources_of(files, has_sources=bool(promised.source)), *listed)
-    is_supervised = bool(files.input_paths or direct or input_command or sources)
-    if results.database and not (is_supervised or (named and setup)):
-        raise click.UsageError("--database needs --input, --input-command or --source-command.")
-    # Earlier releases refused these command lines, so none of them has to keep its verdict.
-    is_short_form = bool(results.database) or (is_supervised and not (promised.source or sources))
-    is_short_form |= is_supervised and has_compose_file()  # It brings its own databases.
-    finds_sources = is_short_form and not (named or sources)
-    promised = promised._replace(
-        source=stand_ins(files) if finds_sources else (*named, *sources),
-        sink=(*promised.sink, *sinks),
-    )
-    promise = learned_promise(promised, any_sink=any_sink) if is_short_form else None
-    promise = promise or promised.promise(needs_sink=not is_supervised and not check)
-    promise = direct.applied_to(promise) if direct and promise else promise
-    origins = (
-        [name for name in promise.origins if name not in (*sources, *listed)] if promise else []
-    )
-    sink_count = len(promise.destinations) if promise else 0
-    for is_invalid, message in (
-        (results.ignore and not promise, "--ignore needs --input or --source."),
-        (
-            results.no_fence and not (promise or has_compose_file()),
-            "--no-fence needs --input, --source or --compose.",
-        ),
-        (idle_timeout and not promise, "--idle-timeout needs --source and --sink."),
-        (any_sink and promised.each_sink, "Use either --any-sink or --each-sink, not both."),
-        (any_sink and sink_count < 2, "--any-sink needs several sinks."),
-        (
-            instances > 1 and not (is_supervised or (promise and setup)),
-            "--instances needs --input, --input-command, --setup or --source-command.",
-        ),
-    ):
-        if is_invalid:
-            raise click.UsageError(message)
-    dependencies = _read_dependencies(relay)
-    databases = results.databases([server.variable for server in dependencies], setup)
-    rules = Rules(
-        only_sinks=bool(promised.sink) and not is_short_form,
-        fails_any_column=is_short_form,
-        topics=promised.sink if promise and not promise.sinks else (),
-        ignored=results.ignore,
-        has_fixed_input=len(files.input_paths) == len(origins) and not (input_command or sources),
-    )
-    # With --any-sink, or with a check instead of a sink, the user has said what is enough.
-    is_stated = any_sink or (check and not promised.sink)
-    is_compared = is_short_form or (promise and (is_supervised or setup) and not is_stated)
-    contents = files.read(origins)
-    # Every instance needs a partition.
-    partition_count = partitions or instances
-    inputs = [
-        Input(
-            name,
-            records,
-            topics.get(name) or partition_count,
-            may_add_partitions=not (topics.get(name) or partitions),
-            may_repeat=promised.duplicate_inputs,
-            may_restart=not no_restart,
-            may_scale=instances > 1 and not no_restart,
-        )
-        for name, records in contents.records.items()
-    ]
-    # Consumers do not create the topics that they subscribe to.
-    other_sources = promise.sources if promise and (inputs or input_command) else ()
-    fed = {*sources, *(source.topic for source in inputs)}
-    created = [name for name in (*topics, *other_sources) if name not in fed]
-    application = Application(
-        command,
-        (*BROKER_VARIABLES, "TIDINGS_BROKER", *variables),
-        dependencies=dependencies,
-        instance_count=instances,
-        is_restarted=is_supervised and not no_restart,
-        allows_duplicates=not (promised.once or check or is_short_form),
-        time_limit_s=time_limit,
-        idle_timeout_s=idle_timeout,
-        stop_timeout_s=stop_timeout,
-        is_fenced=not results.no_fence,
-        unnamed_stores=_unnamed_stores(
-            is_service=is_supervised or bool(promise and setup),
-            is_short_form=is_short_form,
-            has_commands=bool(setup or sources or sinks),
-        ),
-    )
-    has_commands = sources or sinks or setup or check or input_command
-    is_service = has_commands or relay or max(len(promised.sink), instances) > 1
-    scope = faults.scope(
-        has_input=bool(files.input_paths),
-        has_promise=promise is not None,
-        is_service=bool(is_service),
-        is_short_form=is_short_form,
-    )
-    folder = output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
-    folder.mkdir(parents=True, exist_ok=True)
-    unknown = UnknownSources(
-        [file.path.stem for file in files.input_paths], topics, files.schemas_of
-    )
-    task = Task(
-        application,
-        folder,
-        promise,
-        scope,
-        direct or _input_of(inputs, input_command),
-        topics={name: topics.get(name) or partition_count for name in created},
-        listings=sources | sinks,
-        setup=setup or "",
-        check=check or "",
-        schemas=contents.schemas,
-        registry_variables=_registry_variables(
-            registry_variables, has_input_schemas=bool(contents.schemas)
-        ),
-        learns_sinks=sink_count > 1 and not any_sink and not promised.each_sink,
-        restarts_if_set_up=bool(setup) and not no_restart,
-        is_short_form=is_short_form,
-        rules=rules if is_compared else None,
-        unknown_sources=unknown if finds_sources else None,
-    )
-    return task, Resources(Protection(partial(say, err=True)), databases)
-
-
-def _unnamed_stores(*, is_service: bool, is_short_form: bool, has_commands: bool) -> UnnamedStores:
-    """Return the rule for a command line. A user who resets or lists a store knows about it."""
-    if not is_service:
-        return UnnamedStores.UNWATCHED
-    if has_compose_file() or (is_short_form and not has_commands):
-        return UnnamedStores.DENIED
-    return UnnamedStores.WARNED
-
-
-def _input_of(topics: Sequence[Input], command: str | None) -> InputSource:
-    return CommandInput(topics=topics, command=command) if command else RecordInput(topics=topics)
-
-
-def _registry_variables(names: Sequence[str], *, has_input_schemas: bool) -> Sequence[str]:
-    """Return the variables for a run's registry; only `names` if the environment has another."""
-    has_own = any(os.environ.get(name) for name in REGISTRY_VARIABLES) and not has_input_schemas
-    is_offered = extras.REGISTRY.is_installed() and not has_own
-    return (*REGISTRY_VARIABLES, "TIDINGS_SCHEMA_REGISTRY", *names) if is_offered else names
-
-
-def _named(role: str, commands: Sequence[str]) -> dict[str, str]:
-    """Return the commands of sources or sinks by name. The names are invalid for topics."""
-    if len(commands) == 1:
-        return {f"the {role} command": commands[0]}
-    return {f"{role} command {number}": command for number, command in enumerate(commands, 1)}
-
-
-def _read_dependencies(relays: Sequence[str]) -> list[Dependency]:
-    """Parse the values of --relay.
-
-    Raises:
-        InvalidRequest: One is invalid, or two have the same variable.
-    """
-    pairs = [relay.partition("=")[::2] for relay in relays]
-    if not all(address for _, address in pairs) or len(dict(pairs)) < len(pairs):
-        raise InvalidRequest("each --relay needs NAME=ADDRESS, with a variable of its own")
-    return [read_dependency(*pair) for pair in pairs]
 
 
 def _replay_options(arguments: Sequence[str]) -> list[str]:

@@ -29,7 +29,7 @@ class FaultOptions(NamedTuple):
     outage: float | None
 
     def scope(
-        self, *, has_input: bool, has_promise: bool, is_service: bool, is_short_form: bool
+        self, *, has_input: bool, has_promise: bool, is_service: bool, implies_all: bool
     ) -> Scope:
         """Return the limits of trouble for a command line.
 
@@ -37,7 +37,7 @@ class FaultOptions(NamedTuple):
             has_input: Whether it has `--input`.
             has_promise: Whether it names sources or sinks.
             is_service: Whether it has several sinks or instances, a relay, or a shell command.
-            is_short_form: Whether it has the short form, which gets all faults but bad records.
+            implies_all: Whether it implies `--all-faults`.
 
         Raises:
             InvalidRequest: A kind is unknown, or none is left.
@@ -50,7 +50,7 @@ class FaultOptions(NamedTuple):
                 "--only cannot be combined with --all-faults or --bad-records. Name each kind "
                 "with --only instead."
             )
-        has_all = self.all_faults or is_short_form
+        has_all = self.all_faults or implies_all
         included = set(OPTIONAL_KINDS - BAD_RECORD_KINDS if has_all else ())
         included.update(BAD_RECORD_KINDS if self.bad_records else ())
         exclude = self.exclude

@@ -169,7 +169,7 @@ class Session:
                 if run.has_failed and not keep_going:
                     self._forecast.begin(0, 0)
                     return []
-                if self._task.is_short_form and not run.has_failed:
+                if self._task.replans_missed_faults and not run.has_failed:
                     has_fired = not retries.has_missed_all(run.plan, run.names)
                     self._is_tested[run.plan.seed] |= has_fired
                     if _is_starved(run.details, baseline.details):
@@ -366,8 +366,7 @@ class Session:
 
     def _shrink(self, failure: Run[Result]) -> Finding[Result]:
         if (suspect := self._runner.queue.run_suspect(failure)) is not None:
-            # The baselines of the short form have just shown that it passes without trouble.
-            run_control = None if self._task.is_short_form else self._run
+            run_control = self._run if self._task.needs_control_run else None
             if finding := finding_by_suspect(failure, self._print(suspect), run_control):
                 return finding
         return shrink_with_short_waits(

@@ -252,7 +252,7 @@ def _union(members: list[_Read]) -> _Read:
     return read
 
 
-def _tagged(  # noqa: PLR0917 -- all but the last are bound once
+def _tagged(
     choose: Callable[[Json, AvroType], tuple[AvroType | None, Json]],
     is_obvious: Callable[[Json], bool],
     union: AvroType,

@@ -4,6 +4,7 @@ This module chooses the experiments and interprets their results. The `scheduler
 """
 
 import copy
+import dataclasses
 from collections.abc import Sequence
 from functools import partial
 from itertools import count
@@ -12,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from tidings.trouble.databases.engine import SEQUENCE_GAP
-from tidings.trouble.history import Event, What
+from tidings.trouble.history import Event
 from tidings.trouble.history.outputs import medium_of
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.promises import Promise
@@ -25,8 +26,6 @@ from tidings.trouble.promises.learning import learn
 from tidings.trouble.promises.parallel_sinks import find_parallel_sinks
 from tidings.trouble.promises.verdict import Breach, ignoring
 from tidings.trouble.runs.search import Run
-from tidings.trouble.supervision.inputs.records import NO_INPUT
-from tidings.trouble.supervision.learning import sources
 from tidings.trouble.supervision.learning.learned import Learned
 from tidings.trouble.supervision.learning.orders import Orders, order_of_files
 from tidings.trouble.supervision.learning.variations import PACED, PLAIN, Order, Role, Variation
@@ -40,15 +39,6 @@ IDS_PER_RECORD_MAX = 50
 
 BASELINE_ATTEMPTS = 2
 """How often a baseline with other records is run before it counts as broken."""
-
-NOTHING_STABLE = (
-    "Nothing is left to compare: the application has no output that is the same in all baselines. "
-    "If its outputs are outside Kafka, add {}--sink-command or --check."
-)
-_OTHER_INPUT = (
-    "Nothing can be compared, because the input differs between runs. Give each record a "
-    "fixed value of its own, use --input, or state a promise with --source, --key and --sink."
-)
 
 
 class BaselineFailed(Exception):
@@ -96,10 +86,8 @@ class Baselines:
         The copy raises NotRun instead of running a new baseline. The result is None if the options
         leave nothing to compare.
         """
-        assert self.task.rules is not None
         other = copy.copy(self)
-        rules = replace(self.task.rules, ignored=(*self.task.rules.ignored, *names))
-        other.task = self.task._replace(rules=rules)
+        other.task = self.task.ignoring(names)
         return other if other._relearn() else None  # noqa: SLF001 -- the same class
 
     def _relearn(self) -> bool:
@@ -108,10 +96,11 @@ class Baselines:
         if not self.learned.samples:
             return True
         lesson = self._adopt_samples()
-        conflicts = [c for c in lesson.conflicts if not self._depends_on_order(c.output)]
-        if conflicts and self.task.is_short_form:
-            raise NotRun
+        self._check_relearned(lesson)
         return self._can_judge(lesson, self.learned.samples[0].details)
+
+    def _check_relearned(self, lesson: Lesson) -> None:
+        """Raise NotRun if a search with this lesson would have needed other baselines."""
 
     def _can_judge(self, lesson: Lesson, plain: Result) -> bool:
         baseline = lesson.promise.baseline
@@ -121,24 +110,10 @@ class Baselines:
     # Before the first run -----------------------------------------------------------------------
 
     def begin(self) -> None:
-        """In the short form, find the sources, and run the first baseline.
-
-        That baseline gets one record at a time, which gives a database's guard the time to act.
-
-        Raises:
-            BaselineFailed: No plan can be judged.
-        """
-        others = self._find_sources() if self.task.unknown_sources else []
-        paced = self._run(self._paced(self.learned.order))
-        self._note(paced.details)
-        written = {event.topic for event in paced.details.history if event.what is What.PRODUCED}
-        if not written.issuperset(others):
-            raise sources.ambiguity([*self.promise.origins, *others])
-        self._add_sample(paced)
-        self._adopt_samples()
+        """Run the baselines that must finish before any runs overlap. A stated promise has none."""
 
     def prepare(self, plan: Plan) -> Run[Result]:
-        """Run the baselines that are needed to judge a plan. In the short form, `begin` first.
+        """Run the baselines that are needed to judge a plan. Call `begin` first.
 
         Return the plain baseline. If no baselines are needed, run the plan itself and return that
         run.
@@ -146,12 +121,14 @@ class Baselines:
         Raises:
             BaselineFailed: No plan can be judged.
         """
-        is_required = self.task.learns_sinks
-        if self.task.rules is None and not is_required:
+        if self.task.rules is None and not self.task.learns_sinks:
             return self._first_run(plan, None)
-        run = self._first_run(BASELINE, None if plan == BASELINE else PLAIN)
-        if self.task.is_short_form:
-            return self._compare_with_paced(run)
+        return self._learn_from_plain(
+            self._first_run(BASELINE, None if plan == BASELINE else PLAIN)
+        )
+
+    def _learn_from_plain(self, run: Run[Result]) -> Run[Result]:
+        """Learn from the baseline that got its whole input at once, and judge that baseline."""
         given = self.task.input
         is_service = run.details.is_restarted or given.topics or given.shell_command
         # A test suite may exit as soon as it has seen enough, whatever else is under way.
@@ -161,61 +138,9 @@ class Baselines:
             if run.has_failed:  # Only further baselines tell repeats from several outputs.
                 self.complete()
             run = rejudged(run, self.promise)
-        if run.has_failed and is_required:
+        if run.has_failed and self.task.learns_sinks:
             raise BaselineFailed(run)
         return run
-
-    def _compare_with_paced(self, plain: Run[Result]) -> Run[Result]:
-        self._learn(samples=(_usable(plain), *self.learned.samples))
-        if self._resources.databases:
-            self._allow_literal_ids()
-        lesson = self._investigate(needs_half=False)
-        if lesson.conflicts:
-            conflicts = [
-                f"With {(PACED if c.sample else PLAIN).words}, {c.sentence}."
-                for c in lesson.conflicts
-            ]
-            wrong = self.learned.samples[lesson.conflicts[0].sample]
-            raise BaselineFailed(amended(wrong, conflicts=conflicts, verdicts=()))
-        if not self._can_judge(lesson, plain.details):
-            options = "" if self._resources.stack else "--database, --relay, "
-            error = NOTHING_STABLE.format(options) if lesson.promise.baseline else _OTHER_INPUT
-            raise BaselineFailed(amended(plain, error=error, verdicts=()))
-        if (run := rejudged(plain, self.promise)).has_failed:
-            raise BaselineFailed(run)
-        return run
-
-    def _allow_literal_ids(self) -> None:
-        """Stop skipping generated ids if the input refers to particular ids."""
-        plain, shifted = self.learned.samples
-        essential = self.task.input.essential_inputs(
-            plain.details.history,
-            shifted.details.history,
-            are_disputed=bool(self._lesson().disputed),
-        )
-        if essential is not None:
-            self._learn(essential_inputs=essential, samples=(plain,))
-            self._adopt_samples()
-            self._add_sample(self._run(self._paced(self.learned.order)))
-
-    def _find_sources(self) -> list[str]:
-        """Start the application without input; return the topics that it reads besides its own."""
-        task, unknown = self.task, self.task.unknown_sources
-        assert unknown is not None
-        idle = task.with_application(is_restarted=False)
-        idle = idle._replace(input=NO_INPUT, listings={}, check="")
-        role = Role(PLAIN, until=sources.has_subscribed)
-        description = "Starting the application without input, to see which topics it reads."
-        run = self._run(Experiment(idle, Learned(), BASELINE, role, description))
-        topics = sources.topics_read(run.details.history)
-        if not topics and run.has_failed:
-            raise BaselineFailed(run)
-        chosen = sources.choose_sources(topics, unknown.file_names)
-        others = [topic for topic in topics if topic not in chosen]
-        task = self.task = task.with_sources(chosen)
-        order = order_of_files(task.input.selectable)
-        self._learn(promise=task.promise, stated=task.promise, stages=others, order=order)
-        return others
 
     def _first_run(self, plan: Plan, variation: Variation | None) -> Run[Result]:
         """Perform the first run, with the whole input written in advance.
@@ -240,8 +165,6 @@ class Baselines:
     def _note(self, result: Result) -> None:
         """Note what a run without trouble shows about the application's pace and its sinks."""
         learned = self.learned
-        if self.task.is_short_form and not learned.stages:
-            self._learn(stages=sources.stages_of(result.history))
         if result.promises and not learned.knows_sinks:
             self._learn(promise=result.promises[0], stated=result.promises[0])
         restless = tuple(dict.fromkeys((*learned.restless, *result.restless)))
@@ -382,7 +305,7 @@ class Baselines:
         if order != usual:
             has_stages = (self.promise.baseline or Baseline()).has_stages
             task, role = (
-                task._replace(check=""),
+                dataclasses.replace(task, check=""),
                 role._replace(is_complete=lambda _: not has_stages),
             )
         experiment = self._experiment(task, BASELINE, role)
@@ -392,7 +315,6 @@ class Baselines:
         return Role(
             variation,
             learns_sinks=not self.learned.knows_sinks,
-            settles=self.task.is_short_form,
             is_complete=partial(_has_all_rows, self.learned.promise),
             guards_databases=not self.learned.samples,
         )
@@ -420,7 +342,7 @@ class Baselines:
         self.learned = self.learned._replace(**changes)
 
     def _add_sample(self, run: Run[Result]) -> None:
-        self._learn(samples=(*self.learned.samples, _usable(run)))
+        self._learn(samples=(*self.learned.samples, require_usable(run)))
 
     def _lesson(self) -> Lesson:
         assert self.task.rules is not None
@@ -485,7 +407,8 @@ def _is_usable(run: Run[Result]) -> bool:
     return not run.has_failed or run.details.has_only_repeats
 
 
-def _usable(run: Run[Result]) -> Run[Result]:
+def require_usable(run: Run[Result]) -> Run[Result]:
+    """Return a baseline, or raise BaselineFailed if it has no results to learn from."""
     if not _is_usable(run):
         raise BaselineFailed(run)
     return run

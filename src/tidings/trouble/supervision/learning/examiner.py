@@ -6,6 +6,7 @@ processes the records in the same order as the run, and omits the dead letters t
 
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import combinations, islice, product, starmap
 
 from tidings.trouble.history.events import Content, Event
@@ -285,7 +286,7 @@ class Examiner:
             return run
         self._doubts.setdefault(("--partitions", "1"), doubt)
         source = inputs[0]._replace(partition_count=1, may_add_partitions=False)
-        task = task._replace(input=task.input.with_topics([source]))
+        task = replace(task, input=task.input.with_topics([source]))
         return self._explained(self._execute(task, run.plan, ticket))
 
 

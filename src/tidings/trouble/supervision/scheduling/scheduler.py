@@ -56,8 +56,6 @@ class Scheduler:
 
         The first baseline runs alone, and shows whether later runs may overlap.
         """
-        if not baselines.task.is_short_form:
-            return baselines.prepare(plan)
         baselines.begin()
         self._neighbors.open()
         learned_alone = baselines.learned
