@@ -4,8 +4,6 @@ The test reads the printed text as a person would, without the checker's own dat
 sentence that no rule here understands is a failure.
 """
 
-
-
 import json
 import re
 from itertools import pairwise

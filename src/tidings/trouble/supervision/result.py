@@ -95,14 +95,11 @@ class Result(NamedTuple):
     """The size of `output` at each time of the history at which it was seen to grow."""
     has_overlapped: bool = False
     """Whether the search has let another run overlap this one, or has moved its ports for that."""
-    neighbor_doubt: str = ""
-    """Says that the same plan has failed beside other runs, although this run has passed."""
 
     @property
     def doubts(self) -> Doubts:
-        """The doubts of all verdicts, and the doubt about neighbors."""
-        doubts = {option: text for v in self.verdicts for option, text in v.doubts.items()}
-        return doubts | {ONE_JOB: self.neighbor_doubt} if self.neighbor_doubt else doubts
+        """The doubts of all verdicts."""
+        return {option: text for v in self.verdicts for option, text in v.doubts.items()}
 
     @property
     def taken_count(self) -> int:

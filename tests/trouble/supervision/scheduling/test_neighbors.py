@@ -9,6 +9,7 @@ import time
 from concurrent.futures import Future
 from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import NamedTuple
 from unittest.mock import Mock
 
 import pytest
@@ -32,6 +33,8 @@ from tidings.trouble.supervision.inputs import requests
 from tidings.trouble.supervision.scheduling import plan_queue
 from tidings.trouble.supervision.scheduling.footprint import Footprints
 from tidings.trouble.supervision.scheduling.neighbors import Cancelled, Neighbors, Priority, Ticket
+from tidings.trouble.supervision.scheduling.scheduler import Scheduler
+from tidings.trouble.supervision.services import SetUpFailed
 
 needs_fence = pytest.mark.skipif(bool(why_unavailable()), reason="there is no fence")
 
@@ -248,10 +251,48 @@ def test_one_run_both_confirms_and_shrinks_a_failure(monkeypatch, suspects, has_
         runs.append((plan.only, ticket.has_short_waits))
         return Run(plan, True, [], Mock(has_overlapped=ticket.priority is Priority.ORDINARY))
 
-    queue = plan_queue.PlanQueue(Mock(run=run), Mock(), Neighbors(["a", "b"], 1, is_automatic=True))
+    neighbors = Neighbors(["a", "b"], 1, is_automatic=True)
+    queue = plan_queue.PlanQueue(Mock(run=run), Scheduler(neighbors, Mock()), neighbors)
     (failure,) = queue.run_all([Plan(1).with_only("abc")])
     assert queue.run_suspect(failure).has_failed
     assert runs == [({"a", "b", "c"}, False), ({"a"}, has_short_waits)]
+
+
+class Details(NamedTuple):
+    error: str = ""
+    has_overlapped: bool = False
+    failure: str = ""
+    symptoms: frozenset[str] = frozenset()
+
+
+@pytest.mark.parametrize(
+    ("first_outcome", "overlaps_later"),
+    [
+        (SetUpFailed("no port"), True),
+        (Details("unexpected"), True),
+        (InvalidRequest("too many clients"), False),
+        (Details("too many clients"), False),
+    ],
+)
+def test_attempt_spoiled_by_neighbors_is_repeated_alone(first_outcome, overlaps_later) -> None:
+    overlaps = []
+
+    def attempt(turn, _) -> Run:
+        outcome = Details() if overlaps else first_outcome
+        turn.has_overlapped = turn.may_overlap
+        overlaps.append(turn.may_overlap)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return Run(Plan(0), False, [], outcome)
+
+    neighbors = Neighbors(["a", "b"], 1, is_automatic=True)
+    neighbors.open()
+    scheduler = Scheduler(neighbors, attempt)
+    experiment = Mock(description="", is_expected=lambda run: run.details.error != "unexpected")
+    scheduler.run_baselines([experiment])
+    scheduler.repeat_alone(lambda: scheduler.run_baselines([experiment] * 2))
+    scheduler.run_baselines([experiment])
+    assert overlaps == [True, False, False, False, overlaps_later]
 
 
 def test_footprint_allows_only_what_no_other_run_can_reach(monkeypatch, tmp_path) -> None:

@@ -88,7 +88,7 @@ class Examiner:
         try:
             run = rejudged(run, self.baselines.promise)
             with self._lock:
-                run = self.noted(self._examine(run, Ticket(Priority.ALONE), was_learned=True))
+                run = self._noted(self._examine(run, Ticket(Priority.ALONE), was_learned=True))
         except NotRun:
             return None
         else:
@@ -106,12 +106,12 @@ class Examiner:
                 except BaselineFailed as failure:
                     return failure.run
                 if first.plan == plan:
-                    return self.noted(first)
+                    return self._noted(first)
             was_learned = len(self.baselines.learned.samples) > 1
         run = self._execute(self.baselines.task, plan, ticket)
         ticket.is_likely_to_fail = run.has_failed and not self._has_excused_failure
         with self._lock:
-            examined = self.noted(self._examine(run, ticket, was_learned=was_learned))
+            examined = self._noted(self._examine(run, ticket, was_learned=was_learned))
             self._has_excused_failure |= run.has_failed and not examined.has_failed
             return examined
 
@@ -132,7 +132,7 @@ class Examiner:
             )
         return self._scheduler.run(Experiment(task, learned, plan, Role(settles=settles)), ticket)
 
-    def noted(self, run: Run[Result]) -> Run[Result]:
+    def _noted(self, run: Run[Result]) -> Run[Result]:
         """Add the doubts about a run to `doubts`, and return the run."""
         task, doubts = self.baselines.task, run.details.doubts
         if task.rules is not None and not (task.rules.only_sinks or task.check):

@@ -11,7 +11,7 @@ from tidings.trouble.planning.plan import Plan
 from tidings.trouble.report.stories import suspected_faults
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.examiner import Examiner
-from tidings.trouble.supervision.result import Result, amended
+from tidings.trouble.supervision.result import Result
 from tidings.trouble.supervision.scheduling.neighbors import Neighbors, Priority, Ticket
 from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 
@@ -115,10 +115,20 @@ class PlanQueue:
         """Return the run that counts. A failure beside others counts only if it recurs alone."""
         if not (first.has_failed and first.details.has_overlapped):
             return first
-        plan = first.plan
         self._scheduler.warn(
-            f"Seed {plan.seed} has failed beside other runs, and is repeated alone."
+            f"Seed {first.plan.seed} has failed beside other runs, and is repeated alone."
         )
+        run = self._scheduler.repeat_alone(lambda: self._reproduce(first))
+        if not run.has_failed:
+            self._scheduler.blame_neighbors(
+                f"beside other runs, seed {first.plan} {first.details.failure}, but that did not "
+                f"recur in {ALONE_RUNS_MAX} runs alone: see {first.details.output}"
+            )
+        return run
+
+    def _reproduce(self, first: Run[Result]) -> Run[Result]:
+        """Return `first` if a short run fails in the same way; otherwise the last full run."""
+        plan = first.plan
         # Shrinking will need this run anyway.
         suspect = self.run_suspect(first)
         if suspect is not None and suspect.fails_like(first):
@@ -128,13 +138,8 @@ class PlanQueue:
             return first
         for _ in range(ALONE_RUNS_MAX - 1):
             if (run := self.run_alone(plan)).has_failed:
-                return run
-        self._neighbors.close("a failure beside other runs has not recurred alone")
-        doubt = (
-            f"beside other runs, seed {plan} {first.details.failure}, but that did not recur "
-            f"in {ALONE_RUNS_MAX} runs alone: see {first.details.output}"
-        )
-        return self._examiner.noted(amended(run, neighbor_doubt=doubt))
+                break
+        return run
 
 
 def _suspects(failure: Run[Result]) -> list[str]:
