@@ -44,7 +44,7 @@ def connect_as(user_id: int, address: Path | tuple[str, int]) -> socket.socket:
     if not isinstance(address, Path):
         return socket.create_connection(address, CONNECT_TIMEOUT_S)
     if sys.platform != "linux":
-        raise OSError(errno.ENOSYS, "only Linux has a fence")
+        raise OSError(errno.ENOSYS, "blocking connections requires Linux")
     else:  # noqa: RET506 -- so that both branches are type-checked
         server = socket.socket(socket.AF_UNIX)
         if not address.is_absolute():

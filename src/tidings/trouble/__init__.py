@@ -9,7 +9,7 @@
   lists the servers that trouble recognizes, and `sql` reads the statements sent to them.
 - **Results.** `history` records what clients did, `promises` judges it, and `report` renders it.
 
-The life of a search:
+docs/glossary.md defines the terms. The life of a search:
 
 1. The command resolves its options into an immutable *task*, with one kind of input. For a compose
    file, `compose` first starts the stack once, to see what each service does.

@@ -145,7 +145,7 @@ def isolated(tmp_path: Path, model: Model) -> tuple[Isolation, dict]:
     return isolation, specs
 
 
-def test_nothing_of_the_users_is_named_or_writable(tmp_path):
+def test_isolated_project_shares_no_names_or_writable_paths(tmp_path):
     for name in ("app/config", "readable", "pgdata"):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / "link").symlink_to("app")
@@ -215,7 +215,7 @@ def test_service_that_cannot_be_isolated_is_refused(spec, tmp_path, monkeypatch)
             isolated(tmp_path, model_of(app=spec))
 
 
-def test_advice_on_background_jobs_can_be_followed_beside_a_compose_file():
+def test_background_job_advice_with_compose_suggests_wait_n():
     def advice(script):
         return advice_on(["bash", "-c", script], is_broker_local=True, has_compose_file=True)
 
@@ -296,7 +296,7 @@ def test_database_with_the_variables_of_its_clients_is_a_dependency(spec, ports,
     assert roles["other"] == role
 
 
-def test_job_on_the_image_of_a_database_is_not_awaited_as_one():
+def test_job_with_a_database_image_is_not_treated_as_a_database():
     job = {"image": "postgres", "command": ["psql", "-U", "postgres", "-f", "schema.sql"]}
     assert not is_store(model_of(job=job).services["job"], ())
 
@@ -350,7 +350,7 @@ def test_own_server_with_a_database_handles_requests_without_kafka():
     ("connect_role", "names"),
     [(Role.SERVICE, ["clickhouse"]), (Role.DEPENDENCY, ["clickhouse", "search"])],
 )
-def test_store_that_gets_records_past_the_relays_is_a_doubt(connect_role, names):
+def test_store_written_without_a_relay_is_a_doubt(connect_role, names):
     reader = Behavior(has_fetched=True)
     behaviors = {"clickhouse": Behavior([8123]), "search": Behavior([9200]), "connect": reader}
     roles = {"clickhouse": Role.SERVICE, "search": Role.DEPENDENCY, "connect": connect_role}
@@ -377,6 +377,6 @@ def test_silent_container_is_awaited_if_it_may_be_slow(spec, runs_java, age_s, i
     assert Startup(project, [container], {"slow": None}, Mock()).is_ready(container) is is_ready
 
 
-def test_collector_on_the_machine_is_no_reason_to_refuse(tmp_path):
+def test_telemetry_collector_on_the_host_is_allowed(tmp_path):
     model = model_of(app={"environment": {"JAEGER": "host.docker.internal:6831"}})
     assert "host.docker.internal:127.0.0.1" in isolated(tmp_path, model)[1]["app"]["extra_hosts"]

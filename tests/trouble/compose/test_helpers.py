@@ -103,7 +103,7 @@ def test_tunnel_carries_half_closed_connections_past_a_receiver_that_stalls():
     asyncio.run(scenario())
 
 
-def test_killed_container_reaches_nothing_and_its_successor_does():
+def test_container_traffic_is_dropped_between_kill_and_restart():
     async def scenario():
         async with tunnel() as (near, open_from):
             (killed, broker), (other, others_broker) = await open_from("a"), await open_from("b")

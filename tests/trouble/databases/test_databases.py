@@ -227,7 +227,7 @@ def test_each_sequence_and_step_has_its_own_ids(shop, sequence, key, unshiftable
     [("postgres", "pg_backend_pid()"), ("mysql", "(connection_id())")],
     indirect=["shop"],
 )
-def test_number_of_a_connection_counts_as_an_id(shop: str, default: str, tmp_path: Path) -> None:
+def test_connection_id_counts_as_a_generated_id(shop: str, default: str, tmp_path: Path) -> None:
     sql(shop, f"create table audit (writer int default {default}, attempts int default 0)")
     with ExitStack() as stack:
         assert copy_of(shop, stack, tmp_path).advance_sequences(1000) == [("audit", "writer")]
@@ -465,7 +465,9 @@ def test_busy_database_is_copied_by_a_newer_client_only(shop, version, tmp_path,
     with ExitStack() as stack:
         connect(shop, stack)
         if version == 9:
-            stack.enter_context(pytest.raises(InvalidRequest, match=r"version 9\. Install"))
+            stack.enter_context(
+                pytest.raises(InvalidRequest, match=r"version 9\. Version .* is required")
+            )
         address = copy_of(shop, stack, tmp_path).variables["URL"]
         assert sql(address, "select sum(balance) from accounts") == [(30,)]
 

@@ -88,7 +88,7 @@ def search(url: str, script: str, folder: Path, *more: str) -> str:
 
 
 @pytest.mark.extended
-def test_lasting_keys_of_every_type_and_database_are_rows(redis_url, tmp_path) -> None:
+def test_redis_keys_without_expiry_are_read_as_rows(redis_url, tmp_path) -> None:
     with ExitStack() as stack:
         copy = copy_of(redis_url, stack, tmp_path)
         client = stack.enter_context(Redis.from_url(copy.variables["URL"]))
@@ -218,7 +218,7 @@ def test_write_to_another_database_of_mongodb_stops_the_search(mongodb_url, stat
 
 @pytest.mark.extended
 @pytest.mark.usefixtures("audit")
-def test_name_in_the_code_leads_to_the_copy_and_others_can_be_read(mongodb_url, tmp_path):
+def test_hardcoded_database_is_redirected_and_others_are_readable(mongodb_url, tmp_path):
     statements = (
         "own = client.get_database()",
         "client.shop.orders.insert_many([{'number': n, 'db': 'shop'} for n in range(2, 300)])",

@@ -134,7 +134,7 @@ def succeeds(
 
 
 @BOTH
-def test_each_way_changes_an_unprotected_original(server: OwnServer) -> None:
+def test_each_test_command_changes_an_unprotected_original(server: OwnServer) -> None:
     before = server.dump()
     for database, script in WAYS[server.engine]:
         shell(piped(script, server.client(), database.replace(COPY, "reports")))
@@ -388,7 +388,7 @@ def test_relay_encrypts_towards_the_server_and_needs_the_password(server: OwnSer
 
 
 @POSTGRES
-def test_client_that_verifies_as_its_address_says_stays_protected(server: OwnServer) -> None:
+def test_client_with_tls_verification_in_its_url_stays_protected(server: OwnServer) -> None:
     settings = f"sslmode=verify-full&sslrootcert={server.authority}&channel_binding=require"
     line = "psql -X \"$URL\" -c 'create extension if not exists pageinspect'; psql -Xc 'select 1'"
     assert not succeeds(f"{server.url()}?{settings}", setup=line, service=line)
@@ -437,7 +437,7 @@ def test_service_under_the_users_login_cannot_change_the_server(server, script, 
     server.execute("drop user if exists reporting")
     assert after == before
     assert "needs your own login" in output
-    assert f"with {words}, which no copy can contain" in " ".join(output.split()), output
+    assert f"with {words}, which would affect more" in " ".join(output.split()), output
 
 
 @MYSQL
@@ -513,7 +513,7 @@ def test_run_may_change_its_own_slots_and_leaves_none_behind(server: OwnServer) 
 
 
 @BOTH
-def test_address_without_a_login_gets_the_variables_for_one(server, monkeypatch) -> None:
+def test_missing_credentials_error_names_the_login_variables(server, monkeypatch) -> None:
     scheme = "postgresql" if server.engine == "postgres" else "mysql"
     address = f"SPRING_DATASOURCE_URL=jdbc:{scheme}://127.0.0.1:{server.port}/shop"
     address += "?user=tidings" * (scheme == "mysql")  # The test server's root needs no password.

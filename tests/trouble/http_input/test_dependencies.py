@@ -41,6 +41,8 @@ ORDERS = [post("/orders", f'{{"name": "{name}"}}') for name in NAMES]
         ),
     ],
 )
-def test_half_keeps_what_later_requests_need(tmp_path: Path, lines: list[str], kept: set) -> None:
+def test_halved_input_keeps_prerequisite_requests(
+    tmp_path: Path, lines: list[str], kept: set
+) -> None:
     (file := tmp_path / "a.http").write_text("".join(lines))
     assert second_half(read_requests([file], print)) == kept

@@ -163,7 +163,7 @@ def test_listener_counts_only_in_a_process_group_of_the_search(stranger: int) ->
 
 
 @pytest.mark.parametrize(
-    ("host", "problem"), [("localhost", "another program"), ("127.0.0.9", "no service")]
+    ("host", "problem"), [("localhost", "another program"), ("127.0.0.9", "not a service")]
 )
 def test_foreign_address_stops_the_search_before_the_start(stranger, host, problem) -> None:
     Path("a.http").write_text(f"\nPOST http://{host}:{stranger}/orders")

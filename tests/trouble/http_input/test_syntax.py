@@ -128,13 +128,13 @@ def test_curl_line_takes_variables_and_earlier_responses() -> None:
         ("localhost:2", "exactly one URL"),
     ],
 )
-def test_curl_line_that_needs_more_is_refused_by_name(rest: str, error: str) -> None:
+def test_unsupported_curl_feature_is_named_in_the_error(rest: str, error: str) -> None:
     with pytest.raises(InvalidRequest, match=f"a.http, line 2: .*{error}"):
         requests_of(f"\ncurl localhost:1 {rest}")
     assert not Path("ran").exists()
 
 
-def test_brackets_that_are_no_range_are_percent_encoded() -> None:
+def test_non_glob_brackets_are_percent_encoded() -> None:
     (request,) = requests_of("curl 'localhost:1/a?filter[name]=1&ids[0]=2'")
     assert request.url.endswith("/a?filter%5Bname%5D=1&ids%5B0%5D=2")
 
@@ -184,7 +184,7 @@ def test_variable_has_one_value_within_a_request() -> None:
     assert (len(set(first[2:5])), first[5]) == (3, "a%26b")
 
 
-def test_variables_that_multiply_are_refused() -> None:
+def test_exponential_variable_expansion_is_refused() -> None:
     lines = [f"@v{n + 1} = {f'{{{{v{n}}}}}' * 100}" for n in range(10)]
     with pytest.raises(InvalidRequest, match="too many"):
         requests_of("\n".join(("@v0 = x", *lines, "POST localhost:1\n\n{{v10}}")))

@@ -50,7 +50,7 @@ def test_run_without_any_of_its_faults_gets_them_earlier() -> None:
     assert RETRIES.after_missed(plan(at(WRITE, 18)), [], {WRITE.key}) == plan(at(WRITE, 7))
 
 
-def test_fault_that_has_cost_the_input_moves_past_the_set_up_or_is_left_out() -> None:
+def test_fault_that_blocked_the_input_is_postponed_or_dropped() -> None:
     assert RETRIES.after_starved(plan(at(CUT, 1), at(WRITE, 3)), [at(CUT, 1)]) == plan(
         at(CUT, 15), at(WRITE, 3)
     )

@@ -146,7 +146,7 @@ def test_output_of_an_aborted_input_is_neither_early_nor_out_of_order():
 
 
 @pytest.mark.parametrize(("once", "expected"), [(False, []), (True, ["aborted"])])
-def test_extra_output_is_blamed_on_an_aborted_namesake_only_if_one_was_promised(once, expected):
+def test_extra_output_is_blamed_on_aborted_input_only_with_once(once, expected):
     history = aborted_input(History(), {"order_id": 1, "total": 5})
     history.write_input({"order_id": 1, "total": 6}).fetch(0, 1).write_output(1, 1).commit(2)
     assert kinds(history, once=once) == expected
@@ -286,7 +286,7 @@ def test_aborted_copy_excuses_no_early_commit():
         {"what": What.POSITION, "topic": SOURCE, "first": 0, "last": 0},
     ],
 )
-def test_record_from_before_the_first_delivery_is_no_copy(not_a_delivery):
+def test_record_written_before_first_delivery_is_not_a_copy(not_a_delivery):
     history = History().write_input(1).add(**not_a_delivery).write("retry", 1)
     history.fetch(0, 0).write("retry", 2)
     assert kinds(early_commit_after(history, "retry")) == ["committed early"]

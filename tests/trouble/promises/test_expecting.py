@@ -122,7 +122,7 @@ async def test_invoices(fresh_kafka, invoices, ids):
     fresh_kafka.expect("orders", invoices, "id")
     fresh_kafka.append("orders", [{"id": id_} for id_ in ids])
 
-def test_broker_that_is_no_argument_is_judged(request):
+def test_broker_outside_the_test_arguments_is_judged(request):
     kafka = request.getfixturevalue("fresh_kafka")
     kafka.create_topic("orders")
     kafka.append("orders", [{"id": 3}])

@@ -123,7 +123,7 @@ def test_input_with_generated_ids_is_recognized_by_its_other_fields() -> None:
         ).promise.baseline
 
 
-def test_part_of_the_input_needs_exactly_its_rows() -> None:
+def test_partial_input_expects_only_its_own_output_rows() -> None:
     rules = Rules(has_fixed_input=False)
     learned = lesson_of(TABLE, invoices(), invoices(salt="b"), rules=rules).promise
     histories = [run({TABLE: invoices(IDS[:count])}, ORDERS[:3]) for count in (2, 3, 4)]
@@ -198,7 +198,7 @@ def test_additional_row_is_a_difference() -> None:
     assert "has the additional {order_id: 5" in violations(lesson, {TABLE: invoices()})[0]
 
 
-def test_null_is_no_variation_of_a_timestamp() -> None:
+def test_null_differs_from_a_generated_timestamp() -> None:
     lesson = lesson_of(TABLE, invoices(deleted_at="1:00"), invoices(deleted_at="1:07"))
     assert not violations(lesson, {TABLE: invoices(deleted_at="1:30")})
     assert "deleted_at: null" in violations(lesson, {TABLE: invoices(deleted_at=None)})[0]
@@ -223,7 +223,7 @@ def test_column_that_only_trouble_changes_passes_only_by_option(column, usual, o
 @pytest.mark.parametrize(
     ("full", "half", "outcome"), [((36, 39), (14, 28), "different"), ((3, 3), (1, 2), "--ignore")]
 )
-def test_name_softens_a_count_of_records_but_no_sum_of_the_input(full, half, outcome) -> None:
+def test_bookkeeping_name_makes_counts_doubtful_but_wrong_sums_fail(full, half, outcome) -> None:
     def rows(totals: Sequence[int]) -> list[dict]:
         return [{"customer": f"c{n}", "failed_attempts": total} for n, total in enumerate(totals)]
 
@@ -237,14 +237,14 @@ def test_output_that_only_trouble_writes_is_a_doubt() -> None:
         assert violations(lesson, {TABLE: invoices(), name: [ORDERS[1]]}) == ["--ignore refunds"]
 
 
-def test_further_event_with_another_status_is_no_mere_repeat() -> None:
+def test_extra_event_with_another_status_is_not_a_duplicate() -> None:
     paid = invoices(status="paid")
     events = {"payments": [*paid, {**paid[0], "status": "declined"}]}
     assert violations(lesson_of("payments", paid, paid), events) == ["--ignore payments.status"]
 
 
 @pytest.mark.parametrize(("name", "outcome"), [("failed", "--ignore"), ("declined", "different")])
-def test_usual_output_is_no_place_for_dead_letters(name: str, outcome: str) -> None:
+def test_regular_output_is_not_treated_as_dead_letters(name: str, outcome: str) -> None:
     lesson = learn(SHORT_FORM, [run({TABLE: invoices(range(5)), name: ORDERS[5:]})] * 2, Rules())
     assert violations(lesson, {TABLE: invoices(range(5)), name: ORDERS[4:]})[0].startswith(outcome)
 
@@ -267,7 +267,7 @@ def test_offset_in_a_few_rows_does_not_follow_the_input() -> None:
     ]
 
 
-def test_status_that_depends_on_earlier_records_is_no_running_total() -> None:
+def test_stateful_status_is_not_a_running_total() -> None:
     events = [{"order_id": n, "status": "reserved" if n < 4 else "sold out"} for n in IDS]
     half = [{**event, "status": "reserved"} for event in events[3:]]
     lesson = lesson_of("answers", events, events, half=half)
@@ -346,7 +346,7 @@ def test_running_total_is_compared_by_its_final_value() -> None:
     )
 
 
-def test_values_that_merely_grow_with_the_input_are_no_running_total() -> None:
+def test_increasing_input_values_are_not_a_running_total() -> None:
     fees = [{"customer": order["customer"], "fee": 2 * order["amount"]} for order in ORDERS]
     lesson = lesson_of("fees", fees, fees, half=fees[3:])
     assert violations(lesson, {"fees": fees[1:]}) == ["lost: fees lacks {customer: c0, fee: 20}"]
@@ -481,7 +481,7 @@ def test_dead_letter_excuses_its_own_row_only(letter: dict) -> None:
     assert len(violations(lesson, {TABLE: invoices([0, 1, 3, 4]), "orders.DLT": [letter]})) == 1
 
 
-def test_record_in_a_retry_topic_is_no_dead_letter() -> None:
+def test_record_in_a_retry_topic_is_not_a_dead_letter() -> None:
     history = run({TABLE: invoices(range(5)), "again": [ORDERS[5]]})
     history.append(Event(at=9, what=What.FETCHED, topic="again", first=0, last=0))
     assert not verdict_of(lesson_of(TABLE, invoices(), invoices()).promise, history).is_kept

@@ -37,7 +37,7 @@ def commit(history: History, topic: str, offset: int, partition: int = 0) -> His
 @pytest.mark.parametrize(
     "copy", [{"order_id": 1}, {"total": 5}], ids=["with the key", "without the key"]
 )
-def test_record_in_an_own_topic_may_be_committed_but_needs_an_output(copy) -> None:
+def test_record_in_transit_may_be_committed_but_needs_an_output(copy) -> None:
     history = commit(read(delivered(1), "own").write("own", copy).commit(1), "own", 0)
     assert violations(history) == [("unprocessed", 0)]
     assert progress_of(PLAIN, history.events, is_running=True) is Progress.WORKING
@@ -45,7 +45,7 @@ def test_record_in_an_own_topic_may_be_committed_but_needs_an_output(copy) -> No
     assert violations(history.write_output(1)) == []
 
 
-def test_commit_before_the_write_to_an_own_topic_is_early() -> None:
+def test_commit_before_the_write_to_an_intermediate_topic_is_early() -> None:
     history = read(delivered(1), "own").commit(1).write("own", 1).write_output(1)
     assert violations(history) == [("committed early", 0)]
 

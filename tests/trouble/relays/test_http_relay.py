@@ -144,7 +144,7 @@ def test_history_has_the_requests_that_the_server_accepted(
         ("/v1/logs", "application/json", False),
     ],
 )
-def test_telemetry_is_no_result_and_gets_no_fault(path, content_type, is_telemetry) -> None:
+def test_telemetry_is_not_compared_and_gets_no_fault(path, content_type, is_telemetry) -> None:
     kind = kind_named("rejected request", "503", At.DEPENDENCY)
     results, _, recorded = asyncio.run(send_three_orders(kind, path, content_type))
     assert (results[1], recorded) == ((200, []) if is_telemetry else (503, ["a", "c"]))

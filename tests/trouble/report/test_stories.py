@@ -83,7 +83,7 @@ def test_earlier_fault_that_lasts_stays_in_the_story() -> None:
     assert bystanders(verdicts, events) == [0, 1, 3, 4, 5, 6]
 
 
-def test_no_fault_is_folded_away_if_more_is_wrong_than_a_loss() -> None:
+def test_all_faults_are_shown_for_violations_besides_losses() -> None:
     verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
     verdicts[0].add(Violation(kind=Breach.DIFFERENT, sentence="", locations=(), events=(1,)))
     assert not bystanders(verdicts, events)

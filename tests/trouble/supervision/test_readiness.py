@@ -102,7 +102,7 @@ def test_connected_service_that_never_reads_is_given_up() -> None:
 
 
 @pytest.mark.parametrize(("has_work", "timeout_s"), [(True, WORK_TIMEOUT_S), (False, 7.5)])
-def test_restarted_outbox_relay_gets_a_multiple_of_its_start(has_work, timeout_s) -> None:
+def test_outbox_relay_restart_timeout_scales_with_its_startup_time(has_work, timeout_s) -> None:
     service = Service(topics=())
     service.now_s = 5
     service.instances.working.add(0)

@@ -9,7 +9,7 @@ from tidings.trouble.history.commit_checks import COMMIT_APIS
 from tidings.trouble.wire.messages import ClientRequest
 
 RECENT_MAX = 64
-"""The number of commits that are kept, to recognize automatic commits of the same offsets."""
+"""How many recent commits are remembered, to recognize automatic commits of the same offsets."""
 
 
 class CommitActivity:
@@ -17,7 +17,8 @@ class CommitActivity:
 
     def __init__(self) -> None:
         self.may_be_early = False
-        """Whether the judge accepts commits before their outputs, so only a loss exposes them."""
+        """Whether the judge accepts a commit before its output. An early commit then fails a run
+        only if a record is lost."""
         self.finished_count = 0
         self._arrived_count = 0
         self._recent: deque[object] = deque(maxlen=RECENT_MAX)

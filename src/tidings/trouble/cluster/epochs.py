@@ -25,7 +25,7 @@ from tidings.types import TopicPartition
 
 _EPOCH = struct.Struct(">i")
 _EPOCH_POSITION = 12
-"""In a record batch. The checksum does not cover the epoch."""
+"""The position of the epoch in a record batch. The checksum does not cover it."""
 
 
 class LeaderEpochs:

@@ -26,8 +26,8 @@ class Instances:
         self.names: dict[int, str] = {}
         """The name of each instance, if the application has several services."""
         self.connected: set[int] = set()
-        """The instances whose current process has connected to the broker, or without a source
-        topic also to a relay."""
+        """The instances whose current process has connected to the broker. If there is no source
+        topic, a connection to a relay counts too."""
         self.working: set[int] = set()
         """The instances whose current process has received or written records."""
         # The instances whose current process has fetched a partition, for all that were fetched.

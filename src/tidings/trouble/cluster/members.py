@@ -31,7 +31,7 @@ class Subscriber(NamedTuple):
 
     topics: tuple[str, ...]
     protocols: tuple[MemberProtocol, ...] = ()
-    """Empty if the broker assigns the partitions."""
+    """The member's assignment protocols; empty if the broker assigns the partitions."""
     pattern: str | None = None
 
 

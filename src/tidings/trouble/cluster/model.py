@@ -69,7 +69,7 @@ class Cluster:
         self.outages = Outages()
         self.instances = Instances(1)
         self.interrupt: Interrupt | None = None
-        """None unless a supervisor can restart the application."""
+        """Interrupts an instance; None unless a supervisor can restart the application."""
         self.has_relays = False
         self.relayed_count = 0
         """The number of moments at all relays."""

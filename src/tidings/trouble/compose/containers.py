@@ -26,7 +26,7 @@ KILL_TIMEOUT_S = 60.0
 HEALTH_TIMEOUT_S = 30.0
 
 EPHEMERAL_PORT_MIN = 32768
-"""A server chooses ports from here on at random, so no other service can know them."""
+"""The lowest port that servers choose at random. Other services cannot know such a port."""
 
 _RETRY_S = 0.05
 
@@ -149,7 +149,10 @@ class Container:
         # No signal of this start may hit the next one.
         self._signals.submit(bool).result()
         if self._is_killed and status != _KILLED_STATUS and self.is_running():
-            raise EngineError(f"the engine has not killed the container of {self.label}")
+            raise EngineError(
+                f"the engine has not killed the container of {self.label}. Check that Docker "
+                "responds, and try again."
+            )
         self._gateway.drop(self.name)
         return is_graceful
 

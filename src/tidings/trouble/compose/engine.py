@@ -65,7 +65,10 @@ class Compose:
             InvalidRequest: Docker or Compose is not installed.
         """
         if not shutil.which(DOCKER):
-            raise InvalidRequest("--compose needs the `docker` command, which is not in PATH")
+            raise InvalidRequest(
+                "--compose needs the `docker` command, which is not in PATH. Install Docker, or "
+                "add its folder to PATH."
+            )
         if succeeds("compose", "version"):
             self._command = [DOCKER, "compose"]
         elif shutil.which("docker-compose"):
@@ -90,7 +93,10 @@ def _run(command: Sequence[str], name: str, stdin: bytes, timeout_s: float) -> s
             start_new_session=True,  # Ctrl-C must not interrupt a removal.
         )
     except subprocess.TimeoutExpired:
-        raise EngineError(f"`{name}` did not finish within {timeout_s:g} s") from None
+        raise EngineError(
+            f"`{name}` did not finish within {timeout_s:g} s. Check that Docker responds, and try "
+            "again."
+        ) from None
     if process.returncode:
         output = (process.stdout + process.stderr).decode(errors="replace").strip()
         raise EngineError(f"`{name}` failed", output[-SHOWN_CHARS_MAX:])

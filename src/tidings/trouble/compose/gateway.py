@@ -87,7 +87,10 @@ class Gateway:
         try:
             return asyncio.run_coroutine_threadsafe(work, self._loop).result(TIMEOUT_S)
         except (ConnectionAbortedError, TimeoutError) as error:
-            raise EngineError("a helper container has stopped responding") from error
+            raise EngineError(
+                "a helper container has stopped responding. Check that Docker is running, and try "
+                "again."
+            ) from error
 
     def add_stand_in(
         self, networks: Sequence[str], aliases: Sequence[str], route: Route

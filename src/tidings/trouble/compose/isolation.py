@@ -143,7 +143,8 @@ class Isolation:
             name: f"{project}-net-{index}" for index, name in enumerate(names or ["default"])
         }
         self.volumes: dict[str, str] = {}
-        """The private volume for each of the file's, and for each folder that starts empty."""
+        """The private volume that replaces each declared volume, and each folder that starts
+        empty."""
         self.notes: dict[str, None] = {}
         sources = [
             (Path(mount["source"]).resolve(), mount.get("read_only"))
@@ -156,7 +157,7 @@ class Isolation:
         roots = [path for path in sorted(written) if written.isdisjoint(path.parents)]
         self.copies_folder = folder / "copies"
         self.copies = {root: self.copies_folder / str(index) for index, root in enumerate(roots)}
-        """The place of the copy for each file or folder that a service may write to."""
+        """The path of the copy of each file or folder that a service may write to."""
 
     def private_host(self, service: str) -> str:
         """Return a private host name for a service.

@@ -133,7 +133,10 @@ class Model:
         self.document = document
         specs: Mapping[str, Spec] = document.get("services") or {}
         if len(specs) > SERVICES_MAX:
-            raise InvalidRequest(f"the compose file has too many services (limit: {SERVICES_MAX})")
+            raise InvalidRequest(
+                f"the compose file has too many services (limit: {SERVICES_MAX}). Move those that "
+                "the test does not need into a profile."
+            )
         links = [link.partition(":") for spec in specs.values() for link in spec.get("links", ())]
         self.services = {
             name: Definition(name, spec, [alias for target, _, alias in links if target == name])

@@ -53,7 +53,7 @@ class Routes:
         self.outside_port = 0
         """The broker's listener for containers that get no trouble."""
         self.instance_ports: dict[str, int] = {}
-        """The broker's port for each container that does."""
+        """The broker's port for each container that gets trouble."""
         self.node_host = HOST
         self.registry: tuple[str, int] | None = None
         self.clients: set[str] = set()

@@ -31,9 +31,9 @@ class PublishedPorts:
         self._foreign: dict[int, str] = {}
         self._reported: set[int] = set()
         self.has_service = False
-        """Whether the command is a service, through whose relays the ports then lead."""
+        """Whether the command is a service. The published ports then forward to its relays."""
         self.protection: Protection | None = None
-        """If it is set, its `guard_service` decides on the targets outside the file."""
+        """If set, its `guard_service` checks access to servers that the compose file lacks."""
         self._harmless_ports: set[int] = set()
         self._bypasses: dict[int, Interceptor] = {}
         self._relays: Mapping[str, str] = {}
@@ -110,7 +110,7 @@ class PublishedPorts:
                     self.protection.warn_of_no_fence(str(error.strerror))
                     return start()
                 raise InvalidRequest(
-                    f"no fence can keep the command away from port {min(self._foreign)} "
+                    f"cannot block the command's connections to port {min(self._foreign)} "
                     f"({error.strerror}). Stop the program that listens there, or publish another "
                     "port in a second --compose file."
                 ) from error

@@ -31,7 +31,7 @@ class Replaced(NamedTuple):
     host_names: list[str]
     ports: dict[int, Role]
     published: dict[int, Role]
-    """The ports of the user's machine."""
+    """The ports that the replaced services publish on the user's machine."""
     brokers: list[Definition]
     notes: list[str]
 
@@ -57,7 +57,10 @@ def describe_replaced(model: Model, roles: Roles) -> Replaced:
         own = dict.fromkeys(named, role) | _own_ports(definition, role, named)
         for port, server in own.items():
             if ports.setdefault(port, server) is not server:
-                raise InvalidRequest(f"the {ports[port]} and the {server} both use port {port}")
+                raise InvalidRequest(
+                    f"the {ports[port]} and the {server} both use port {port}. Give one of them "
+                    "another port in a second --compose file."
+                )
         published |= {
             outer: own[port] for port, outer in definition.published.items() if port in own
         }

@@ -48,7 +48,7 @@ _DASHBOARD_IMAGES = (
     *("grafana-oss", "grafana-enterprise", "alertmanager", "postgres-exporter", "redis_exporter"),
     *("mysqld-exporter", "mongodb_exporter", "cp-ksql-cli", "cp-ksqldb-cli", "ksqldb-cli"),
 )
-"""The images of tools for people, which no service needs."""
+"""The images of dashboards and admin tools, which no service needs."""
 
 _AGENT_IMAGE = re.compile(
     r"opentelemetry-collector|datadog|grafana/(?:alloy|agent)|(?:file|metric)beat|autoheal|dozzle"

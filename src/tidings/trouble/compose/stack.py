@@ -303,7 +303,10 @@ async def _read_topics(log: EmbeddedLog) -> dict[str, tuple[TopicInfo, list[Reco
         async for record in log.read(name, committed=True):
             topics[name][1].append(record)
             if (count := count + 1) > RECORDS_MAX:
-                raise InvalidRequest(f"the jobs wrote too many records (limit: {RECORDS_MAX:,})")
+                raise InvalidRequest(
+                    f"the jobs wrote too many records (limit: {RECORDS_MAX:,}). Write fewer, or "
+                    "pass the records with --input."
+                )
     return topics
 
 

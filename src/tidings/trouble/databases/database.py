@@ -139,7 +139,7 @@ class Database:
             ) from error
 
     def _login_hint(self, error: InvalidRequest) -> str:
-        """Say how to give a login, if the server has refused one that the address lacks."""
+        """Return advice on credentials if the login failed and the address has none."""
         if not self.server or self.server.password or not _REFUSED_LOGIN.search(str(error)):
             return ""
         user, password = login_variables(self.variable)
@@ -169,7 +169,7 @@ class RunDatabase:
         self.dependency = location.dependency if self.is_copy else None
         """The server for the relay, which gives the application `variable`."""
         self.has_changed = False
-        """Whether a reading has differed from the first one."""
+        """Whether the tables have changed since they were first read."""
         self._engine = engine
         self._location = location
         self._read = read

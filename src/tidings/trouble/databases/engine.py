@@ -21,7 +21,7 @@ COPY_NAME = re.compile(rf"(?P<search>{PREFIX}[0-9a-f]{{12}})(_[0-9]+(_log)?)?")
 MARK = "A scratch copy of tidings trouble. It may be dropped once that command has ended."
 
 MARK_TABLE = "tidings_scratch_copy"
-"""Holds the mark, where a database cannot have a comment."""
+"""The table that marks a scratch copy on servers without database comments."""
 
 CONNECT_TIMEOUT_S = 10
 
@@ -50,23 +50,23 @@ class Table(NamedTuple):
 
     primary_key: Sequence[str]
     rows: Sequence[str]
-    """Each is a JSON object."""
+    """The rows, each as a JSON object."""
     replaced: Sequence[str] = ()
-    """If `rows` has only what differs from some earlier state: the rows of that state which the
-    table no longer has. Both may also list rows that are unchanged."""
+    """If `rows` has only the changes since an earlier state: the old versions of the updated and
+    deleted rows. Both lists may also contain unchanged rows."""
 
 
 Tables = Mapping[str, Table]
 
 IsIgnored = Callable[[str], bool]
-"""Tells the tables that need not be read."""
+"""Returns whether a table is excluded from the comparison."""
 
 
 class Location(NamedTuple):
     """Where a database is."""
 
     address: str
-    """In the syntax that the user chose."""
+    """The address, in the syntax that the user chose."""
     name: str
     """The database's name on the server, or its file."""
     dependency: Dependency | None = None

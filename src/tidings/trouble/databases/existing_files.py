@@ -11,7 +11,7 @@ from tidings.system.fence import Overwrite, Target, WriteLock
 from tidings.trouble.databases.sqlite import begins_transaction
 
 FILES_MAX = 100_000
-"""How many files are remembered. A further database counts as the user's, even if it is new."""
+"""How many files are remembered. Beyond that, even new databases are protected."""
 
 _MAGIC = b"SQLite format 3\0"
 

@@ -171,7 +171,9 @@ def _contents(path: Path) -> dict[str, bytes]:
         with suppress(FileNotFoundError), Path(f"{path.resolve()}{suffix}").open("rb") as file:
             size_bytes = file.seek(0, 2)
             if size_bytes > FILE_BYTES_MAX:
-                raise InvalidRequest(f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes)")
+                raise InvalidRequest(
+                    f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes). Use a smaller file."
+                )
             file.seek(0)
             contents[suffix] = file.read(size_bytes)
     return contents
@@ -186,7 +188,9 @@ def _stable_contents(path: Path) -> dict[str, bytes]:
                 return contents
     except OSError as error:
         raise InvalidRequest(f"{path}: {error.strerror}") from error
-    raise InvalidRequest(f"{path} changes too often to be copied")
+    raise InvalidRequest(
+        f"{path} changes too often to be copied. Stop the programs that write to it."
+    )
 
 
 def _write(path: Path, contents: Mapping[str, bytes]) -> None:

@@ -87,7 +87,7 @@ def _part_of(name: str) -> str:
     if match := _PART.fullmatch(name):
         return str(match.lastgroup)
     raise InvalidRequest(
-        f"{name} does not tell which part of the address it gets. In a list, each variable must "
+        f"Cannot tell which part of the address belongs in {name}. In a list, each variable must "
         "end in HOST, PORT, NAME, USER, PASSWORD or URL."
     )
 

@@ -53,7 +53,10 @@ class Listing:
                 reason = str(error) if isinstance(error, InvalidRequest) else repr(error)
                 raise UnreadableListing(f"cannot read {self.name}: {reason}") from error
             if any(len(records) > ROWS_MAX for records in contents.values()):
-                raise UnreadableListing(f"{self.name} lists too many records (limit: {ROWS_MAX:,})")
+                raise UnreadableListing(
+                    f"{self.name} lists too many records (limit: {ROWS_MAX:,}). List only the "
+                    "records that the test writes."
+                )
             event = partial(Event, at=now(), words=words)
             note(
                 *(
@@ -123,7 +126,10 @@ def _content_of(row: object, key_names: Sequence[str]) -> Content:
     # Database drivers return rows that are iterable, but not always tuples.
     parts = list(row) if isinstance(row, Iterable) and not isinstance(row, str) else [row]
     if len(parts) != len(key_names):
-        raise InvalidRequest(f"{parts!r:.80} has {len(parts)} parts, but the key {len(key_names)}")
+        raise InvalidRequest(
+            f"{parts!r:.80} has {len(parts)} parts, but the key has {len(key_names)}. List one "
+            "value for each key field."
+        )
     values = {name: _text(part) for name, part in zip(key_names, parts, strict=True)}
     key = values.pop(RECORD_KEY, None)
     headers = [name for name in values if name.startswith(HEADER)]

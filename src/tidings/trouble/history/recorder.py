@@ -73,7 +73,7 @@ class Recorder:
         self._decoded_count = 0
         self.listings: list[Listing] = []
         self.shows_progress: Callable[[Event], bool] = lambda e: e.what is not What.REQUESTED
-        """Rules out events as steps, such as those of an output that never stops changing."""
+        """Returns whether an event counts as progress. A heartbeat table's changes do not."""
         self.commit_checks = CommitChecks(self.note, self.now)
 
     @property

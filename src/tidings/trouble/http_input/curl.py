@@ -41,7 +41,7 @@ _GLOB = re.compile(
     r"\\(?P<escaped>[][{}])|\{\{[^{}]+\}\}|\[\]|\[[0-9a-fA-F.]*:[0-9a-fA-F:.]*:[0-9a-fA-F.]*\]"
     r"|(?P<glob>\[(?:[0-9]+-[0-9]+|[a-zA-Z]-[a-zA-Z])(?::[0-9]+)?\]|\{[^{}]+\})|(?P<other>[][{}])"
 )
-"""A placeholder, empty brackets and an IPv6 address are no patterns."""
+"""Matches curl's URL globs, but not placeholders, empty brackets or IPv6 addresses."""
 
 _LONG_NAMES = {
     "-A": "--user-agent",
@@ -79,7 +79,7 @@ _WITHOUT_EFFECT = (
     *("--compressed", "--fail", "--include", "--insecure", "--location"),
     *("--show-error", "--silent", "--verbose"),
 )
-"""These options concern only curl's output, or ask for what happens to every request."""
+"""Options that are ignored: they affect only curl's output, or are always in effect."""
 
 
 class Call(NamedTuple):
@@ -122,7 +122,7 @@ def read_call(lines: deque[tuple[int, str]], read_file: Callable[[str], str]) ->
     method = "HEAD" if "--head" in values else "POST" if defaults else "GET"
     method = values.get("--request", method).upper()
     if not method.isalpha():
-        raise InvalidRequest(f"{method!r} is not an HTTP method")
+        raise InvalidRequest(f"{method!r} is not an HTTP method. Use a method such as POST")
     return Call(method, url, [(name, value) for name, value in headers if value is not None], body)
 
 

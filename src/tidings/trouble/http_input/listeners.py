@@ -1,4 +1,4 @@
-"""Leads the addresses in a request file only to servers that this search has started."""
+"""Resolves the addresses in a request file, and allows only servers that this search started."""
 
 import socket
 from collections.abc import Callable, Collection, Mapping
@@ -67,7 +67,7 @@ class Listeners:
             return
         if host != LOCALHOST or self._process_groups is None:
             raise InvalidRequest(
-                f"{host}:{port} is no service that this search starts, so nothing was sent. Use "
+                f"{host}:{port} is not a service that this search starts, so nothing was sent. Use "
                 "localhost, with a port that your service listens on or publishes."
             )
         if is_taken(self._port_of(port)):

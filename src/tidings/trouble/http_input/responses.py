@@ -19,7 +19,7 @@ class Response(NamedTuple):
 
     status: int
     headers: Mapping[str, str]
-    """By lowercase name."""
+    """The headers, by lowercase name."""
     body: str
 
     def select(self, selector: str) -> str | None:

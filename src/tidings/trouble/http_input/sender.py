@@ -147,7 +147,10 @@ class Sender:
             except (OSError, http.client.HTTPException) as error:
                 failure = f"got no response ({type(error).__name__})"
             except ValueError as error:
-                raise InvalidRequest(f"{request.place}: a header is invalid") from error
+                raise InvalidRequest(
+                    f"{request.place}: a header is invalid. Remove any line breaks and non-ASCII "
+                    "characters from the headers."
+                ) from error
         if failure:
             self.notes.append(f"The request at {request.place} {failure}{excerpt}.")
             if index in self._essential and not self._why_ended:

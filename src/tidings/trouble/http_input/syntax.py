@@ -64,7 +64,9 @@ def read_text(path: Path) -> str:
     """Return the text of a file. Raises InvalidRequest if it is unreadable or too large."""
     try:
         if path.stat().st_size > FILE_BYTES_MAX:
-            raise InvalidRequest(f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes)")
+            raise InvalidRequest(
+                f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes). Use a smaller file."
+            )
         data = path.read_bytes()
         return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
     except (OSError, UnicodeError) as error:

@@ -192,7 +192,8 @@ class _Expansion:
     def _check_size(self, request: Request, depth: int) -> None:
         if depth > DEPTH_MAX or self._count > EXPANSIONS_MAX or self._size > 2 * FILE_BYTES_MAX:
             raise InvalidRequest(
-                f"{request.place}: its variables refer to each other, or are too many"
+                f"{request.place}: its variables refer to each other, or are too many. Break the "
+                "cycle, or use fewer variables."
             )
 
     def _value(self, request: Request, depth: int, name: str) -> str:

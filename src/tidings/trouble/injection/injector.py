@@ -76,7 +76,8 @@ CLOSED_CONNECTIONS_MAX = 100
 """The number of recently closed connections whose buffered requests are discarded."""
 
 TRANSACTION_STEPS = 4
-"""SQLite's statements are not visible, so the transactions after a commit take turns as steps."""
+"""SQLite's statements are not visible, so transactions are numbered from each offset commit, modulo
+this count. Each number is one step."""
 
 _INTERCEPTED = frozenset(
     (
@@ -111,7 +112,7 @@ class TroubleEvent(NamedTuple):
     pair: tuple[MomentClass, str, str] | None = None
     """The class of the event's moment, the event's kind, and the aspect of that kind."""
     step: str = ""
-    """That class, in words; empty for a layout of the input."""
+    """A description of the step that was hit; empty for an input layout."""
 
 
 class Setup(NamedTuple):
@@ -144,7 +145,7 @@ class _Run:
         """The number of commits before the latest transaction on SQLite, and its step."""
         self.creates_topics = False
         self.is_positioned: Callable[[str], bool] | None = None
-        """Tells the topics for which groups get committed offsets at the start."""
+        """Returns whether groups get initial committed offsets for a topic."""
 
     def draw(self, moment: Moment) -> DrawnEvent | None:
         """Return the event scheduled for a moment, if any. A baseline only records the moment."""

@@ -104,9 +104,9 @@ class PendingInput(NamedTuple):
 
     paced: list[PendingRecord]
     late: list[PendingRecord]
-    """These follow once the application is idle."""
+    """The records to write once the application is idle."""
     scaled_out: list[PendingRecord]
-    """These are for the time when all instances run, in `ReturningPartition`."""
+    """The records to write while all instances run, in `ReturningPartition`."""
 
 
 def partition_count_of(source: Input, layout: Sequence[Kind]) -> int:

@@ -40,7 +40,7 @@ class Kind(ABC):
     """A kind of trouble. Several instances with the same name are variants of one kind."""
 
     name: ClassVar[str]
-    """As in reports, histories and the `exclude` option."""
+    """The kind's name in reports, histories and the `exclude` option."""
     at: At
     effect = Effect.NONE
     role: ClassVar[KindRole] = KindRole.MINOR

@@ -13,8 +13,8 @@ from tidings.trouble.planning.moment_classes import MomentClass, ObservedClass
 from tidings.trouble.planning.seeds import Opportunity
 
 STARTUP_CLASSES_MAX = 6
-"""How many of the last classes before a process's first record are tried. They may be the first
-steps of its work, such as the query of an outbox relay. Earlier ones are migrations."""
+"""How many of the last steps before a process's first record get faults. These steps may be real
+work, such as the query of an outbox relay. Earlier steps are usually migrations."""
 
 _EFFECT = re.compile(r"\b(?:insert|update|delete|merge|replace|post|put|patch)\b", re.IGNORECASE)
 

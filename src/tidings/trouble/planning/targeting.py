@@ -82,10 +82,10 @@ RUNS_PER_SEQUENCE = 6
 """One in this many runs is kept for a sequence, if the others are enough for a round."""
 
 RUNS_PER_BASELINE_LAYOUT = 4
-"""One in this many runs of a round does not have to get more partitions."""
+"""One in this many runs of a round may keep the input's original partition count."""
 
 DIRECTED_RUNS_FROM = 10
-"""From this many runs on, some are `directed_runs`."""
+"""The fewest runs, besides the baseline, with which a search includes `directed_runs`."""
 
 REACHED_SHARE = 0.9
 """The share of a step's moments that a run still has after a fault has failed a few requests."""

@@ -27,9 +27,9 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
     topics: tuple[str, ...] = ()
     """The sinks that the user has named without a key. No other topics are outputs then."""
     ignored: tuple[str, ...] = ()
-    """Shell patterns for subjects."""
+    """The `--ignore` patterns, which match names of outputs and columns."""
     has_fixed_input: bool = True
-    """Whether every run gets the same records, so that a baseline can get some of them."""
+    """Whether every run gets the same records, so that baselines can use subsets of them."""
 
     def ignores(self, output: str, column: str = "") -> bool:
         """Whether the user has excluded an output, or one of its columns."""
@@ -51,7 +51,8 @@ class Reference(msgspec.Struct, frozen=True):
 
     column: str
     targets: tuple[Column, ...]
-    """Several if the baselines cannot tell which; the column itself if the ids originate there."""
+    """The referenced column, or all candidates if the baselines cannot tell them apart. If the ids
+    originate in this column, it refers to itself."""
     is_exact: bool
     """Whether the ids lead to the same rows in all baselines. A batch id only has to exist."""
 
@@ -77,13 +78,13 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     has_updates: bool = False
     """Whether a record replaces earlier records that differ only in the `running` columns."""
     keeps_latest: bool = False
-    """Whether a repeat must not put an older record of a linked value behind the latest."""
+    """Whether it is a violation if a key's older record is repeated after its latest record."""
     summed: list[str] = []
     """The columns with a subtotal for each batch."""
     positions: dict[str, int] = {}
     """The columns that have partitions or offsets of the input: see `Results.positions`."""
     is_counted: bool = True
-    """Whether equal rows are equally many in all baselines."""
+    """Whether each row occurs equally often in all baselines."""
     counts_repeats: bool = False
     """Whether a row that occurs more often than in a baseline is a repeated effect."""
     precedes_input: bool = False

@@ -16,7 +16,8 @@ from tidings.trouble.promises.results import Results, copied_fields, last_number
 from tidings.trouble.promises.rows import leaf_of, number_of
 
 EVENT_SHARE_MIN = 0.75
-"""A stream with this many distinct rows for each input, totals apart, has events, not updates."""
+"""A stream is taken to hold events rather than updates if it has this many distinct rows per input,
+ignoring running totals."""
 
 _WORD = re.compile(r"[01]|[^\d\x00]*")
 

@@ -20,7 +20,8 @@ _TIME = re.compile(
 """ISO 8601, or seconds to nanoseconds since the epoch."""
 
 _SMALL_INTEGER = re.compile(r"-?\d{1,3}")
-"""Counts and amounts that differ by chance look like this, and ids of a shifted sequence do not."""
+"""Matches small integers. These may be counts that differ by chance, whereas the ids of a shifted
+sequence are larger."""
 
 
 def is_time(values: Collection[str]) -> bool:

@@ -23,7 +23,7 @@ class GroupPositions:
     def __init__(self, topic: str, group: str, events: Sequence[Event], topics: Topics) -> None:
         """`group` is the application's group; if it is empty, all groups count."""
         self.commits: dict[str, dict[int, list[Commit]]] = defaultdict(lambda: defaultdict(list))
-        """By group and partition, in the order in which they took effect."""
+        """The commits by group and partition, in the order in which they took effect."""
         self._offsets: dict[str, dict[int, int]] = defaultdict(dict)
         # The records that share groups have accepted or rejected: group, partition and offset.
         self._settled: set[tuple[str, int, int]] = set()

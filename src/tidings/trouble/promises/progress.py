@@ -21,7 +21,7 @@ class Progress(IntEnum):
     SETTLING = 1
     """Only commits are missing, or the outputs of inputs that the group has already passed."""
     BROKEN = 2
-    """The promise is broken whatever happens next. Waiting can only tell how."""
+    """The promise is certainly broken. Waiting can only reveal the kind of violation."""
     DONE = 3
 
 

@@ -180,7 +180,10 @@ def promise(
     keys = _names(key) or (RECORD_KEY,)
     names = _names(sink_key)
     if names and len(names) != len(keys):
-        raise InvalidRequest(f"key has {len(keys)} names, but sink_key has {len(names)}")
+        raise InvalidRequest(
+            f"key has {len(keys)} names, but sink_key has {len(names)}: give both the same number "
+            "of names"
+        )
     destinations = tuple(name for name in sinks if name not in sources)
     return Promise(
         source=sources[0],

@@ -14,7 +14,7 @@ SHOWN_MAX = 5
 """The number of violations of each kind in a verdict's text."""
 
 Doubts = dict[tuple[str, ...], str]
-"""The differences that only the user can judge, by the option that would accept them."""
+"""A sentence for each doubt, keyed by the command-line option that would accept it."""
 
 
 def ignoring(subject: str) -> tuple[str, ...]:

@@ -4,7 +4,7 @@
 them apart by their `request_shapes`. Trouble acts on the `link` of one connection, which follows
 `http_traffic` and can cause `deadlocks`.
 
-A relay is a `forwarder` with trouble, and has a `channel` to each side. One to a database also has
-a `gate`, which ends `tls`. Requests for `telemetry` are left alone. A `protocol_check` is a
-forwarder that recognizes databases and brokers.
+A relay is a `forwarder` with trouble, and has a `channel` to each side. A database's relay also has
+a `gate`, which terminates `tls` and refuses forbidden requests. Requests for `telemetry` get no
+faults. A `protocol_check` is a forwarder that recognizes databases and brokers.
 """

@@ -90,7 +90,7 @@ class Dependency(NamedTuple):
     port: int
     parts: Sequence[_Part]
     protocol: str = ""
-    """Such as `POSTGRESQL` or `HTTP`; empty if the address does not tell."""
+    """The protocol, such as `POSTGRESQL` or `HTTP`; empty if the address does not show it."""
     database: str = ""
     user: str = ""
     password: str = ""
@@ -226,9 +226,9 @@ def _libpq_port() -> str:
 
 class _Setting(NamedTuple):
     key: str
-    """In lowercase, without spaces."""
+    """The key, in lowercase and without spaces."""
     value: str
-    """Without quotes."""
+    """The value, without quotes."""
     start: int
     end: int
     """The span of the value, with its quotes."""

@@ -125,7 +125,7 @@ def _takes_locks(request: bytes) -> bool:
 
 
 def postgres_message(kind: bytes, body: bytes) -> bytes:
-    """Frame a message of PostgreSQL."""
+    """Frame a PostgreSQL message."""
     return kind + struct.pack(">I", 4 + len(body)) + body
 
 
@@ -140,7 +140,7 @@ class MySqlDeadlocks:
 
     @property
     def error_name(self) -> str:
-        """How the latest request can fail; empty if it is no write, or may return rows."""
+        """The possible error of the latest request, if it is a write without result rows."""
         return "a deadlock" if self._is_write else ""
 
     def note_request(self, data: bytes) -> None:
@@ -204,5 +204,5 @@ async def _query(statement: bytes, round_trip: RoundTrip) -> None:
 
 
 def mysql_packet(sequence: int, payload: bytes) -> bytes:
-    """Frame a packet of MySQL."""
+    """Frame a MySQL packet."""
     return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload

@@ -14,7 +14,7 @@ from tidings.trouble.relays.channel import CHUNK_BYTES, Channel
 from tidings.trouble.relays.tls import Tls, relay_context
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
-"""The limit of the servers themselves."""
+"""The largest message that the database servers accept."""
 
 TLS_HANDSHAKE = b"\x16\x03"
 

@@ -31,7 +31,7 @@ class HttpRequest:
     method: str
     target: str
     headers: list[tuple[str, bytes]]
-    """With lowercase names."""
+    """The headers, with lowercase names."""
     body: bytearray = field(default_factory=bytearray)
     """The body without chunked encoding. A complete body is also decompressed."""
     is_complete: bool = False
@@ -49,9 +49,9 @@ class HttpTraffic:
         """`on_answered` gets each request as soon as it is complete and has a status."""
         self._on_answered = on_answered
         self.is_http: bool | None = None
-        """None until the client has sent something."""
+        """Whether the connection uses HTTP; None until the client has sent something."""
         self.error = ""
-        """Why later requests are not seen, if that is so."""
+        """Why parsing has stopped; empty while requests are still parsed."""
         self._unanswered: deque[HttpRequest] = deque()
         self.latest: HttpRequest | None = None
         """The request that the client has begun last."""

@@ -76,7 +76,7 @@ class Relay(Forwarder):
         super().__init__(dependency)
         self.cluster = cluster
         self.unread_requests = ""
-        """Why the history may lack HTTP requests that the dependency has accepted, if it may."""
+        """Why the history may lack accepted HTTP requests; empty if it has all of them."""
         self.may_have_written = False
         """Whether a request may have stored something that the history does not show."""
         self._is_collector = False

@@ -74,7 +74,10 @@ class Tls:
             if self.certificate:
                 context.load_cert_chain(self.certificate, self.key or None, password="")
         except OSError as error:
-            raise InvalidRequest(f"cannot read the files for TLS: {error}") from error
+            raise InvalidRequest(
+                f"cannot read the files for TLS: {error}. Check the certificate and key paths in "
+                "the database's address."
+            ) from error
         return context
 
     @cached_property

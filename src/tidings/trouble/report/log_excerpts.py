@@ -21,7 +21,7 @@ _TROUBLE_MARK = _MARK + b"trouble: "
 _END_MARK = _MARK + b"the run is over ---\n"
 
 WARNINGS_MAX = 12
-"""The most distinct warnings that are shown: the first third of that number, and the last ones."""
+"""The most distinct warnings that are shown. A third are the earliest, the rest the latest."""
 
 WARNING_BYTES_MAX = 16 * 1024 * 1024
 """How much of the end of a period's output is searched for warnings."""

@@ -24,7 +24,7 @@ CONNECT_TIMEOUT_S = 2.0
 IDLE_OPTION = "expect(idle_timeout_s=…)"
 
 WHOLE_ROW = "row"
-"""The column of a listed line that is no JSON object, if no key says what the line means."""
+"""The column name for a listed line that is not a JSON object, if no key was given."""
 
 _POLL_S = 0.1
 
@@ -184,7 +184,10 @@ def wait_and_judge(
     verdicts, _ = judge_all(promises, thread)
     for verdict in verdicts:
         if not verdict.inputs:
-            raise InvalidRequest(f"nothing was judged: {verdict.source} has no committed records")
+            raise InvalidRequest(
+                f"nothing was judged: {verdict.source} has no committed records. Write the input "
+                "to it before the promise is judged."
+            )
         if timed_out_after_s is not None:
             verdict.note_timeout(timed_out_after_s, IDLE_OPTION)
         if verdict.has_missing_outputs and running_loop() is not None:

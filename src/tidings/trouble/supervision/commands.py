@@ -120,10 +120,9 @@ class CommandRunner:
         return run
 
     def _has_lacked_privileges(self, result: Result) -> bool:
-        """Whether a run has failed for lack of privileges, under a fence that it can do without.
+        """Whether a run failed because an optional fence blocked `sudo`.
 
-        A fence blocks `sudo`. It is kept if there are originals to protect, and otherwise given up
-        with a warning.
+        The fence is optional if no original databases need protection.
         """
         application, resources = self.task.application, self.resources
         has_fence = (

@@ -26,7 +26,7 @@ DISCONNECT_TIMEOUT_S = 5.0
 """How long the broker may take to finish the requests of a process that has ended."""
 
 BUSY_DISCONNECT_TIMEOUT_S = 30.0
-"""The same while trouble delays requests."""
+"""How long the broker may take for those requests while trouble delays them."""
 
 FIRST_FETCH_WAIT_S = 15.0
 """How long the first run waits to see whether one of several services is a consumer."""
@@ -60,7 +60,7 @@ class Instance:
         self.killed_with: int | None = None
         """The number of connections at the instance's ports when trouble killed the instance."""
         self.is_out_of_reach = False
-        """Whether trouble had to kill or pause the instance, but could only reach a client."""
+        """Whether a kill or pause left the service running, as happens with `docker run`."""
         self.paused_s: float | None = None
         self.is_expired = False
         self.listening_s = inf

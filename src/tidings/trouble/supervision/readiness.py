@@ -22,7 +22,7 @@ STARTS_PER_TIMEOUT = 3
 
 
 STARTS_PER_SILENT_RESTART = 1.5
-"""The same for a restart that has no work left, and so may never show that it is complete."""
+"""The factor for a restart without remaining work, which may never show that it is complete."""
 
 
 class Readiness:

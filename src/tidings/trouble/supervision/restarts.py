@@ -27,7 +27,7 @@ class Restarts:
         self._progress_at_start: dict[int, tuple[int, int]] = {}
         self.count = 0
         self.exits = 0
-        """The number of restarts after which the application had exited by itself."""
+        """How often the application exited by itself and was restarted."""
         self.status: int | None = None
         """The exit status of the last process that was not restarted."""
 

@@ -19,7 +19,7 @@ LOG_LINES_MAX = 32
 TESTED_NOTHING = "tested nothing"
 
 ONE_JOB = ("--jobs", "1")
-"""The option for a doubt that only runs with neighbors have raised."""
+"""The option that resolves a doubt caused by overlapping runs."""
 
 
 class End(Enum):

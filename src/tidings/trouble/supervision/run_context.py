@@ -36,4 +36,4 @@ class RunContext:
     work_timeout_s: float | None = None
     """Replaces the default idle timeout while records are unprocessed."""
     footprint: Footprint | None = None
-    """Set if the search needs to know whether this run could meet another."""
+    """Records the files, ports and servers that the run uses, if runs may overlap."""

@@ -61,5 +61,8 @@ def _text(file: IO[bytes]) -> str:
     file.seek(0)
     data = file.read(OUTPUT_BYTES_MAX + 1)
     if len(data) > OUTPUT_BYTES_MAX:
-        raise InvalidRequest(f"it printed too much (limit: {OUTPUT_BYTES_MAX:,} bytes)")
+        raise InvalidRequest(
+            f"it printed too much (limit: {OUTPUT_BYTES_MAX:,} bytes). Redirect the output that is "
+            "not needed to a file."
+        )
     return data.decode(errors="replace")

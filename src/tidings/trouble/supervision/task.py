@@ -52,7 +52,7 @@ class Application(NamedTuple):
     is_restarted: bool = False
     """Whether trouble may end the processes, and whether they are restarted when they exit."""
     allows_duplicates: bool = False
-    """Whether the application may be stopped once all outputs exist, as repeats are not sought."""
+    """Whether duplicates are allowed, so that a run can end as soon as all outputs exist."""
     time_limit_s: float = TIME_LIMIT_S
     idle_timeout_s: float | None = None
     stop_timeout_s: float = STOP_TIMEOUT_S

@@ -118,7 +118,9 @@ def test_unnamed_mongodb_is_denied_behind_a_proxy() -> None:
     ("store", "greeting", "request_bytes"),
     [("Redis", b"", b"*1\r\n$8\r\nFLUSHALL\r\n"), ("MySQL", b"J\0\0\0\n8.4.0\0", b"")],
 )
-def test_store_behind_a_proxy_gets_no_byte(store: str, greeting: bytes, request_bytes) -> None:
+def test_unnamed_store_behind_a_proxy_receives_no_data(
+    store: str, greeting: bytes, request_bytes
+) -> None:
     with listener(greeting) as (port, received):
         script = f"""client = socket.create_connection(("localhost", {port}))
 client.sendall({request_bytes!r}); client.recv(100); client.sendall(b"login")"""
@@ -127,7 +129,7 @@ client.sendall({request_bytes!r}); client.recv(100); client.sendall(b"login")"""
 
 
 @pytest.mark.real
-def test_service_that_exits_before_a_request_gets_the_hint_at_variable() -> None:
+def test_exit_before_any_request_suggests_the_variable_option() -> None:
     Path("a.http").write_text(f"POST http://localhost:{free_port()}/orders")
     result = CliRunner().invoke(main, ["trouble", "--input=a.http", "--output=runs", "false"])
     assert "add one with --variable" in result.output

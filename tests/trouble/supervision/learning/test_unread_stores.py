@@ -111,7 +111,7 @@ def test_group_that_commits_none_of_its_records_is_stuck() -> None:
 
 
 @pytest.mark.parametrize("prefix", ["", "payload."])
-def test_change_event_is_compared_without_its_place_in_the_log(prefix: str) -> None:
+def test_change_event_is_compared_without_its_log_position(prefix: str) -> None:
     def row(columns: dict) -> dict:
         return {prefix + name: value for name, value in columns.items()}
 

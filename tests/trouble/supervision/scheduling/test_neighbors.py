@@ -111,11 +111,13 @@ def test_runs_of_a_service_with_a_fixed_port_overlap(monkeypatch, turns) -> None
             "the application writes to {folder}/input",
         ),
         ("os.mkdir('lock'); os.rmdir('lock'); ", (), "the application writes to {folder}/lock"),
-        ("", ("--setup=true",), "nothing shows what your shell commands share"),
+        ("", ("--setup=true",), "your shell commands may share state"),
         ("", ("--relay=API=1",), "they would share the server of --relay"),
     ],
 )
-def test_runs_that_could_meet_wait_and_say_why(turns, tmp_path, step, options, reason) -> None:
+def test_runs_that_could_interfere_are_serial_and_say_why(
+    turns, tmp_path, step, options, reason
+) -> None:
     result = search(step + SOUND, "--runs=2", *options)
     assert result.exit_code == 0, result.output
     assert f"wait for each other, because {reason.format(folder=tmp_path)}" in result.output
@@ -325,7 +327,7 @@ def test_footprint_allows_only_what_no_other_run_can_reach(monkeypatch, tmp_path
         assert first.decide(Server("127.0.0.1", 8080), bool) == ports[0]
 
 
-def test_run_without_room_waits_and_a_lone_run_makes_others_begin_again(monkeypatch) -> None:
+def test_run_waits_for_capacity_and_exclusive_run_preempts_others(monkeypatch) -> None:
     asked = threading.Event()
     monkeypatch.setattr(Headroom, "has_room", lambda *_: asked.set())
     neighbors = Neighbors(["a", "b", "c"], 1, is_automatic=True)

@@ -248,7 +248,7 @@ def trouble(
         with search as (task, resources, brokers), resources.opened():
             runner = CommandRunner(task, resources, *brokers, is_automatic=bool(automatic_count))
             if automatic_count and task.setup:
-                runner.neighbors.close("nothing shows what the Procfile's release command shares")
+                runner.neighbors.close("the Procfile's release command may share state")
             session = Session(runner, replayed, junit, shrinks=not no_shrink)
             with closing(runner):
                 status = (
@@ -269,14 +269,14 @@ def trouble(
 
 
 def _automatic_count(task: Task, port: int) -> int:
-    """Return how many runs may overlap. If the options let runs meet, say so, and return 0."""
+    """Return how many runs may overlap. If they could interfere, say why, and return 0."""
     application, fixed = task.application, fixed_resource(port)
     reasons = (
         (fixed, f"they would share {fixed}"),
         (application.dependencies, "they would share the server of --relay"),
-        (task.shell_commands, "nothing shows what your shell commands share, such as --setup"),
-        (engine_arguments(application.command), "nothing shows what containers share"),
-        (not application.is_fenced, "only the fence shows what they share"),
+        (task.shell_commands, "your shell commands may share state, as --setup often does"),
+        (engine_arguments(application.command), "containers may share state"),
+        (not application.is_fenced, "--no-fence turns off the detection of shared state"),
     )
     for applies, reason in reasons:
         if applies:

@@ -165,7 +165,7 @@ class InputOptions(NamedTuple):
         except InvalidRequest as error:
             raise InvalidRequest(f"--input {path}: {error}") from error
         if not records:
-            raise InvalidRequest(f"--input: {path} has no records")
+            raise InvalidRequest(f"--input: {path} has no records. Add at least one.")
         for warning in encoders.warnings():
             warn(warning)
         return records

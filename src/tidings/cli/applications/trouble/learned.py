@@ -66,7 +66,7 @@ def _describe_output(output: Output) -> str:
 
 
 def _describe_skipped(flow: Flow) -> Iterator[str]:
-    """A record that every baseline drops looks filtered, and only the user knows if it is."""
+    """Name the records without output. Only the user knows whether they are filtered on purpose."""
     skipped = [matched for matched in flow.matches if not any(matched.outputs)]
     if 0 < len(skipped) < len(flow.matches):
         names = _listed(describe_key(flow.promise.key, matched.key) for matched in skipped)

@@ -477,7 +477,7 @@ def _describe_doubts(doubts: Doubts) -> str:
 
 def _remedy_for(options: Sequence[tuple[str, ...]]) -> str:
     words = shlex.join(chain(*(option for option in options if option != ONE_JOB)))
-    remedies = ["To search without neighbors, add: --jobs 1"] if ONE_JOB in options else []
+    remedies = ["To search with one run at a time, add: --jobs 1"] if ONE_JOB in options else []
     return "\n".join([*remedies, f"If that is intended, add: {words}"] if words else remedies)
 
 

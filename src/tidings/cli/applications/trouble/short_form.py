@@ -90,7 +90,7 @@ def sources_of(files: InputOptions, *, has_sources: bool) -> tuple[str, ...]:
 
 
 def stand_ins(files: InputOptions) -> tuple[str, ...]:
-    """Return names for the sources, until the application has shown them."""
+    """Return placeholder names for the source topics, which the first start will reveal."""
     return tuple(f"input-{number + 1}" for number in range(len(files.input_paths) or 1))
 
 

@@ -356,5 +356,8 @@ def _read_dependencies(relays: Sequence[str]) -> list[Dependency]:
     """
     pairs = [relay.partition("=")[::2] for relay in relays]
     if not all(address for _, address in pairs) or len(dict(pairs)) < len(pairs):
-        raise InvalidRequest("each --relay needs NAME=ADDRESS, with a variable of its own")
+        raise InvalidRequest(
+            "each --relay needs NAME=ADDRESS, with a variable of its own, as in "
+            "API_URL=http://localhost:8080"
+        )
     return [read_dependency(*pair) for pair in pairs]

@@ -35,7 +35,7 @@ Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class _Frame(IntEnum):
     OPEN = 0
     DATA = 1
-    """Without a payload, the end of the data in this direction."""
+    """Carries data. An empty payload ends the data in this direction."""
     CLOSE = 2
     CALL = 3
     REPLY = 4
@@ -187,7 +187,7 @@ class Tunnel:
 
 
 class _StandIn:
-    """The end in a container."""
+    """The end of the tunnel that runs in a container."""
 
     def __init__(self, pipes: Connection) -> None:
         self.tunnel = Tunnel(pipes, self._connect, self._answer)

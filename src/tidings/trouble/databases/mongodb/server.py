@@ -44,7 +44,8 @@ from tidings.trouble.relays.tls import Tls
 BATCH_DOCUMENTS_MAX = 1000
 
 _WHOLE_SERVER = "admin"
-"""Stands for all databases of a disposable server. Each appears only with its first document."""
+"""A placeholder for all databases of a disposable server. They cannot be listed in advance, because
+MongoDB creates a database with its first document."""
 
 _SYSTEM_DATABASES = ("admin", "config", "local")
 

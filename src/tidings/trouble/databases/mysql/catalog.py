@@ -1,4 +1,4 @@
-"""Tells from an error of MySQL which database a statement was not allowed to write."""
+"""Finds the database that a MySQL permission error is about."""
 
 import re
 from collections.abc import Collection

@@ -45,7 +45,7 @@ _IS_WRITE = (1142, 1792)
 """The errors for a write under the restricted login, and in a read-only session."""
 
 _TOO_MANY_CONNECTIONS = (1040, 1203, 1226)
-"""The errors for the limit of the server, and for those of a user."""
+"""The errors for the server's connection limit, and for per-user limits."""
 
 _NEEDS_SERVER_RIGHT = (1044, 1045, 1095, 1227, 1410, 1419)
 """The errors of CREATE DATABASE, GRANT, KILL, SET GLOBAL and the like. None is about a table."""

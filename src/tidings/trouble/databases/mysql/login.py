@@ -75,7 +75,7 @@ class Logins(NamedTuple):
     """The logins of one search."""
 
     command: Login
-    """May write all databases but the originals."""
+    """The login for shell commands, which may write all databases but the originals."""
     services: dict[str, Login]
     """For each copy that a service uses, a login that may write only the copies of that run."""
 

@@ -76,7 +76,11 @@ def _change_by(tokens: Sequence[Token]) -> str:
 
 
 def _change_within(code: str, *, is_text: bool = False) -> str:
-    """Find a change of the server. In text that may be mere data, it has to come first."""
+    """Find a server-wide change.
+
+    With `is_text`, the code comes from a string that may be mere data, so only a change at its
+    start counts.
+    """
     nested = _NESTED.match(code) if is_text else _NESTED.search(_CHANGES_COLUMN.sub("", code))
     change = _ON_SERVER.search(code) or (None if code.startswith("show ") else nested)
     return " ".join(re.findall(r"\w+", change[0])[:2]) if change else ""

@@ -57,10 +57,9 @@ def _find_programs(server_version: int) -> Path:
                     versions.setdefault(int(version[0]), Path(folder))
     if suitable := [version for version in versions if version >= server_version]:
         return versions[min(suitable)]
+    problem = f"pg_dump has version {max(versions)}" if versions else "pg_dump is not in PATH"
     raise InvalidRequest(
-        f"{f'yours has version {max(versions)}' if versions else 'it is not in PATH'}. Install "
-        f"PostgreSQL's client programs in version {server_version} or later, or close the other "
-        "sessions and log in as the database's owner."
+        f"{problem}. Version {server_version} or later of PostgreSQL's client programs is required"
     )
 
 
@@ -75,5 +74,5 @@ def _run(program: Path, variables: Mapping[str, str], *arguments: str) -> str:
         check=False,
     )
     if process.returncode:
-        raise InvalidRequest(f"that failed: {process.stderr.strip()}")
+        raise InvalidRequest(f"{program.name} failed: {process.stderr.strip()}")
     return process.stdout

@@ -197,7 +197,9 @@ class Postgres:
         original = self._server.database
         statements = session.column(_CREATE_EMPTY, self._name, original)
         if not statements:
-            raise InvalidRequest(f"PostgreSQL has no database {original}")
+            raise InvalidRequest(
+                f"PostgreSQL has no database {original}. Create it, or correct the address."
+            )
         # A template must have no sessions, and the user's are never ended.
         if not self.sessions():
             with suppress(InvalidRequest):  # Only its owner may use a database as a template.
@@ -210,7 +212,8 @@ class Postgres:
             copy_by_dump(self.original.variables, self._name, version)
         except InvalidRequest as error:
             raise InvalidRequest(
-                f"{original} is in use or not yours, so only pg_dump can copy it, but {error}"
+                f"{error}. Fix that, or make pg_dump unnecessary: close all connections to "
+                f"{original}, and log in as its owner."
             ) from error
 
     def _protect(self, originals: Collection[str]) -> None:

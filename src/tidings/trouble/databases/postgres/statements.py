@@ -36,7 +36,7 @@ class Original(NamedTuple):
 
     name: str
     roles: Mapping[str, Collection[str]]
-    """The roles for which `drop` OWNED would revoke rights on it, or `reassign` give it away."""
+    """By verb, the roles for which DROP OWNED or REASSIGN OWNED would affect the database."""
 
 
 def text_and_code(statement: str, depth: int = 0) -> tuple[str, str]:

@@ -165,7 +165,9 @@ class Redis:
         """Return a single name, which stands for the whole server."""
         with _clients(self.original) as client_of, _translated_errors():
             if client_of(0).info("cluster").get("cluster_enabled"):
-                raise InvalidRequest("Redis Cluster is not supported")
+                raise InvalidRequest(
+                    "Redis Cluster is not supported. Use a standalone server for the test."
+                )
         return ["0"]
 
     def create(self, name: str) -> None:

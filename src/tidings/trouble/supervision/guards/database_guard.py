@@ -242,8 +242,9 @@ class DatabaseGuard:
                 return False
             raise InvalidRequest(
                 f"The application has not used the scratch copy in {unused[0].variable} while it "
-                f"started, and no fence can protect your own database ({self._why_unfenced}). It "
-                "got no input. If you are sure that it reads that variable, add --no-fence."
+                "started, and access to your own database cannot be blocked "
+                f"({self._why_unfenced}). It got no input. If you are sure that it reads that "
+                "variable, add --no-fence."
             )
         for database in () if self._fenced_thread else unused:
             # Before the first record, only the user's other programs can have written rows.

@@ -22,7 +22,7 @@ DESTINATIONS_MAX = 50
 
 
 class _Outdated(Exception):
-    """A run has used a measure that the search has given up."""
+    """A safeguard was turned off during a run, so the run must start again."""
 
 
 class Protection:
@@ -44,9 +44,9 @@ class Protection:
         self.is_fence_dropped = False
         """Whether the application runs without a fence, because it has to gain privileges."""
         self.guard_service: Callable[[Target], Decision] | None = None
-        """With a compose file: decides on the targets of the current run's service on the host."""
+        """With a compose file: allows or denies the connections of the service on the host."""
         self.guard_ports: Callable[[Target], Decision] | None = None
-        """With a compose file: decides on a command's targets, which may be the user's stack."""
+        """With a compose file: keeps shell commands from connecting to the user's own stack."""
 
     def warn(self, gap: str, remedy: str = "") -> None:
         """Say once what is not protected."""
@@ -114,15 +114,16 @@ class Protection:
             )
         if gate.refused:
             raise InvalidRequest(
-                f"{client.capitalize()} reached for your own database, {gate.refused}, in a login "
-                "or a statement. That was denied, and the search was stopped. It must use only its "
-                f"scratch copy, which is in {variable}."
+                f"{client.capitalize()} tried to use your own database, {gate.refused}, in a login "
+                "or a statement. That was denied, and the search was stopped. It must use only "
+                f"its scratch copy, which is in {variable}."
             )
         if gate.refused_change:
             raise InvalidRequest(
                 f"{client.capitalize()} tried to change the server of {variable} with "
-                f"{gate.refused_change}, which no copy can contain. That was denied, and the "
-                "search was stopped. Move that step to --setup, or apply it before the search."
+                f"{gate.refused_change}, which would affect more than the scratch copy. That was "
+                "denied, and the search was stopped. Move that step to --setup, or apply it "
+                "before the search."
             )
         if gate.refused_slot:
             raise InvalidRequest(

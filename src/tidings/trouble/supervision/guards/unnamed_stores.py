@@ -36,7 +36,7 @@ _WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 -- the targets 
 
 
 class UnnamedStoreGuard:
-    """Decides on the targets of one run that are not the originals of its databases."""
+    """Allows or denies one run's access to servers and files, except `--database` originals."""
 
     def __init__(self, run: RunContext, is_own_port: Callable[[int], bool]) -> None:
         """`is_own_port` tells whether a local port belongs to one of the run's own servers."""

@@ -27,13 +27,13 @@ NOTES_MAX = 5
 
 GAP_S = 0.1
 GAP_MAX_S = 2.0
-"""A request waits until the application has been idle for the first time, or at most the second."""
+"""How long the application must be idle before the next request, and the longest wait for that."""
 
 WARM_UP_S = 1.0
 """How long a service listens before it gets a request. Many connect their clients only then."""
 
 FIRST_WARM_UP_S = 5.0
-"""The same in the first run, which does not know yet which consumers to wait for."""
+"""The warm-up in the first run, which does not know yet which consumers to wait for."""
 
 PROBE_INTERVAL_S = 0.5
 """How often the ports of a starting service are checked. Each check lists all TCP sockets."""

@@ -36,7 +36,7 @@ HISTORIES_MAX = 64
 """How many baselines with other orders are kept for later runs."""
 
 OMISSIONS_MAX = 8
-"""How many selections of the input that has failed may be tried for one run."""
+"""How many subsets of a run's failed inputs may be tried to explain its results."""
 
 _UNKNOWN_EFFECTS = "too many inputs failed to find out which of them took effect"
 _BROKEN_BASELINE = "a baseline that could explain this has failed repeatedly: see search.log"

@@ -14,7 +14,7 @@ from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.result import Result
 
 ROUNDS_MAX = 3
-"""A doubt may hide another. This many times, the options of the new doubts are added."""
+"""How often further options are added, since accepting one doubt may reveal another."""
 
 _IGNORE = "--ignore"
 

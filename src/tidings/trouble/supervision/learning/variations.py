@@ -10,7 +10,7 @@ Order = tuple[tuple[str, int], ...]
 
 
 class Variation(NamedTuple):
-    """A way to deliver the input that every topic may have, and that is therefore no trouble."""
+    """A way to deliver the input of a baseline. It occurs in normal operation, without faults."""
 
     words: str
     """Completes "a baseline with"."""
@@ -38,7 +38,7 @@ class Role(NamedTuple):
     settles: bool = False
     """Whether to wait for further outputs, since nothing says how many there are."""
     is_complete: Callable[[Sequence[Event]], bool] = lambda _: False
-    """Ends that wait, given a history in which all input is committed."""
+    """Returns whether a history has all outputs, once all input is committed."""
     guards_databases: bool = False
     """Whether to stop the search if the application does not use the copies of its databases."""
     until: Callable[[Sequence[Event], float], bool] | None = None

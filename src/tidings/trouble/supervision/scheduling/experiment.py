@@ -1,4 +1,4 @@
-"""A request for one run: all that learning and scheduling tell each other."""
+"""The description of one run, which `learning` passes to the scheduler."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -57,7 +57,7 @@ class Turn:
     may_overlap: bool = False
     """Whether the run has to keep clear of neighbors, which may join it at any time."""
     has_overlapped: bool = False
-    """Whether the run has had a neighbor, or another port in order to make room for one."""
+    """Whether the run overlapped another run, or had its ports replaced to allow that."""
     is_void: bool = False
     """Whether the run has to end at once, and begin again."""
 
@@ -72,7 +72,7 @@ class Neighbors:
         self.capacity = len(brokers)
         self.is_automatic = is_automatic
         self.obstacle = ""
-        """Why runs could meet, if that has been seen."""
+        """Why runs could interfere with each other; empty if no reason is known."""
         self.on_change: Callable[[], None] = lambda: None
         """Is called when a run begins or ends."""
         self._idle_brokers = list(brokers)
