@@ -14,6 +14,7 @@ from click.testing import CliRunner, Result
 import tidings
 from tidings.cli.operations.copy import copy
 from tidings.errors import Unavailable
+from tidings.maintenance.copy import blobs
 from tidings.maintenance.copy.folders import FolderDestination
 from tidings.maintenance.verify import verify_folder
 from tidings.stores.folder import fill_folder, finish_folder
@@ -59,6 +60,34 @@ def test_backup_copies_all_records_and_source_stays_usable(source: Path, tmp_pat
     assert verify_folder(backup).is_sound
     assert asyncio.run(read(backup)) == VALUES
     assert asyncio.run(read(source)) == VALUES
+
+
+@pytest.mark.parametrize("limit", [("GROUP_BYTES_MAX", 800_000), ("GROUP_BLOBS_MAX", 8)])
+def test_interleaved_blobs_are_copied_into_a_few_packs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: tuple[str, int]
+) -> None:
+    source, backup = tmp_path / "source", tmp_path / "backup"
+    values = [bytes([number]) * 100_000 for number in range(20)]
+
+    async def interleave() -> None:
+        async with tidings.open(source) as log:
+            for topic in ("news", "sports"):
+                await log.create_topic(topic)
+            for value in values:
+                await log.append("news", value)
+                await log.append("sports", value)
+
+    asyncio.run(interleave())
+    monkeypatch.setattr(blobs, *limit)
+    assert run_copy("--keep-source", "--from", source, "--to", backup).exit_code == 0
+    folders = [
+        Path(name).parent.name
+        for name, data in contents(backup / "blobs").items()
+        if len(data) > 100_000
+    ]
+    assert folders in (["packs"] * 4, ["packs"] * 5)
+    assert verify_folder(backup).is_sound
+    assert asyncio.run(read(backup)) == values
 
 
 def copy_on_terminal(reply: bytes, *options: object) -> tuple[int, str]:

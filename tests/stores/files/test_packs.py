@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 from threading import Event
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -201,6 +202,55 @@ def test_d3_torn_pack_is_removed_when_its_blob_is_deleted(tmp_path: Path) -> Non
     assert files.get(name_of(0)) == b"again"
     files.delete(name_of(0))
     assert files_in(tmp_path) == []
+
+
+def put_many(files: BlobFiles, *numbers: int) -> None:
+    files.put_many({name_of(number): data_of(number) for number in numbers})
+
+
+def test_whole_pack_equals_a_pack_of_single_puts(tmp_path: Path) -> None:
+    create_blobs(tmp_path / "single")
+    put_many(open_blob_files(tmp_path / "whole"), 5, 0, 3, 1, 4, 2)
+    single, whole = files_in(tmp_path)
+    assert (whole.name, whole.read_bytes()) == (single.name, single.read_bytes())
+
+
+def test_whole_packs_mix_with_single_puts_and_other_names(tmp_path: Path) -> None:
+    files = create_blobs(tmp_path, 1)
+    put_many(files, 2, 3)
+    files.put(name_of(4), data_of(4))
+    files.put_many({name_of(1): data_of(1), name_of(5): data_of(5), "data/n1/2": b"a", "x": b"b"})
+    for store in (files, BlobFiles(tmp_path)):
+        assert present_blobs(store) == [*range(BLOB_COUNT)]
+        assert (store.get("data/n1/2"), store.get("x")) == (b"a", b"b")
+
+
+def test_resumed_whole_pack_stores_no_blob_twice(tmp_path: Path) -> None:
+    put_many(open_blob_files(tmp_path), 0, 1, 2)
+    files = open_blob_files(tmp_path)
+    put_many(files, 1, 2, 3)
+    assert list(map(files.check, files.places())) == [*map(name_of, range(4))]
+
+
+@pytest.mark.parametrize("kept_bytes", [10, 1000])
+def test_whole_pack_replaces_a_torn_blob(tmp_path: Path, kept_bytes: int) -> None:
+    open_blob_files(tmp_path).put(name_of(4), data_of(4))
+    (pack,) = files_in(tmp_path)
+    pack.write_bytes(pack.read_bytes()[:kept_bytes].ljust(pack.stat().st_size, b"\0"))
+    put_many(open_blob_files(tmp_path), 4, 5)
+    assert present_blobs(BlobFiles(tmp_path)) == [4, 5]
+
+
+def test_d3_whole_pack_does_not_appear_if_its_sync_fails(tmp_path: Path) -> None:
+    files = open_blob_files(tmp_path)
+    with (
+        mock.patch("tidings.stores.files.writer.sync", side_effect=OSError("no sync")),
+        pytest.raises(OSError, match="no sync"),
+    ):
+        put_many(files, 0, 1)
+    assert files_in(tmp_path) == []
+    put_many(files, 0, 1)
+    assert present_blobs(files) == [0, 1]
 
 
 def test_d4_out_of_order_blob_gets_its_own_file(tmp_path: Path) -> None:

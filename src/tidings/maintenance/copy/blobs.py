@@ -12,6 +12,7 @@ Like `tidings verify`, the copy needs a page only if the index leads to it for a
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from typing import NamedTuple
 
@@ -31,12 +32,19 @@ from tidings.maintenance.copy.salvage import (
     read_intact_page,
     salvage,
 )
-from tidings.maintenance.copy.stores import ReadableBlobs, for_each, with_retries
+from tidings.maintenance.copy.stores import PackingBlobs, ReadableBlobs, for_each, with_retries
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
 LIST_NAMES_MAX = 200
 """The number of copied blobs after which a list of their names is stored."""
+
+GROUP_BYTES_MAX = 32 * 1024 * 1024
+GROUP_BLOBS_MAX = 1024
+"""A group of blobs, which a data folder stores as one pack, is complete at either limit."""
+
+CONCURRENT_GROUPS_MAX = 3
+"""One group each can be read, written and verified."""
 
 UNIQUE_NAMES = (DATA_BLOBS, TABLE_BLOBS)
 """Prefixes of names with a random part. Below format level 9, other blobs are named only by page
@@ -97,6 +105,8 @@ class BlobCopier:
         # The progress of the current round, by the sizes of pages.
         self.done_bytes = 0
         self.total_bytes = 0
+        # The share of that progress for each data blob that is still to be copied.
+        self._progress_bytes: dict[str, int] = {}
 
     async def resume(self, unverified_lists: int | None) -> None:
         """Load the lists of blobs that an interrupted copy has already transferred.
@@ -127,19 +137,28 @@ class BlobCopier:
         failures: Failures = {}
         sizes = state.collection.sizes
         self.done_bytes, self.total_bytes = 0, sum(size.stored for size in sizes.values())
+        # The blobs to copy after the pages, and whether each has live records.
+        is_live = _blobs_outside_pages(state)
 
         async def copy_page(number: int) -> None:
             document = state.collection.document_of(number)
-            for section in await self._copy_page(source, document, failures):
-                await self._copy_section(source, state, section, failures)
-            self.done_bytes += sizes[number].stored if number in sizes else 0
+            sections = await self._copy_page(source, document, failures)
+            data_blobs = []
+            for name, has_live_records in _blobs_of(state, sections).items():
+                if name.startswith(DATA_BLOBS) and not self._is_verified.get(name):
+                    is_live[name] = has_live_records or is_live.get(name, False)
+                    data_blobs.append(name)
+                else:
+                    await self._copy(source, name, failures if has_live_records else {})
+            size_bytes = sizes[number].stored if number in sizes else 0
+            share_bytes = size_bytes // max(len(data_blobs), 1)
+            self._progress_bytes.update(dict.fromkeys(data_blobs, share_bytes))
+            self.done_bytes += size_bytes - share_bytes * len(data_blobs)
 
         await for_each(list(_live_pages(state)), copy_page)
         self._excuse_unneeded_pages(state, failures)
-        outside = _blobs_outside_pages(state)
-        await for_each(
-            list(outside), lambda name: self._copy(source, name, failures if outside[name] else {})
-        )
+        unreadable = await self._copy_all(source, list(is_live))
+        failures |= {name: reason for name, reason in unreadable.items() if is_live[name]}
         for name in list(failures):
             if await self._salvage(source, state, name):
                 del failures[name]
@@ -209,15 +228,61 @@ class BlobCopier:
             if document in lost and number not in needed:
                 failures.pop(blob_of(document), None)
 
-    async def _copy_section(
-        self, source: ReadableBlobs, state: State, section: _Section, failures: Failures
+    async def _copy_all(self, source: ReadableBlobs, names: list[str]) -> Failures:
+        """Copy blobs, in groups if the destination packs them."""
+        failures: Failures = {}
+        if isinstance(self._destination, PackingBlobs):
+            data_blobs = [name for name in names if name.startswith(DATA_BLOBS)]
+            await self._copy_in_groups(source, self._destination, data_blobs, failures)
+            names = [name for name in names if not name.startswith(DATA_BLOBS)]
+        await for_each(names, lambda name: self._copy(source, name, failures))
+        return failures
+
+    async def _copy_in_groups(
+        self, source: ReadableBlobs, destination: PackingBlobs, names: list[str], failures: Failures
     ) -> None:
-        """Copy the blobs of a section, unless all its records are deleted."""
-        start = first_live_offset(state, section.partition, section.page)
-        if start is None or all(offset < start for offset in section.last_offsets.values()):
-            return
-        for name, last_offset in section.last_offsets.items():
-            await self._copy(source, name, failures if last_offset >= start else {})
+        """Copy data blobs so that those of each origin arrive in the order of their numbers."""
+        remaining = deque(sorted(names, key=_by_origin_and_number))
+        # Locks are fair, so groups are written in the order in which they were read.
+        reading, writing = asyncio.Lock(), asyncio.Lock()
+
+        async def put(group: dict[str, bytes]) -> None:
+            await self._check_claim()
+            await destination.put_many(group)
+
+        async def copy_groups(_worker: int) -> None:
+            while remaining:
+                async with reading:
+                    group = await self._read_group(source, remaining, failures)
+                if group:
+                    async with writing:
+                        await with_retries(put, group)
+                while group:
+                    name, data = group.popitem()
+                    _check_equal(name, data, await with_retries(self._destination.get, name))
+                    await self._record_copied(name, data)
+
+        await for_each(range(CONCURRENT_GROUPS_MAX), copy_groups)
+
+    async def _read_group(
+        self, source: ReadableBlobs, remaining: deque[str], failures: Failures
+    ) -> dict[str, bytes]:
+        """Take names from the front of `remaining`, and read their blobs until a group is full."""
+        group: dict[str, bytes] = {}
+        size_bytes = 0
+
+        def names() -> Iterator[str]:
+            while remaining and size_bytes < GROUP_BYTES_MAX and len(group) < GROUP_BLOBS_MAX:
+                yield remaining.popleft()
+
+        async def read(name: str) -> None:
+            nonlocal size_bytes
+            if (data := await self._read(source, name, failures)) is not None:
+                group[name] = data
+                size_bytes += len(data)
+
+        await for_each(names(), read)
+        return group
 
     async def _salvage(self, source: ReadableBlobs, state: State, name: str) -> bool:
         """Copy a damaged blob if its live data is intact; return whether it was copied.
@@ -245,7 +310,16 @@ class BlobCopier:
 
     async def _copy(self, source: ReadableBlobs, name: str, failures: Failures) -> bytes | None:
         """Copy and verify a blob; return its bytes, or None if already copied or unreadable."""
+        data = await self._read(source, name, failures)
+        if data is not None:
+            await self._store(name, data)
+            await self._record_copied(name, data)
+        return data
+
+    async def _read(self, source: ReadableBlobs, name: str, failures: Failures) -> bytes | None:
+        """Mark a blob as needed; return its bytes, or None if already copied or unreadable."""
         self._needed[name] = None
+        self.done_bytes += self._progress_bytes.pop(name, 0)
         if self._is_verified.get(name):
             return None
         try:
@@ -255,15 +329,15 @@ class BlobCopier:
             return None
         if data is None:
             failures[name] = f"blob {name} is missing"
-            return None
-        await self._store(name, data)
+        return data
+
+    async def _record_copied(self, name: str, data: bytes) -> None:
         self._is_verified[name] = True
         self._unlisted.append(name)
         self.count += 1
         self.size_bytes += len(data)
         if len(self._unlisted) >= LIST_NAMES_MAX:
             await self._store_list()
-        return data
 
     async def _store(self, name: str, data: bytes) -> None:
         """Write a blob to the destination unless it exists there, and verify the stored bytes."""
@@ -273,11 +347,7 @@ class BlobCopier:
         if stored is None:
             await with_retries(self._put, name, data)
             stored = await with_retries(self._destination.get, name)
-        if stored != data:
-            raise Conflict(
-                f"blob {name} differs between source and destination, which holds part of another "
-                "copy. Copy to an empty destination"
-            )
+        _check_equal(name, data, stored)
 
     async def _store_list(self) -> None:
         """Store the names of the blobs that were copied since the last list."""
@@ -320,6 +390,30 @@ class BlobCopier:
 
     async def _delete(self, name: str) -> None:
         await with_retries(self._destination.delete, name)
+
+
+def _check_equal(name: str, data: bytes, stored: bytes | None) -> None:
+    if stored != data:
+        raise Conflict(
+            f"blob {name} differs between source and destination, which holds part of another "
+            "copy. Copy to an empty destination"
+        )
+
+
+def _by_origin_and_number(name: str) -> tuple[str, int, str]:
+    origin, _, digits = name.rpartition("/")
+    return origin, len(digits), digits
+
+
+def _blobs_of(state: State, sections: list[_Section]) -> dict[str, bool]:
+    """Return the blobs of the sections that have live records, and whether each blob has any."""
+    is_live: dict[str, bool] = {}
+    for section in sections:
+        start = first_live_offset(state, section.partition, section.page)
+        if start is not None and any(offset >= start for offset in section.last_offsets.values()):
+            for name, last_offset in section.last_offsets.items():
+                is_live[name] = last_offset >= start or is_live.get(name, False)
+    return is_live
 
 
 def _live_pages(state: State) -> Iterator[int]:

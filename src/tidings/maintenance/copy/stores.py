@@ -2,9 +2,10 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from functools import partial
+from operator import length_hint
 from random import Random
 from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
 
@@ -59,6 +60,14 @@ class SalvageableBlobs(Protocol):
         Raises:
             Corrupt: No part of it can be trusted.
         """
+
+
+@runtime_checkable
+class PackingBlobs(Protocol):
+    """A destination in which blobs share files and syncs, if their numbers arrive in order."""
+
+    async def put_many(self, blobs: Mapping[str, bytes]) -> None:
+        """Store each blob as `BlobStore.put` does."""
 
 
 class ReadOnlyStores(NamedTuple):
@@ -141,7 +150,7 @@ def _warn_once(failure_count: int, error: Exception) -> bool:
 
 
 async def for_each(
-    items: Sequence[T],
+    items: Iterable[T],
     action: Callable[[T], Awaitable[object]],
     concurrent_max: int = CONCURRENT_BLOBS_MAX,
 ) -> None:
@@ -154,7 +163,7 @@ async def for_each(
 
     try:
         async with asyncio.TaskGroup() as tasks:
-            for _ in range(min(concurrent_max, len(items))):
+            for _ in range(min(concurrent_max, length_hint(items, concurrent_max))):
                 tasks.create_task(work())
     except ExceptionGroup as group:
         raise group.exceptions[0] from None

@@ -1,6 +1,6 @@
 """Stores blobs in a folder, using blocking calls.
 
-    blobs/new/<number>        a blob that is being written; removed at the next start
+    blobs/new/<number>        a blob or pack that is being written; removed at the next start
     blobs/<2 digits>/<hash>   a complete blob; its header contains its name
     blobs/packs/              blobs in numbered series: `tidings.stores.files.packs`
 
@@ -14,7 +14,7 @@ two digits select one of 256 subfolders, which keeps each subfolder small.
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
 from itertools import count
@@ -24,7 +24,7 @@ from typing import TypeVar
 from tidings.errors import Corrupt
 from tidings.ports import BlobSpan
 from tidings.stores.files.layout import BlobHeader, encode_header
-from tidings.stores.files.packs import Packs, numbered
+from tidings.stores.files.packs import Numbered, Packs, numbered
 from tidings.stores.files.ranges import FileRange, read_ranges
 from tidings.stores.files.reader import (
     BlobLocation,
@@ -98,10 +98,9 @@ class BlobFiles:
             OSError: The blob may not be stored, but it is never stored partially.
         """
         header = encode_header(name, data)
-        if self._packed is not None and name.startswith(self._packed):
-            place = numbered(name)
-            if place is not None and self._packs.put(place, header, data):
-                return
+        place = self._numbered_for_packs(name)
+        if place is not None and self._packs.put(place, header, data):
+            return
         path = self.path(name)
         # Even if the file exists, its directory entry may not be durable yet (D2). Retrying a
         # failed folder sync is safe, unlike a file sync: the file system's journal has failed, and
@@ -113,12 +112,53 @@ class BlobFiles:
             sync_folder(self._folder)
             self._synced[path.parent.name] = True
 
-    def _store(self, path: Path, header: bytes, data: bytes) -> None:
+    def put_many(self, blobs: Mapping[str, bytes]) -> None:
+        """Store blobs like `put`, but with one new pack and one file sync for each series.
+
+        Raises:
+            OSError: Some blobs may not be stored, but none is stored partially.
+        """
+        by_series: dict[str, dict[int, str]] = {}
+        for name, data in blobs.items():
+            if place := self._numbered_for_packs(name):
+                by_series.setdefault(place.series, {})[place.number] = name
+            else:
+                self.put(name, data)
+        for series, names in by_series.items():
+            encoded = {
+                number: (encode_header(name, blobs[name]), blobs[name])
+                for number, name in names.items()
+            }
+            with self._temporary_path() as new:
+                left_out = self._packs.put_whole(series, encoded, new)
+            for name in (names[number] for number in left_out):
+                if not self._is_intact_in_pack(name):
+                    self.put(name, blobs[name])
+
+    def _numbered_for_packs(self, name: str) -> Numbered | None:
+        is_packed = self._packed is not None and name.startswith(self._packed)
+        return numbered(name) if is_packed else None
+
+    def _is_intact_in_pack(self, name: str) -> bool:
+        try:
+            return not self.path(name).exists() and self.get(name) is not None
+        except Corrupt:
+            return False
+
+    @contextlib.contextmanager
+    def _temporary_path(self) -> Iterator[Path]:
         new = self._new / str(next(self._numbers))
+        try:
+            yield new
+        finally:
+            with contextlib.suppress(FileNotFoundError):
+                remove(new)
+
+    def _store(self, path: Path, header: bytes, data: bytes) -> None:
         if path.parent.name not in self._synced:
             # Create the subfolder first, so that the file's sync covers it too.
             path.parent.mkdir(exist_ok=True)
-        try:
+        with self._temporary_path() as new:
             file = os.open(new, CREATE, 0o644)
             try:
                 write_blob(file, 0, header, data)
@@ -126,9 +166,6 @@ class BlobFiles:
                 os.close(file)
             with contextlib.suppress(FileExistsError):
                 os.link(new, path)
-        finally:
-            with contextlib.suppress(FileNotFoundError):
-                remove(new)
 
     def get(self, name: str) -> bytes | None:
         """Return a blob's verified bytes, or None if it does not exist.

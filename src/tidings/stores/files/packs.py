@@ -11,7 +11,7 @@ are cached in memory.
 
     D3  Only the end of a pack is written, one blob at a time, and only by the creating process.
         So at most the last blob is incomplete, or lacks blocks on disk. That put never returned,
-        and nothing refers to the blob.
+        and nothing refers to the blob. A copy writes whole packs, which appear atomically (D1).
     D4  Numbers increase within a series. A blob with a lower number gets a file of its own.
     D5  The header of a deleted blob is marked but kept, so that the next blob can be found. The
         data's space is freed, and the pack is deleted with its last blob.
@@ -22,7 +22,7 @@ import os
 import re
 from bisect import bisect_right
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
@@ -47,7 +47,7 @@ from tidings.stores.files.system_calls import (
     sync_folder,
     write_at,
 )
-from tidings.stores.files.writer import write_blob
+from tidings.stores.files.writer import write_blob, write_blobs
 
 ALIGNMENT_BYTES = 4096
 """Blobs are aligned to this size, the smallest block that file systems can free."""
@@ -272,6 +272,32 @@ class Packs:
             growing.end = _aligned(data_start + len(data))
             return True
 
+    def put_whole(
+        self, series: str, blobs: Mapping[int, tuple[bytes, bytes]], temporary: Path
+    ) -> list[int]:
+        """Durably store headers and data, by blob number, as a new pack.
+
+        Return the numbers that were left out because they are too low. The caller removes the
+        `temporary` file.
+
+        Raises:
+            OSError: The pack may not be on disk, but it is never there partially.
+        """
+        with self._writing:
+            if series in self._growing:
+                self._end(series)
+            with self._looking:
+                # A crash may have left a pack without a blob, which still occupies its number.
+                taken = max([self._last_number(series), *self._firsts.get(series, ())[-1:]])
+            if numbers := sorted(number for number in blobs if number > taken):
+                _write_pack(temporary, [blobs[number] for number in numbers])
+                os.link(temporary, self._path(series, numbers[0]))
+                with self._looking:
+                    self._firsts[series] = [*self._firsts.get(series, ()), numbers[0]]
+            # Also without a new pack, because an earlier attempt may have ended just before this.
+            sync_folder(self.folder)
+        return [number for number in blobs if number <= taken]
+
     def _last_number(self, series: str) -> int:
         firsts = self._firsts.get(series)
         return self._look(self._path(series, firsts[-1])).last_number if firsts else -1
@@ -370,6 +396,18 @@ def _first_of(pack: Path) -> int:
 
 def _aligned(position: int) -> int:
     return -(-position // ALIGNMENT_BYTES) * ALIGNMENT_BYTES
+
+
+def _write_pack(path: Path, blobs: Iterable[tuple[bytes, bytes]]) -> None:
+    placed, end = [], 0
+    for header, data in blobs:
+        placed.append((end, header, data))
+        end = _aligned(end + len(header) + len(data))
+    file = os.open(path, CREATE, 0o644)
+    try:
+        write_blobs(file, placed)
+    finally:
+        os.close(file)
 
 
 def _read_contents(path: Path) -> _Contents:

@@ -1,7 +1,7 @@
 """The file-based blob store, which runs `blob_files` on threads and translates disk errors."""
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -58,6 +58,10 @@ class FileBlobStore:
     async def put(self, name: str, data: bytes) -> None:
         """See `BlobStore`."""
         await _answer(self._writers, lambda: self._files.put(name, data))
+
+    async def put_many(self, blobs: Mapping[str, bytes]) -> None:
+        """Store blobs like `put`, with shared syncs. After an error, any of them may be stored."""
+        await _answer(self._writers, lambda: self._files.put_many(blobs))
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""

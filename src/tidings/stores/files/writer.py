@@ -1,5 +1,7 @@
 """Writes blobs into files and syncs them."""
 
+from collections.abc import Iterable
+
 from tidings.stores.files.system_calls import begin_writing_back, sync, write_at
 
 STEP_BYTES = 1024 * 1024
@@ -17,6 +19,21 @@ def write_blob(file: int, position: int, header: bytes, data: bytes) -> None:
     for start in range(STEP_BYTES, len(data), STEP_BYTES):
         begin_writing_back(file)
         _write(file, position + len(header) + start, view[start : start + STEP_BYTES])
+    sync(file)
+
+
+def write_blobs(file: int, blobs: Iterable[tuple[int, bytes, bytes]]) -> None:
+    """Write the header and the data of each blob at its position, with one sync for all.
+
+    Raises:
+        OSError: Any of the blobs may be partially written.
+    """
+    step_start = 0
+    for position, header, data in blobs:
+        if position - step_start >= STEP_BYTES:
+            begin_writing_back(file)
+            step_start = position
+        _write(file, position, header, data)
     sync(file)
 
 
