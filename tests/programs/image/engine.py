@@ -7,6 +7,7 @@ prints the variables for the clients of an empty engine, and runs that until its
 import contextlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,8 @@ from tests import ROOT
 from tests.support.servers import dependencies
 
 BASE_IMAGE = "tidings-test-base"
+
+DEFAULT_SOCKET = Path("/var/run/docker.sock")
 
 START_TIMEOUT_S = 60.0
 
@@ -35,6 +38,15 @@ _BASE_PACKAGES = (
 _LOCK = ROOT / "requirements" / "tables.lock"
 
 _POSTGRES = Path(__file__).with_name("postgres.Dockerfile")
+
+
+def machine_has_engine() -> bool:
+    """Whether tests can use the machine's engine. Otherwise they start a private engine.
+
+    An address is not enough: GitHub mounts the socket into job containers that have no client.
+    """
+    has_address = bool(os.environ.get("DOCKER_HOST")) or DEFAULT_SOCKET.exists()
+    return has_address and shutil.which("docker") is not None
 
 
 def prepare() -> tuple[Path, Path]:

@@ -32,7 +32,7 @@ def any_engine(fetch: Callable[[], object]) -> Iterator[tuple[str, Mapping[str, 
 
     For a private engine, this program starts again in namespaces without a network, after `fetch`.
     """
-    if "DOCKER_HOST" in os.environ or Path("/var/run/docker.sock").exists():
+    if engine.machine_has_engine():
         yield "", os.environ
         return
     programs, base = engine.prepare()

@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from redis import Redis
 
 from tests import ROOT
+from tests.programs.image.engine import machine_has_engine
 from tests.support.servers import document_stores
 from tests.support.servers.databases import postgres_bin_folder
 from tests.support.servers.document_stores import redis_program
@@ -49,7 +50,7 @@ WORKER = [sys.executable, "-c", (ROOT / "tests/support/trouble/connect_worker.py
 def engine():
     """Provide the machine's engine or a private one, with an empty image."""
     with ExitStack() as stack:
-        if not ("DOCKER_HOST" in os.environ or Path("/var/run/docker.sock").exists()):
+        if not machine_has_engine():
             command = [sys.executable, "-m", "tests.programs.image.engine"]
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
             process = stack.enter_context(subprocess.Popen(command, cwd=ROOT, **pipes))
