@@ -15,6 +15,7 @@ from tests.support import skip_summary, tiers
 from tests.support.sweeps import IS_SWEEPING, sample
 
 pytest_runtest_protocol = tiers.pytest_runtest_protocol
+pytest_runtest_makereport = skip_summary.pytest_runtest_makereport
 pytest_terminal_summary = pytest.hookimpl(trylast=True)(skip_summary.pytest_terminal_summary)
 
 settings.register_profile(

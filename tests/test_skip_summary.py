@@ -22,12 +22,12 @@ def test_server(program):
 """
 
 
-def run_without_programs(folder):
-    (folder / "test_servers.py").write_text(SUITE)
+def run_without_programs(folder, suite=SUITE, ci=""):
+    (folder / "test_servers.py").write_text(suite)
     command = [sys.executable, "-m", "pytest", "-p", skip_summary.__name__]
     variables = {
         "PATH": "",
-        "CI": "",
+        "CI": ci,
         "PYTHONPATH": str(ROOT),
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
     }
@@ -43,6 +43,29 @@ def test_run_ends_with_each_cause_and_its_remedy(tmp_path):
         "      -> Install Go 1.26 or newer.",
     ]
     assert (ROOT / skip_summary.DEBIAN_INSTALLER).exists()
+
+
+SKIPPING_SUITE = """
+import pytest
+pytestmark = pytest.mark.extended
+
+@pytest.mark.parametrize("reason", ["needs root", "IPv6 is not available", "needs MariaDB"])
+def test_call(reason):
+    pytest.skip(reason)
+
+@pytest.mark.skipif(True, reason="curl is not installed")
+def test_mark():
+    pass
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems may skip tests in CI")
+def test_skips_with_a_remedy_fail_only_in_ci(tmp_path):
+    assert "4 skipped" in run_without_programs(tmp_path, SKIPPING_SUITE)
+    with pytest.raises(subprocess.CalledProcessError) as raised:
+        run_without_programs(tmp_path, SKIPPING_SUITE, ci="true")
+    assert "1 failed, 2 skipped" in raised.value.output
+    assert "1 error" in raised.value.output
 
 
 def test_failed_download_takes_one_line():

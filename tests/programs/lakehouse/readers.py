@@ -12,7 +12,14 @@ from pathlib import Path
 from urllib.error import URLError
 
 from tests import ROOT
-from tests.support.servers.dependencies import Missing, cached_build, java, run, spark, trino
+from tests.support.servers.dependencies import (
+    cached_build,
+    conda_programs,
+    java,
+    run,
+    spark,
+    trino,
+)
 from tests.support.servers.ports import free_port
 
 HERE = Path(__file__).parent
@@ -136,14 +143,14 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
 
 
 def _java_home(version_min: int) -> Path:
-    """Return the home folder of this Java version or a newer one."""
+    """Return the home folder of this Java version or a newer one, if need be from conda-forge."""
     configured = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
     for home in [*configured, *sorted(Path("/usr/lib/jvm").glob("*"))]:
         release = home / "release"
         match = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
         if match and int(match[1]) >= version_min:
             return home
-    raise Missing(f"Trino needs Java {version_min} or newer: set JAVA_HOME")
+    return conda_programs("openjdk", f"={version_min}").parent / "lib" / "jvm"
 
 
 def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes]) -> Row:

@@ -207,7 +207,8 @@ def main() -> int:
                     print_line(f"{reader}:")
                     results.append(check_result(run_query(), arguments.records))
                 except Missing as error:
-                    print_line(f"  not available: {error}")
+                    print_line(f"  not available: {error}. Select the others with --engines.")
+                    results.append(False)
         finally:
             broker.terminate()
     return 0 if results and all(results) else 1

@@ -50,8 +50,7 @@ def find_browser() -> str:
     require_extended_test("a browser")
     executable = next((path for name in EXECUTABLE_NAMES if (path := shutil.which(name))), None)
     if executable is None:
-        reason = "Chromium is not installed"
-        pytest.fail(reason) if os.environ.get("CI") == "true" else pytest.skip(reason)
+        pytest.skip("Chromium is not installed")
     return executable
 
 

@@ -261,16 +261,20 @@ def _run_maven(*arguments: str) -> None:
 
 
 def python(version: str) -> str:
-    """Return the interpreter of a Python version such as `3.8`, from PATH or from pyenv.
+    """Return the interpreter of a Python version such as `3.8`, from pyenv, PATH or conda-forge.
 
     Raises:
-        Missing: It is not installed.
+        Missing: It is not installed, and micromamba cannot install it.
     """
     if sys.version.startswith(f"{version}."):
         return sys.executable
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
     installed = sorted(pyenv.glob(f"versions/{version}.*/bin/python"))
-    return str(installed[-1]) if installed else find_program(f"python{version}")
+    if installed:
+        return str(installed[-1])
+    name = f"python{version}"
+    require_extended_test(name)
+    return shutil.which(name) or str(conda_programs("python", f"={version}") / name)
 
 
 def python_packages(version: str, requirements: Sequence[str]) -> Path:
