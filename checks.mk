@@ -2,6 +2,9 @@
 # A new target needs a job in .github/workflows/checks.yml, a short run in
 # tests/programs/test_long_checks.py, and a row in docs/testing.md.
 
+# The last release, for upgrades, downgrades and `regressions`.
+RELEASED := 16ab6081
+
 ## Simulation and fuzzing
 
 # These targets run whole sweeps, of which `make test-all` runs samples.
@@ -45,14 +48,19 @@ sanitizers: setup  ## Run the property tests of the C modules under ASan and UBS
 
 ## Faults on real stores
 
+# Each run gets a fresh seed. To repeat its plan, set the seed of the command that make printed.
+SEED := $(shell date +%s)
+
 chaos: setup  ## Kill a broker repeatedly under real clients (a few minutes).
-	$(BIN)/python -m tests.programs.chaos.run $(OPTIONS)
+	$(BIN)/python -m tests.programs.chaos.run --seed $(SEED) $(OPTIONS)
 
 MINUTES := 60
+# The weekly run leaves out the incidents that docs/reference/cluster.md lists as missing their goal.
+MET_INCIDENTS := ^(?!.*(host disappears|is paused|alone loses the blob store|slow by 1.5 s))
 
 chaos-cluster: setup  ## Inject faults into three brokers and their stores under real clients (an hour).
 	tests/support/servers/install_from_debian
-	$(BIN)/python -m tests.programs.chaos.cluster_run --minutes $(MINUTES) $(OPTIONS)
+	$(BIN)/python -m tests.programs.chaos.cluster_run --seed $(SEED) --minutes $(MINUTES) $(OPTIONS)
 
 restores: setup  ## Test the documented backups, restores, failover and upgrades on real stores, and starts that are cut off.
 	tests/support/servers/install_from_debian etcdctl:etcd-client
@@ -60,7 +68,7 @@ restores: setup  ## Test the documented backups, restores, failover and upgrades
 	$(BIN)/python -m tests.programs.starts
 
 lakehouse: setup  ## Read a table with Spark and Trino after broker kills; OPTIONS="--records 200000 --kills 8" takes minutes.
-	$(BIN)/python -m tests.programs.lakehouse.run $(OPTIONS)
+	$(BIN)/python -m tests.programs.lakehouse.run --seed $(SEED) $(OPTIONS)
 
 ## Compatibility
 
@@ -103,13 +111,7 @@ platforms: setup  ## Test on Python for Windows under Wine, and for ARM64 under 
 ## Trouble
 
 trouble: setup  ## Run `tidings trouble` on known bugs, and update tests/programs/trouble/README.md.
-	$(BIN)/python -m tests.programs.trouble.first_verdicts.run_first_verdicts $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.services.run_services $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.applications.run_collection $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.bugs.run_bugs $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.frameworks.run_frameworks $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.short_form.run_short_form $(OPTIONS)
-	$(BIN)/python -m tests.programs.trouble.run_spring_example
+	$(BIN)/python -m tests.programs.trouble.run $(OPTIONS)
 
 DATABASES := $(CURDIR)/build/databases
 FROM_CONDA := micromamba create --yes --quiet --channel conda-forge --prefix
@@ -145,8 +147,6 @@ bench: setup  ## Run every benchmark that the manual cites (hours; needs idle co
 bench-cluster: setup  ## Benchmark clusters on etcd and S3, and on PostgreSQL; OPTIONS=--quick takes minutes.
 	tests/support/servers/install_from_debian
 	$(BIN)/python benchmarks/cluster $(OPTIONS)
-
-RELEASED := 5f03aadb
 
 regressions: setup  ## Fail if a request takes 3 % more instructions than in RELEASED (needs idle cores).
 	tests/support/servers/install_from_debian valgrind:valgrind

@@ -9,35 +9,61 @@ on:
 permissions:
   contents: read
 
-defaults:
-  run:
-    shell: bash
-
+# A job may take six hours, so the longest checks are split.
 jobs:
-  check:
-    name: ${{ matrix.target }}
+  nightly:
+    if: github.event.schedule == '47 3 * * *'
     strategy:
       fail-fast: false
       matrix:
-        target: ${{ fromJSON(github.event.schedule == '47 3 * * *' && '["sweeps", "sim", "sim-mutants", "fuzz", "chaos", "platforms"]' || '["matrix", "chaos-cluster", "restores", "lakehouse", "clients", "kafka-tests", "recipes", "migration", "queries", "trouble", "isolation", "regressions", "image", "kubernetes"]') }}
-    runs-on: ubuntu-latest
-    timeout-minutes: 360
-    # The checks install Debian's servers as root, and create network namespaces.
-    container:
-      image: python:3.11-bookworm
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # Some checks install earlier releases from the history.
-      - uses: actions/setup-go@v5
-        with:
-          go-version: stable
-          cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: tests/support/servers/install_from_debian
-      - run: make ${{ matrix.target }}
+        command:
+          - make sweeps
+          - make sim
+          - make sim-mutants
+          - make fuzz
+          - make chaos
+          - make platforms
+    uses: ./.github/workflows/check.yml
+    with:
+      name: nightly-${{ strategy.job-index }}
+      command: ${{ matrix.command }}
+
+  weekly:
+    if: github.event.schedule != '47 3 * * *'
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - make matrix
+          - make chaos-cluster
+          - make chaos-cluster OPTIONS='--store postgres'
+          - make chaos-cluster OPTIONS='--zones'
+          - make chaos-cluster OPTIONS='--upgrade-from $(RELEASED)'
+          - make chaos-cluster OPTIONS='--upgrade-from $(RELEASED) --store postgres'
+          - make chaos-cluster OPTIONS='--slow-stores'
+          - make chaos-cluster OPTIONS='--slow-stores --store postgres'
+          - make chaos-cluster OPTIONS='--incidents "$(MET_INCIDENTS)" --moments 3'
+          - make chaos-cluster OPTIONS='--incidents "$(MET_INCIDENTS)" --moments 3 --store postgres'
+          - make restores
+          - make lakehouse
+          - make clients
+          - make kafka-tests
+          - make recipes
+          - make migration
+          - make queries
+          - make trouble OPTIONS='--collections first-verdicts'
+          - make trouble OPTIONS='--collections services --runs 50'
+          - make trouble OPTIONS='--collections applications'
+          - make trouble OPTIONS='--collections bugs --runs 50'
+          - make trouble OPTIONS='--collections frameworks'
+          - make trouble OPTIONS='--collections short-form --runs 0'
+          - make trouble OPTIONS='--collections short-form --mistake-runs 0'
+          - make trouble OPTIONS='--collections spring-example'
+          - make isolation
+          - make regressions
+          - make image
+          - make kubernetes
+    uses: ./.github/workflows/check.yml
+    with:
+      name: weekly-${{ strategy.job-index }}
+      command: ${{ matrix.command }}

@@ -35,6 +35,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make types test-all
+      - if: failure()
+        uses: ./.github/actions/keep-logs
+        with:
+          name: linux
 
   sanitizers:
     runs-on: ubuntu-latest
@@ -56,6 +60,10 @@ jobs:
       - uses: actions/checkout@v4
       # uv downloads this version of Python. Tests whose servers are missing are skipped.
       - run: CI=false make versions NEWEST_PYTHON=3.15
+      - if: failure()
+        uses: ./.github/actions/keep-logs
+        with:
+          name: versions
 
   portable:
     strategy:

@@ -14,7 +14,10 @@ from tests.support.servers import old_versions
 from tests.support.servers.databases import Server
 from tidings.kafka.cluster.settings import PresenceSettings
 
-RELEASE, HOLD = "b0504b2f", "--hold-format-level=10"
+RELEASES = ("b0504b2f", old_versions.last_release())
+"""The first release with the held format level, which is 0.2.0, and the last release."""
+
+HOLD = "--hold-format-level=10"
 TOPIC = "orders"
 
 BATCHES = 9000
@@ -24,8 +27,8 @@ BATCHES = 9000
 class History:
     """A topic with a table, to which each version adds records."""
 
-    def __init__(self, folder: Path, *stores: str) -> None:
-        self._folder, self._stores = folder, stores
+    def __init__(self, release: str, folder: Path, *stores: str) -> None:
+        self._release, self._folder, self._stores = release, folder, stores
         self._count = 0
 
     @contextmanager
@@ -33,7 +36,7 @@ class History:
         with ExitStack() as stack:
             options = [*self._stores, "--log-level=warning", *([] if is_old else [HOLD])]
             with old_versions.importing_from_path(
-                old_versions.install(RELEASE) if is_old else None
+                old_versions.install(self._release) if is_old else None
             ):
                 broker = stack.enter_context(running_broker(self._folder, *options))
             yield broker
@@ -60,24 +63,36 @@ class History:
             assert [number for (number,) in rows.fetchall()] == ids == list(range(self._count))
 
 
-def verify_with_release(*location: str) -> None:
-    with old_versions.importing_from_path(old_versions.install(RELEASE)):
+def verify_with_release(release: str, *location: str) -> None:
+    with old_versions.importing_from_path(old_versions.install(release)):
         status, output = tidings("verify", *location)
     assert status == 0, output
 
 
 def folder_downgrade(folder: Path, _postgres: Server) -> None:
-    history = History(folder)
+    for release in RELEASES:
+        (folder / release).mkdir()
+        _downgrade_folder(release, folder / release)
+
+
+def _downgrade_folder(release: str, folder: Path) -> None:
+    history = History(release, folder)
     for is_old in (True, False, True, False):
         with history.broker(is_old=is_old) as broker:
             history.extend(broker)
-    verify_with_release(str(folder / "data"))
+    verify_with_release(release, str(folder / "data"))
 
 
 def cluster_downgrade(folder: Path, postgres: Server) -> None:
+    for number, release in enumerate(RELEASES):
+        (folder / release).mkdir()
+        store = f"--store={new_database(postgres, f'downgraded{number}')}"
+        _downgrade_cluster(release, folder / release, store)
+
+
+def _downgrade_cluster(release: str, folder: Path, store: str) -> None:
     """Replace the broker twice. Each runs beside its predecessor, and then alone."""
-    store = f"--store={new_database(postgres, 'downgraded')}"
-    history = History(folder, store)
+    history = History(release, folder, store)
     with ExitStack() as previous:
         for is_old in (True, False, True):
             with ExitStack() as current:
@@ -89,4 +104,4 @@ def cluster_downgrade(folder: Path, postgres: Server) -> None:
                     time.sleep(PresenceSettings().forget_s + 5)
                 history.extend(broker)
                 previous.push(current.pop_all())
-    verify_with_release(store)
+    verify_with_release(release, store)

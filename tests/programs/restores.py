@@ -33,7 +33,7 @@ from tests.support.cluster.operator import (
     write,
 )
 from tests.support.cluster.real_cluster import all_know_broker_count, output_of, wait_until
-from tests.support.servers import databases
+from tests.support.servers import databases, old_versions
 from tests.support.servers.databases import Server
 from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
@@ -45,7 +45,6 @@ BATCHES = 9000
 LARGE_BYTES = 200_000
 
 LEVEL_8_RELEASE = "c6c2f1be"
-PREVIOUS_RELEASE = "b0504b2f"
 
 
 def fill(address: str, prefix: str) -> Records:
@@ -225,7 +224,7 @@ def side_by_side(
 def rolling_upgrade(folder: Path, postgres: Server) -> None:
     """Upgrade from the previous release."""
     order = new_database(postgres, "rolled")
-    with side_by_side(PREVIOUS_RELEASE, folder, order) as (_, stores, records):
+    with side_by_side(old_versions.last_release(), folder, order) as (_, stores, records):
         check_restored(stores, records)
 
 

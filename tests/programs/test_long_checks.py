@@ -33,6 +33,8 @@ SHORT_RUNS = {
     "recipes": "-m tests.programs.recipes node",
     "migration": "-m tests.programs.kafka_copy.gaps confluent-kafka-2.16.2",
     "queries": "-m tests.programs.cdc.run --changes 12 --format plain",
+    "trouble": "-m tests.programs.trouble.run --collections applications --keep-page --runs 2 "
+    "--jobs 1 --only 'confluent-kafka: .commits_(after|before)_processing'",
     # These two build an image, which takes minutes, so their tests are only collected.
     "image": f"{COLLECT} tests/programs/image",
     "kubernetes": f"{COLLECT} tests/programs/kubernetes",
@@ -56,7 +58,6 @@ OWN_TESTS = {
     "chaos": "tests/programs/chaos/test_chaos.py",
     "chaos-cluster": "tests/programs/chaos/test_cluster.py",
     "platforms": "tests/platforms/test_windows.py",
-    "trouble": "tests/trouble/runs/test_applications.py",
     "isolation": "tests/trouble/databases/test_isolation.py",
     "regressions": "tests/benchmarks/test_instructions.py",
     "cluster": "tests/benchmarks/test_cluster_benchmark.py",

@@ -1,5 +1,6 @@
 """Runs the @EmbeddedKafka example of docs/guides/testing-your-app.md; part of `make trouble`."""
 
+import argparse
 import re
 import shlex
 import shutil
@@ -9,19 +10,21 @@ import tempfile
 from pathlib import Path
 
 from tests import ROOT
+from tests.programs.trouble.series import selected_runs
+from tests.programs.trouble.verdicts import Result, Verdict
 
 PROJECT = ROOT / "examples" / "recipes" / "spring"
 PAGE = ROOT / "docs" / "guides" / "testing-your-app.md"
 
 
-def main() -> int:
+def run(options: argparse.Namespace) -> list[Result]:
+    name = "embedded-kafka sound"
+    if not (runs := selected_runs(options, name, is_faulty=False)):
+        return []
     (line,) = re.findall(r"^tidings trouble (.* mvn .*)", PAGE.read_text(), re.MULTILINE)
-    options = ["--runs", "3", "--time-limit", "15m"]  # The first run downloads Spring.
+    limits = ["--runs", str(runs), "--time-limit", "15m"]  # The first run downloads Spring.
     with tempfile.TemporaryDirectory() as folder:
         project = shutil.copytree(PROJECT, Path(folder) / "billing")
-        command = [sys.executable, "-m", "tidings", "trouble", *options, *shlex.split(line)]
-        return subprocess.run(command, cwd=project, check=False).returncode
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        command = [sys.executable, "-m", "tidings", "trouble", *limits, *shlex.split(line)]
+        status = subprocess.call(command, cwd=project)
+    return [Result(name, False, Verdict.FAILED if status else Verdict.PASSED)]

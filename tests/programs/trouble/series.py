@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests import ROOT
+from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers.dependencies import Missing
 from tidings.cli.applications.trouble.command import trouble
 from tidings.cli.applications.trouble.fault_options import FaultOptions
@@ -35,7 +36,6 @@ from tidings.trouble.supervision.commands import CommandRunner
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.task import Task
 
-PAGE = Path(__file__).with_name("README.md")
 RESULTS = ROOT / "build" / "trouble"
 
 RUNS_PER_TURN = 5
@@ -85,6 +85,14 @@ class Series(NamedTuple):
         lines = path.read_text().splitlines() if path.exists() else []
         return sorted(Outcome(**json.loads(line)) for line in lines)
 
+    def result(self) -> Result:
+        """Return the verdict of the finished runs."""
+        outcomes = self.outcomes()
+        failures = [outcome.failure for outcome in outcomes if outcome.failure]
+        verdict = Verdict.FAILED if failures else Verdict.PASSED if outcomes else Verdict.NOT_RUN
+        symptoms = frozenset(symptom for failure in failures for symptom in failure.split(", "))
+        return Result(self.name, self.is_faulty, verdict, symptoms)
+
     def summary(self) -> str:
         """Describe the finished runs, for a table."""
         outcomes = self.outcomes()
@@ -126,23 +134,18 @@ def runner_of(task: Task, resources: Resources, kafka: RunningBroker) -> Runner:
     return run_plan
 
 
-def parse_options(description: str | None, runs: int = 200) -> argparse.Namespace:
-    """Parse the command line of a script that runs series."""
-    parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--runs", type=int, default=runs, help="runs of each correct application")
-    parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
-    parser.add_argument("--jobs", type=int, default=4, help="number of parallel processes")
-    parser.add_argument("--only", default="", help="a regular expression, such as 'sarama 1.31'")
-    parser.add_argument("--resume", action="store_true", help="skip finished runs")
-    return parser.parse_args()
+def selected_runs(options: argparse.Namespace, name: str, *, is_faulty: bool) -> int:
+    """Return how many runs a program gets, which is 0 unless the options select it."""
+    if not re.search(options.only, name):
+        return 0
+    return options.mistake_runs if is_faulty else options.runs
 
 
-def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[Series]:
-    """Run the series that the options select, and return them."""
+def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[Result]:
+    """Run the series that the options select, and return their results."""
     counts = {
-        series: options.mistake_runs if series.is_faulty else options.runs
+        series: selected_runs(options, series.name, is_faulty=series.is_faulty)
         for series in all_series
-        if re.search(options.only, series.name)
     }
     counts = {series: count for series, count in counts.items() if count}
     for series in counts:
@@ -157,14 +160,7 @@ def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[S
             future.result()
     for series in counts:
         sys.stdout.write(f"{series.name}: {series.summary()}\n")
-    return list(counts)
-
-
-def write_section(name: str, lines: Sequence[str]) -> None:
-    """Replace the generated section of the results page that has this name."""
-    before, begin, rest = PAGE.read_text().partition(f"<!-- {name} -->\n")
-    _, end, after = rest.partition(f"<!-- end of {name} -->\n")
-    PAGE.write_text("\n".join([before + begin, *lines, "", end + after]))
+    return [series.result() for series in counts]
 
 
 def _run_baseline(series: Series, run_count: int) -> list[str]:

@@ -1,6 +1,7 @@
 """Runs Tidings as it was at an earlier commit, with the libraries of this environment."""
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -12,6 +13,12 @@ from zipfile import ZipFile
 
 from tests import ROOT
 from tests.support.servers import dependencies
+
+
+def last_release() -> str:
+    """Return the commit or tag of the last release, which is `RELEASED` in checks.mk."""
+    (release,) = re.findall(r"^RELEASED := (\S+)$", (ROOT / "checks.mk").read_text(), re.MULTILINE)
+    return release
 
 
 def install(commit: str) -> Path:

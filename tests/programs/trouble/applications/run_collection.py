@@ -1,9 +1,6 @@
-"""Runs the common mistakes and summarizes them in the README: `make trouble`.
+"""Runs the common mistakes and summarizes them in the README: `make trouble`."""
 
-The exit status is 1 after a miss or a false alarm.
-"""
-
-import sys
+import argparse
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -14,10 +11,9 @@ from tests.programs.trouble.series import (
     Details,
     Runner,
     Series,
-    parse_options,
     run_all,
-    write_section,
 )
+from tests.programs.trouble.verdicts import Result, is_expected
 from tidings.testing import broker
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.runs.search import Run
@@ -64,10 +60,8 @@ def tables() -> list[str]:
 
 
 def is_as_expected(series: Series) -> bool:
-    return series.is_faulty == any(outcome.failure for outcome in series.outcomes())
+    return is_expected("applications", series.result())
 
 
-if __name__ == "__main__":
-    selected = run_all(all_series(), parse_options(__doc__))
-    write_section("collection", tables())
-    sys.exit(0 if all(map(is_as_expected, selected)) else 1)
+def run(options: argparse.Namespace) -> list[Result]:
+    return run_all(all_series(), options)

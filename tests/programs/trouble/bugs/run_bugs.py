@@ -1,5 +1,6 @@
 """Runs the historical bugs and writes their tables into the README: `make trouble`."""
 
+import argparse
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,11 +12,10 @@ from tests.programs.trouble.bugs.releases import Release
 from tests.programs.trouble.series import (
     Runner,
     Series,
-    parse_options,
     run_all,
     runner_of,
-    write_section,
 )
+from tests.programs.trouble.verdicts import Result
 from tidings.embedded import NewRecord
 from tidings.testing import broker
 from tidings.trouble.cluster.scope import Scope
@@ -104,6 +104,5 @@ def all_series() -> list[Series]:
     return list({series.name: series for series in (*faulty, *fixed, *current)}.values())
 
 
-if __name__ == "__main__":
-    run_all(all_series(), parse_options(__doc__))
-    write_section("bugs", list(tables()))
+def run(options: argparse.Namespace) -> list[Result]:
+    return run_all(all_series(), options)

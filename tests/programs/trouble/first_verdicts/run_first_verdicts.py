@@ -1,12 +1,11 @@
 """Runs the short form on bugs that trouble was not tuned for, and writes their table into the docs.
 
-This is part of `make trouble`. The exit status is 1 after a false alarm.
+This is part of `make trouble`.
 """
 
 import argparse
 import json
 import os
-import re
 import subprocess
 import sys
 import threading
@@ -18,7 +17,8 @@ from typing import NamedTuple
 from xml.etree import ElementTree as ET
 
 from tests import ROOT
-from tests.programs.trouble.series import RESULTS, write_section
+from tests.programs.trouble.series import RESULTS, selected_runs
+from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers import databases
 
 FOLDER = RESULTS / "first-verdicts"
@@ -151,7 +151,7 @@ def dependencies() -> Iterator[dict[str, str]]:
         api.shutdown()
 
 
-def search(bug: Bug, variant: str, urls: dict[str, str]) -> None:
+def search(bug: Bug, variant: str, run_count: int, urls: dict[str, str]) -> None:
     """Run `tidings trouble` as a user would, and save its output and its results."""
     name = f"{bug.service}-{variant}"
     options = [option.format(**urls) for option in bug.options]
@@ -166,6 +166,7 @@ def search(bug: Bug, variant: str, urls: dict[str, str]) -> None:
                 "tidings",
                 "trouble",
                 "--input=orders.jsonl",
+                f"--runs={run_count}",
                 *options,
                 *reports,
                 "--",
@@ -177,25 +178,31 @@ def search(bug: Bug, variant: str, urls: dict[str, str]) -> None:
             stderr=subprocess.STDOUT,
             check=False,
         ).returncode
-    if status not in (0, 1):  # The search was interrupted, or never began.
+    verdict, _ = outcome(bug, variant)
+    if status != int(verdict is Verdict.FAILED):  # The search crashed, or was interrupted.
         (FOLDER / f"{name}.xml").unlink(missing_ok=True)
     sys.stdout.write(f"{name}: {result(bug, variant)}\n")
     sys.stdout.flush()
 
 
-def result(bug: Bug, variant: str) -> str:
+def outcome(bug: Bug, variant: str) -> tuple[Verdict, str]:
+    """Return the verdict of the saved search, and its description."""
     path = FOLDER / f"{bug.service}-{variant}.xml"
-    if not path.exists():
-        return "not run"
-    cases = list(ET.parse(path).iter("testcase"))
+    cases = list(ET.parse(path).iter("testcase")) if path.exists() else []
+    if not cases:
+        return Verdict.NOT_RUN, "not run"
     for number, case in enumerate(cases, 1):
         for failure in case.iter("failure"):
-            return (
-                "**alarm**: " * (variant == "fixed") + f"{failure.get('message')} in run {number}"
-            )
+            alarm = "**alarm**: " * (variant == "fixed")
+            return Verdict.FAILED, f"{alarm}{failure.get('message')} in run {number}"
     if any(case.find("skipped") is not None for case in cases):
-        return f"inconclusive after {len(cases)} runs"
-    return f"{'**missed** in' if variant == 'faulty' else 'passed'} {len(cases)} runs"
+        return Verdict.INCONCLUSIVE, f"inconclusive after {len(cases)} runs"
+    words = "**missed** in" if variant == "faulty" else "passed"
+    return Verdict.PASSED, f"{words} {len(cases)} runs"
+
+
+def result(bug: Bug, variant: str) -> str:
+    return outcome(bug, variant)[1]
 
 
 def table() -> Iterator[str]:
@@ -205,28 +212,20 @@ def table() -> Iterator[str]:
         yield f"| {bug.title} | {options} | {result(bug, 'faulty')} | {result(bug, 'fixed')} |"
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--jobs", type=int, default=2, help="number of parallel searches")
-    parser.add_argument("--only", default="", help="a regular expression, such as 'null.*faulty'")
-    parser.add_argument("--resume", action="store_true", help="skip searches that have results")
-    options, _ = parser.parse_known_args()  # `make trouble` passes those of all collections.
+def run(options: argparse.Namespace) -> list[Result]:
     FOLDER.mkdir(parents=True, exist_ok=True)
     orders = (json.dumps({"order_id": n, "customer": n % 5}) + "\n" for n in range(ORDER_COUNT))
     (FOLDER / "orders.jsonl").write_text("".join(orders))
     (FOLDER / "order.avsc").write_text(json.dumps(ORDER_SCHEMA))
-    selected = [
-        (bug, variant)
-        for variant in ("faulty", "fixed")
-        for bug in BUGS
-        if re.search(options.only, f"{bug.service} {variant}")
-        and not (options.resume and result(bug, variant) != "not run")
-    ]
+
+    def run_variant(variant: str, bug: Bug) -> Result | None:
+        name, is_faulty = f"{bug.service} {variant}", variant == "faulty"
+        if not (run_count := selected_runs(options, name, is_faulty=is_faulty)):
+            return None
+        if not options.resume or outcome(bug, variant)[0] is Verdict.NOT_RUN:
+            search(bug, variant, run_count, urls)
+        return Result(name, is_faulty, outcome(bug, variant)[0])
+
+    variants = [(variant, bug) for variant in ("faulty", "fixed") for bug in BUGS]
     with dependencies() as urls, ThreadPoolExecutor(options.jobs) as pool:
-        list(pool.map(lambda entry: search(*entry, urls), selected))
-    write_section("first verdicts", list(table()))
-    return any("alarm" in result(bug, "fixed") for bug in BUGS)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        return list(filter(None, pool.map(lambda entry: run_variant(*entry), variants)))

@@ -1,8 +1,7 @@
 """Runs `tidings trouble` on the services of `catalog`, and updates the README.
 
 This is part of `make trouble`. One search runs at a time, as a user would start it, and ends at its
-first failure. Its output, logs and report are in build/trouble/frameworks. The exit status is 1
-after a false alarm.
+first failure. Its output, logs and report are in build/trouble/frameworks.
 """
 
 import argparse
@@ -14,14 +13,18 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.programs.chaos.command import print_line
 from tests.programs.trouble.frameworks.builds import class_archive, command_of
 from tests.programs.trouble.frameworks.catalog import INPUTS, SERVICES, SOUND, Service
-from tests.programs.trouble.series import RESULTS, write_section
+from tests.programs.trouble.series import RESULTS, selected_runs
+from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers import databases
+from tests.support.servers.dependencies import Missing
 from tidings.cli.applications.trouble.session import FAILED, INCONCLUSIVE, PASSED
 
 FOLDER = RESULTS / "frameworks"
@@ -45,6 +48,16 @@ class Search(NamedTuple):
     @property
     def has_failed(self) -> bool:
         return self.status == FAILED
+
+    @property
+    def verdict(self) -> Verdict:
+        if self.status == INCONCLUSIVE:
+            return Verdict.SETTLED if self.is_settled else Verdict.INCONCLUSIVE
+        return Verdict.FAILED if self.has_failed else Verdict.PASSED
+
+
+class NoVerdict(Exception):
+    """A search crashed, or was interrupted."""
 
 
 def saved_search(folder: Path) -> Search | None:
@@ -81,16 +94,15 @@ def _search_once(folder: Path, inputs: Mapping[str, str], arguments: Sequence[st
     with (folder / "output.txt").open("w", buffering=1) as output:
         output.write(f"{shlex.join(command)}\n")
         status = subprocess.call(command, cwd=folder, stdout=output, stderr=subprocess.STDOUT)
-    log = (
-        (folder / "runs/search.log").read_text() if status in (PASSED, FAILED, INCONCLUSIVE) else ""
-    )
+    path = folder / "runs/search.log"
+    log = path.read_text() if status in (PASSED, FAILED, INCONCLUSIVE) and path.exists() else ""
     verdicts = _RUN_LINE.findall(log)
     if not verdicts or (status == FAILED and verdicts[-1] in ("ok", "inconclusive")):
-        sys.exit(f"The search ended without a verdict; see {folder / 'output.txt'}")
+        raise NoVerdict(f"the search ended without a verdict; see {folder / 'output.txt'}")
     return Search(verdicts, time.perf_counter() - started_s, status, "".join(_REMEDY.findall(log)))
 
 
-def search_variant(service: Service, variant: str, run_count: int, jdbc_url: str) -> Search:
+def search_variant(service: Service, variant: str, jdbc_url: str, run_count: int) -> Search:
     options = [option.replace("{jdbc_url}", jdbc_url) for option in service.options]
     archive = class_archive(service)
     if archive is not None and not archive.exists():
@@ -123,18 +135,30 @@ def table() -> Iterator[str]:
             yield f"| {title} | {text} | {summary(result, variant)} |"
 
 
-def parse_options(description: str | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--runs", type=int, default=20, help="runs of each sound variant")
-    parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
-    parser.add_argument("--jobs", type=int, default=2, help="parallel searches in the short form")
-    parser.add_argument("--only", default="", help="a regular expression, such as 'spring.* sound'")
-    parser.add_argument("--resume", action="store_true", help="skip finished searches")
-    return parser.parse_args()
+def run_if_selected(
+    service: str,
+    variant: str,
+    folder: Path,
+    options: argparse.Namespace,
+    start: Callable[[int], Search],
+) -> Result | None:
+    """Call `start` with the number of runs, unless a finished search in `folder` is resumed."""
+    name, is_faulty = f"{service} {variant}", variant != SOUND
+    if not (run_count := selected_runs(options, name, is_faulty=is_faulty)):
+        return None
+    result = saved_search(folder) if options.resume else None
+    if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
+        try:
+            result = start(run_count)
+        except (Missing, NoVerdict) as error:
+            print_line(f"{name}: {error}")
+            return Result(name, is_faulty, Verdict.NOT_RUN)
+    print_line(f"{name}: {summary(result, variant)}, {result.seconds:.0f} s")
+    return Result(name, is_faulty, result.verdict)
 
 
-def main() -> int:
-    options, has_alarm = parse_options(__doc__), False
+def run(options: argparse.Namespace) -> list[Result]:
+    results = []
     with databases.postgres("fsync=off") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
         folders = Path(sys.executable).parent, databases.postgres_bin_folder(), os.environ["PATH"]
@@ -143,18 +167,7 @@ def main() -> int:
         os.environ.update(PGSSLMODE="disable", PATH=os.pathsep.join(map(str, folders)))
         jdbc_url = f"jdbc:postgresql://{server.address}/postgres"
         for service, variant in [(s, variant) for s in SERVICES for variant in (SOUND, *s.bugs)]:
-            run_count = options.runs if variant == SOUND else options.mistake_runs
-            if not run_count or not re.search(options.only, f"{service.name} {variant}"):
-                continue
-            result = saved_search(FOLDER / f"{service.name}-{variant}") if options.resume else None
-            if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
-                result = search_variant(service, variant, run_count, jdbc_url)
-            has_alarm |= variant == SOUND and result.has_failed
-            line = f"{service.name} {variant}: {summary(result, variant)}, {result.seconds:.0f} s"
-            print(line, flush=True)  # noqa: T201
-    write_section("frameworks", list(table()))
-    return has_alarm
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+            folder = FOLDER / f"{service.name}-{variant}"
+            start = partial(search_variant, service, variant, jdbc_url)
+            results.append(run_if_selected(service.name, variant, folder, options, start))
+    return list(filter(None, results))

@@ -1,8 +1,9 @@
 """Runs the services of `catalog`, and writes their table into the README of these programs.
 
-This is part of `make trouble`. The exit status is 1 after a false alarm.
+This is part of `make trouble`.
 """
 
+import argparse
 import json
 import os
 import subprocess
@@ -16,13 +17,12 @@ from pathlib import Path
 from tests.programs.trouble.series import (
     Runner,
     Series,
-    parse_options,
     run_all,
     runner_of,
     task_of_arguments,
-    write_section,
 )
 from tests.programs.trouble.services.catalog import BUGS, ORDER_COUNT, SCHEMA, Bug
+from tests.programs.trouble.verdicts import Result
 from tests.support.servers import databases, dependencies
 from tidings.testing import broker
 
@@ -84,21 +84,11 @@ def table() -> Iterator[str]:
         yield f"| {bug.link}: {bug.summary} | {service} | {results} |"
 
 
-def main() -> int:
-    options = parse_options(__doc__, runs=100)
+def run(options: argparse.Namespace) -> list[Result]:
     all_series = [series_of(bug, variant) for variant in ("faulty", "fixed") for bug in BUGS]
     with databases.postgres("fsync=off", "max_connections=200") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
         os.environ["PATH"] = f"{databases.postgres_bin_folder()}{os.pathsep}{os.environ['PATH']}"
         host, _, port = server.address.rpartition(":")
         os.environ.update(PGHOST=host, PGPORT=port, PGUSER="tidings", PGSSLMODE="disable")
-        selected = run_all(all_series, options)
-    if not START_DELAY_S:
-        write_section("services", list(table()))
-    return any(
-        run.failure for series in selected if not series.is_faulty for run in series.outcomes()
-    )
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        return run_all(all_series, options)

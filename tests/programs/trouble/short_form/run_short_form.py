@@ -2,15 +2,13 @@
 
 This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
 those of `holding.py`, and those of the other catalogs, with only the options that cannot be
-learned. The output of each search is in build/trouble/short-form. The exit status is 1 after a
-false alarm.
+learned. The output of each search is in build/trouble/short-form.
 """
 
 import argparse
 import http.server
 import json
 import os
-import re
 import subprocess
 import sys
 import textwrap
@@ -30,16 +28,17 @@ from tests.programs.trouble.frameworks import builds
 from tests.programs.trouble.frameworks import catalog as frameworks
 from tests.programs.trouble.frameworks.catalog import SOUND
 from tests.programs.trouble.frameworks.run_frameworks import (
-    parse_options,
+    Search,
+    run_if_selected,
     saved_search,
     search,
     summary,
 )
-from tests.programs.trouble.series import RESULTS, write_section
+from tests.programs.trouble.series import RESULTS
 from tests.programs.trouble.services import catalog as services
 from tests.programs.trouble.services.run_services import command_of
+from tests.programs.trouble.verdicts import Result
 from tests.support.servers import databases
-from tests.support.servers.dependencies import Missing
 from tests.support.servers.mysql import mysql
 from tidings.cli.applications.trouble.session import INCONCLUSIVE
 
@@ -254,35 +253,20 @@ def dependencies() -> Iterator[dict[str, str]]:
 
 def run_variant(
     case: Case, variant: str, options: argparse.Namespace, addresses: Mapping[str, str]
-) -> bool:
-    """Run one search if the options select it, and return whether it raised a false alarm."""
-    run_count = options.runs if variant == SOUND else options.mistake_runs
-    if not run_count or not re.search(options.only, f"{case.name} {variant}"):
-        return False
-    result = saved_search(case.folder(variant)) if options.resume else None
-    if result is None or not (result.has_failed or len(result.verdicts) >= run_count):
+) -> Result | None:
+    """Run one search if the options select it."""
+
+    def start(run_count: int) -> Search:
         arguments = [f"--runs={run_count}", *(o.format(**addresses) for o in case.options)]
         if variant != SOUND:  # Later runs would take the CPUs from other searches, for nothing.
             arguments.append("--jobs=1")
-        try:
-            command = case.command(variant)
-        except Missing as error:
-            print(f"{case.name}: {error}")  # noqa: T201
-            return False
-        result = search(case.folder(variant), case.inputs, [*arguments, "--", *command])
-    line = f"{case.name} {variant}: {summary(result, variant)}, {result.seconds:.0f} s"
-    print(line, flush=True)  # noqa: T201
-    return variant == SOUND and result.has_failed
+        return search(case.folder(variant), case.inputs, [*arguments, "--", *case.command(variant)])
+
+    return run_if_selected(case.name, variant, case.folder(variant), options, start)
 
 
-def main() -> int:
-    options = parse_options(__doc__)
+def run(options: argparse.Namespace) -> list[Result]:
     variants = [(case, variant) for case in cases() for variant in case.variants]
     with dependencies() as addresses, ThreadPoolExecutor(options.jobs) as pool:
-        alarms = list(pool.map(lambda entry: run_variant(*entry, options, addresses), variants))
-    write_section("short form", list(table()))
-    return any(alarms)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        results = pool.map(lambda entry: run_variant(*entry, options, addresses), variants)
+        return list(filter(None, results))

@@ -1,0 +1,80 @@
+"""The verdict that each program of the collections must get.
+
+A faulty program must fail, and a sound one must pass. The tables list the known exceptions, which
+the README explains. Their programs may also get the right verdict, because timing affects a search.
+"""
+
+from enum import StrEnum
+from typing import NamedTuple
+
+
+class Verdict(StrEnum):
+    """How a search ended."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    INCONCLUSIVE = "inconclusive"
+    SETTLED = "inconclusive, but passed with the suggested options"
+    NOT_RUN = "not run"
+
+
+class Result(NamedTuple):
+    """The result of one program."""
+
+    name: str
+    is_faulty: bool
+    verdict: Verdict
+    symptoms: frozenset[str] = frozenset()
+    """The symptoms of its failed runs, if the collection has known alarms."""
+
+
+KNOWN_MISSES = {
+    ("first-verdicts", "stale-local-offsets faulty"): Verdict.PASSED,
+    ("short-form", "refunds faulty"): Verdict.INCONCLUSIVE,
+    ("short-form", "latest-status faulty"): Verdict.INCONCLUSIVE,
+    ("short-form", "shared-stock faulty"): Verdict.INCONCLUSIVE,
+    ("short-form", "kafka-python.retries_after_the_others faulty"): Verdict.INCONCLUSIVE,
+    ("short-form", "kafkajs.retriesAfterTheOthers faulty"): Verdict.INCONCLUSIVE,
+    ("short-form", "kafka-go-686 faulty"): Verdict.INCONCLUSIVE,
+}
+
+NEED_SUGGESTED_OPTIONS = {
+    ("frameworks", "spring-retry sound"),
+    ("short-form", "soft-deletes sound"),
+    ("short-form", "heartbeats sound"),
+    ("short-form", "shared-stock sound"),
+    ("short-form", "quix sound"),
+    ("short-form", "spring-retry sound"),
+}
+
+KNOWN_ALARMS = {
+    ("bugs", "kafkajs 2.0.0 idempotent --any-order"): {
+        "lost",
+        "committed early",
+        "hung",
+        "unprocessed",
+    },
+    (
+        "bugs",
+        (
+            "faust-streaming 0.8.4 --any-order; "
+            "without transactional input, aborted input, compacted input, empty batches"
+        ),
+    ): {"hung", "lost"},
+    ("bugs", "faust-streaming 0.15.3 --any-order"): {"lost"},
+    ("bugs", "faststream 0.6.3"): {"committed early"},
+    ("bugs", "kafka-python 3.0.12"): {"hung"},
+}
+"""The symptoms of other bugs in the libraries' fixed and recent releases."""
+
+
+def is_expected(collection: str, result: Result) -> bool:
+    """Whether a program got the right verdict, or its known exception."""
+    program = collection, result.name
+    if result.is_faulty:
+        return result.verdict in (Verdict.FAILED, KNOWN_MISSES.get(program))
+    if result.verdict is Verdict.FAILED:
+        return program in KNOWN_ALARMS and result.symptoms <= KNOWN_ALARMS[program]
+    if result.verdict is Verdict.SETTLED:
+        return program in NEED_SUGGESTED_OPTIONS
+    return result.verdict is Verdict.PASSED
