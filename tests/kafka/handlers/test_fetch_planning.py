@@ -12,7 +12,7 @@ from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.standalone import FOLDER_ENGINE
 from tidings.engine.log import NewBatch
-from tidings.engine.read.streams import KEPT_S
+from tidings.engine.read.streams import KEPT_S, PARTITION_STREAMS_MAX, PAUSED_S
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.handlers import fetch_planning
 from tidings.kafka.server.request_handler import Peer
@@ -137,6 +137,24 @@ async def test_prefetched_batches_of_a_stopped_consumer_expire():
         assert broker.log._reader.streams.size_bytes > MIB
         await asyncio.sleep(KEPT_S + 1)
         assert broker.log._reader.streams.size_bytes == 0
+
+
+@pytest.mark.parametrize("memory_bytes", [2 * MIB, 64 * MIB], ids=["memory", "streams"])
+@on_virtual_time
+async def test_stopped_consumers_give_way_to_an_active_one(memory_bytes):
+    async with broker_with_backlog(memory_bytes) as (broker, _):
+        name = TopicPartition("a", 0)
+
+        async def is_prefetched(offset):
+            broker.log.prefetch(name, offset, 512 * KIB)
+            await asyncio.sleep(0.01)
+            return broker.log.held(name, offset, 512 * KIB, joins=True) is not None
+
+        for offset in range(PARTITION_STREAMS_MAX, 0, -1):
+            await is_prefetched(offset)
+        assert not await is_prefetched(0)
+        await asyncio.sleep(PAUSED_S)
+        assert await is_prefetched(0)
 
 
 @pytest.mark.parametrize("is_missing", [False, True])

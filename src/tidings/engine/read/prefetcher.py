@@ -2,7 +2,7 @@
 
 A local store has no latency to hide, and the operating system caches its files. So only the batches
 of announced fetches are read, straight into their streams. A read begins only if its batches fit
-into the free memory, so it never evicts batches that would then have to be read again.
+into the memory that active consumers leave free, so it does not make them read their batches again.
 """
 
 import asyncio
@@ -12,7 +12,8 @@ from contextlib import suppress
 from typing import Final
 
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.streams import AHEAD_BYTES_MIN, Stream, Streams, now_s
+from tidings.engine.read.direct_reads import CALL_BYTES_MAX
+from tidings.engine.read.streams import Stream, Streams
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
@@ -46,10 +47,21 @@ class Prefetcher:
                 tasks.create_task(self._work())
             await self._streams.run()
 
+    @property
+    def _shared_read_bytes(self) -> int:
+        """The size of a read that several small fetches share, if memory allows."""
+        count = self._streams.filled_count + len(self._queued) + 1
+        return min(CALL_BYTES_MAX, self._streams.size_bytes_max // (2 * count))
+
+    def is_stocked(self, stream: Stream, size_bytes_max: int) -> bool:
+        """Whether a stream needs no further read before a fetch at its offset."""
+        # Small fetches follow each other faster than a read completes.
+        stock_bytes = max(size_bytes_max, self._shared_read_bytes // 2)
+        return stream in self._reading or not stream.missing_bytes(stock_bytes)
+
     def announce(self, stream: Stream, size_bytes_max: int) -> None:
-        """Read the batches for a fetch at the stream's offset soon, unless the stream has them."""
-        stream.used_s = now_s()
-        if len(self._queued) < QUEUED_MAX and stream.missing_bytes(size_bytes_max):
+        """Read the batches for a fetch at the stream's offset soon."""
+        if len(self._queued) < QUEUED_MAX:
             self._queued[stream] = size_bytes_max
             self._has_queued.set()
 
@@ -77,14 +89,13 @@ class Prefetcher:
 
     async def _fill(self, stream: Stream, size_bytes_max: int) -> None:
         streams, offset, start = self._streams, stream.offset, stream.batches_end
-        missing_bytes = stream.missing_bytes(size_bytes_max)
-        if not missing_bytes or stream not in streams or stream in self._reading:
+        if stream not in streams or self.is_stocked(stream, size_bytes_max):
             return
-        # Small fetches share a read. A large one gets no more than it takes, because the rest would
-        # occupy memory until the partition's next turn.
-        size_bytes = AHEAD_BYTES_MIN if size_bytes_max < AHEAD_BYTES_MIN else missing_bytes
-        size_bytes = min(size_bytes, streams.size_bytes_max)
-        if streams.size_bytes + self._reading_bytes + size_bytes > streams.size_bytes_max:
+        size_bytes = self._shared_read_bytes
+        if size_bytes_max >= size_bytes // 2:
+            # Further batches would occupy memory until the partition's next turn.
+            size_bytes = min(stream.missing_bytes(size_bytes_max), streams.size_bytes_max)
+        if not streams.make_room(self._reading_bytes + size_bytes):
             return
         self._reading[stream] = asyncio.Event()
         self._reading_bytes += size_bytes

@@ -18,14 +18,13 @@ from tidings.engine.read.batches import RecordBatch, batches_of, size_of_batches
 from tidings.engine.read.joining import CHOSEN_BYTES_MAX, JOINED_BYTES_MAX
 from tidings.engine.read.record_bytes import RecordBytes
 from tidings.engine.read.streams import (
-    AHEAD_BYTES_MIN,
     AHEAD_BYTES_PER_ENTRY,
     STREAM_ENTRIES,
     Stream,
     Streams,
     now_s,
 )
-from tidings.engine.settings import MIB, Settings
+from tidings.engine.settings import KIB, MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import yield_to_requests
 from tidings.types import Offset, TopicPartition
@@ -34,6 +33,9 @@ AHEAD_FACTOR: Final = 8
 """A stream is read ahead by this multiple of the bytes that it consumed in the last `RECENT_S`."""
 
 RECENT_S: Final = 0.5
+
+AHEAD_BYTES_MIN: Final = 512 * KIB
+"""A read has a fixed cost, so even a slow stream is read ahead by this much."""
 
 PREPARED_BYTES_MAX: Final = 2 * MIB
 """The maximum size of the batches that are verified ahead of a stream, in one step."""

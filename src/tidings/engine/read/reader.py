@@ -30,7 +30,7 @@ from tidings.engine.read.locator import Locator
 from tidings.engine.read.prefetcher import Prefetcher
 from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
-from tidings.engine.read.streams import Stream, Streams
+from tidings.engine.read.streams import Stream, Streams, now_s
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, Unavailable
 from tidings.pacing import pause_after, slices
@@ -272,9 +272,14 @@ class Reader(Locator):
         if not self._prefetches:
             return
         stream = self.streams.resume(name, offset, joins=True)
-        if size_bytes_max <= 0 or not self._has_backlog(name, offset):
+        if stream is not None:
+            stream.used_s = now_s()
+            if self._prefetcher.is_stocked(stream, size_bytes_max):
+                return
+        start = stream.batches_end if stream else offset
+        if size_bytes_max <= 0 or not self._has_backlog(name, start):
             return
-        live = self._live_entry(name, offset)
+        live = self._live_entry(name, start)
         if live and (type(live.where) is not InBlob or self.blob_cache.is_fresh(live.where)):
             return
         if stream is None and self.streams.has_room(name):

@@ -14,7 +14,6 @@ from typing import Final
 
 from tidings.core.pages import IndexEntry, end_within, last_offset_of
 from tidings.engine.read.batches import RecordBatch, size_of_batches
-from tidings.engine.settings import KIB
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
@@ -36,8 +35,8 @@ HEADROOM: Final = 1.25
 KEPT_S: Final = 10.0
 """How long a stream keeps batches that no fetch has taken."""
 
-AHEAD_BYTES_MIN: Final = 512 * KIB
-"""A read has a fixed cost, so even a slow stream is read ahead by this much."""
+PAUSED_S: Final = 2.0
+"""After this time without a fetch, a stream's batches give way to those of other streams."""
 
 EXPIRY_INTERVAL_S: Final = 1.0
 
@@ -173,10 +172,25 @@ class Streams:
             self.recount(found)
         return found
 
+    @property
+    def filled_count(self) -> int:
+        """The number of streams that hold batches, and are not awaited."""
+        return len(self._spare)
+
     def has_room(self, name: TopicPartition) -> bool:
-        """Whether a partition can get another stream without losing batches."""
-        streams = self.by_partition.get(name, ())
-        return len(streams) < PARTITION_STREAMS_MAX or not all(one.batches for one in streams)
+        """Whether a partition can get another stream without evicting batches that are in use."""
+        streams, paused_s = self.by_partition.get(name, ()), now_s() - PAUSED_S
+        in_use = [stream for stream in streams if stream.batches and stream.used_s > paused_s]
+        return len(in_use) < PARTITION_STREAMS_MAX
+
+    def make_room(self, size_bytes: int) -> bool:
+        """Evict the batches of paused readers until `size_bytes` fit; return whether they do."""
+        while self.size_bytes + size_bytes > self.size_bytes_max:
+            oldest = next(iter(self._spare), None)
+            if oldest is None or oldest.used_s > now_s() - PAUSED_S:
+                return False
+            self._release(oldest)
+        return True
 
     def add(self, stream: Stream) -> None:
         """Add a stream. If the partition has too many, evict an empty or the least recent one."""

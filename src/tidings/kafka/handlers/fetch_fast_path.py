@@ -370,7 +370,8 @@ class SharedFetch:
                     has_batch = True
             by_partition[name] = result
         for next_fetch in lagging:
-            log.prefetch(*next_fetch)
+            # The response is sent first.
+            broker.deadlines.loop.call_soon(log.prefetch, *next_fetch)
         return by_partition
 
     def _suits_backlog(
