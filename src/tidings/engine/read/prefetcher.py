@@ -13,7 +13,7 @@ from typing import Final
 
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.direct_reads import CALL_BYTES_MAX
-from tidings.engine.read.streams import Stream, Streams
+from tidings.engine.read.streams import Stream, Streams, now_s
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
@@ -47,16 +47,19 @@ class Prefetcher:
                 tasks.create_task(self._work())
             await self._streams.run()
 
-    @property
-    def _shared_read_bytes(self) -> int:
-        """The size of a read that several small fetches share, if memory allows."""
+    def _stock_bytes(self, size_bytes_max: int) -> int:
+        """Return how much a stream should hold for fetches of a size.
+
+        Small fetches share a read if memory allows. A large fetch gets no more than it takes,
+        because the rest would occupy memory until the partition's next turn.
+        """
         count = self._streams.filled_count + len(self._queued) + 1
-        return min(CALL_BYTES_MAX, self._streams.size_bytes_max // (2 * count))
+        shared_bytes = min(CALL_BYTES_MAX, self._streams.size_bytes_max // (2 * count))
+        return shared_bytes if 2 * size_bytes_max < shared_bytes else size_bytes_max
 
     def is_stocked(self, stream: Stream, size_bytes_max: int) -> bool:
         """Whether a stream needs no further read before a fetch at its offset."""
-        # Small fetches follow each other faster than a read completes.
-        stock_bytes = max(size_bytes_max, self._shared_read_bytes // 2)
+        stock_bytes = self._stock_bytes(size_bytes_max)
         return stream in self._reading or not stream.missing_bytes(stock_bytes)
 
     def announce(self, stream: Stream, size_bytes_max: int) -> None:
@@ -67,8 +70,12 @@ class Prefetcher:
 
     def take(self, stream: Stream, size_bytes_max: int, end_offset: Offset) -> list[RecordBatch]:
         """Return a stream's batches if they are enough for a fetch, otherwise an empty list."""
+        stream.used_s, batches = now_s(), stream.batches
+        if len(batches) > 1 and len(batches[1].data) >= size_bytes_max:
+            # The common case for small fetches.
+            return batches
         is_enough = stream.batches_end >= end_offset or not stream.missing_bytes(size_bytes_max)
-        return stream.batches if is_enough else []
+        return batches if is_enough else []
 
     async def settle(self, stream: Stream) -> None:
         """Wait for a stream's read if it has begun, and cancel it otherwise.
@@ -91,9 +98,8 @@ class Prefetcher:
         streams, offset, start = self._streams, stream.offset, stream.batches_end
         if stream not in streams or self.is_stocked(stream, size_bytes_max):
             return
-        size_bytes = self._shared_read_bytes
-        if size_bytes_max >= size_bytes // 2:
-            # Further batches would occupy memory until the partition's next turn.
+        size_bytes = self._stock_bytes(size_bytes_max)
+        if size_bytes == size_bytes_max:
             size_bytes = min(stream.missing_bytes(size_bytes_max), streams.size_bytes_max)
         if not streams.make_room(self._reading_bytes + size_bytes):
             return

@@ -363,7 +363,8 @@ class SharedFetch:
                 ):
                     if not self._suits_backlog(requested, result, left_bytes, limit_bytes):
                         return None
-                    if result.records:
+                    # Until half of the batches are taken, they also serve the next fetch.
+                    if batches and batches[len(batches) // 2].base_offset <= result.next_offset:
                         lagging += ((name, Offset(result.next_offset), size_bytes_max),)
                 if result.records:
                     left_bytes -= result.size_bytes
