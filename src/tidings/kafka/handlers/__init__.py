@@ -18,7 +18,8 @@ typical Produce requests for the server's produce rounds; `produce` handles the 
 Several handlers share the other modules:
 
 - `fetch_partition` builds the Fetch result for one partition, and `fetch_min_bytes` decides whether
-  a Fetch waits. `fetch_redirects` sends a consumer to a replica in its rack.
+  a Fetch waits. `fetch_redirects` sends a consumer to a replica in its rack. `fetch_planning`
+  decides where a response from a backlog ends, and where the next begins.
 - `pending_append` waits for the outcome of an append, without a task.
 - `refusal` refuses one item of a request without refusing the others.
 - `concurrency` applies a request's changes concurrently.

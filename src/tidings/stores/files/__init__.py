@@ -4,7 +4,7 @@
 gets its own file in `blob_files`.
 
 - `layout` defines the on-disk format of a blob, including its checksums.
-- `reader` and `writer` do the I/O for both kinds of files.
+- `reader` and `writer` do the I/O for both kinds of files. `ranges` reads many ranges at once.
 - `system_calls` hides the differences between operating systems.
 """
 
