@@ -68,7 +68,8 @@ class RunningBroker:
     folder: Path
     backlog_counts: dict[str, int] = field(default_factory=dict)
     """The record count of each backlog that the grid has written."""
-    _topics: set[str] = field(default_factory=set)
+    topics_created_s: dict[str, float] = field(default_factory=dict)
+    """When each topic was created, by the clock of the file times."""
 
     @classmethod
     def of(cls, broker: brokers.Broker, folder: Path) -> "RunningBroker":
@@ -84,10 +85,10 @@ class RunningBroker:
         it is still creating the partitions.
         """
         topic = f"benchmark-{name}-{partitions}"
-        if topic not in self._topics:
+        if topic not in self.topics_created_s:
             clients.create_topic(self.address, topic, partitions, dict(configs or {}))
             clients.warm_up_partitions(self.address, topic, partitions)
-            self._topics.add(topic)
+            self.topics_created_s[topic] = time.time()  # noqa: TID251 -- see the attribute
         return topic
 
 

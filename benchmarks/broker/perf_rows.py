@@ -76,6 +76,8 @@ def read(
     groups, count = _position_groups(backlog, broker, load, group_count)
     if is_cold:
         _evict_from_page_cache(broker.folder)
+    else:
+        _load_into_page_cache(backlog, broker)
     with processes.measuring(broker.process_id) as usage:
         replay = perf_tools.consume(broker.address, backlog.topic(broker), count, groups)
     return _replay_figures(replay, usage)
@@ -84,6 +86,7 @@ def read(
 def read_beside_live_consumer(backlog: Backlog, broker: RunningBroker, load: Load) -> Figures:
     """Read a backlog, and meanwhile measure the end-to-end latency of another topic."""
     groups, count = _position_groups(backlog, broker, load, 1)
+    _load_into_page_cache(backlog, broker)
     with (
         _live_traffic(broker.address, broker.topic("live", 1)) as latencies_s,
         processes.measuring(broker.process_id) as usage,
@@ -134,6 +137,17 @@ def _fill(backlog: Backlog, broker: RunningBroker, load: Load) -> list[int]:
         perf_tools.produce(address, topic, missing, backlog.record_bytes)
     os.sync()
     return clients.end_offsets(address, topic, partitions)
+
+
+def _load_into_page_cache(backlog: Backlog, broker: RunningBroker) -> None:
+    """Read a backlog's files, because some virtual machines evict pages during the other turns."""
+    created_s, buffer = broker.topics_created_s[backlog.topic(broker)], bytearray(2**20)
+    for path in filter(Path.is_file, broker.folder.rglob("*")):
+        with suppress(FileNotFoundError), path.open("rb", buffering=0) as file:
+            # Kafka's indexes are large sparse files.
+            if path.stat().st_mtime >= created_s and not path.suffix.endswith("index"):
+                while file.readinto(buffer):
+                    pass
 
 
 def _evict_from_page_cache(folder: Path) -> None:
