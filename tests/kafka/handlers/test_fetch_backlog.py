@@ -229,7 +229,7 @@ async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
             assert size_of_batches(batches) >= 300_000
             assert not checksum.called
             offset = batches[-1].last_offset + 1
-            broker.log.prefetch(A, offset, 300_000)
+            broker.log._reader.prefetch(A, offset, 300_000)
 
 
 @pytest.mark.extended

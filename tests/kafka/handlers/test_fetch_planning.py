@@ -146,7 +146,7 @@ async def test_stopped_consumers_give_way_to_an_active_one(memory_bytes):
         name = TopicPartition("a", 0)
 
         async def is_prefetched(offset):
-            broker.log.prefetch(name, offset, 512 * KIB)
+            broker.log._reader.prefetch(name, offset, 512 * KIB)
             await asyncio.sleep(0.01)
             return broker.log.held(name, offset, 512 * KIB, joins=True) is not None
 

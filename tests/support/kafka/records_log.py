@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 
 from msgspec.structs import replace
 
@@ -83,6 +84,7 @@ class RecordsLog(ConfiguredLog):
     def __init__(self, **partition_counts: int) -> None:
         self.state = RecordsState()
         self.watchers = Watchers()
+        self._reader = SimpleNamespace(prefetch=self.expect_fetch)
         self.background_reads = BackgroundReads(None, self.watchers.stir, 0)
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []
@@ -116,8 +118,6 @@ class RecordsLog(ConfiguredLog):
 
     def expect_fetch(self, *_fetch: object) -> None:
         """Do nothing: this log has no read-ahead."""
-
-    prefetch = expect_fetch
 
     def has_room_to_linger(self) -> bool:
         return False

@@ -10,6 +10,7 @@ from tidings.core.results import ProducerIdAllocated
 from tidings.core.state import State
 from tidings.engine.calls.outcomes import T, taken
 from tidings.engine.parts import Parts
+from tidings.engine.read.reader import Reader
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import Unavailable
 from tidings.types import TopicPartition
@@ -81,6 +82,11 @@ class Calls:
     async def _do(self, operation: Operation, kind: type[T]) -> T:
         (result,) = await self._submitter.submit([operation])
         return taken(result, kind)
+
+
+def reader_of(log: Calls) -> Reader:
+    """Return a log's reader, for front ends. See `submitter_of`."""
+    return log._reader  # noqa: SLF001 -- of this module's class
 
 
 def submitter_of(log: Calls) -> Submitter:

@@ -53,10 +53,6 @@ class ReadCalls(Calls):
         """Announce a `fetch`, so that a remote store is read while the caller waits for another."""
         self._reader.expect(name, offset, size_bytes_max)
 
-    def prefetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Announce a consumer's next `fetch` after a response; see `Reader.prefetch`."""
-        self._reader.prefetch(name, offset, size_bytes_max)
-
     @property
     def background_reads(self) -> BackgroundReads:
         """An alternative to `fetch` for callers that must not wait for a remote store."""

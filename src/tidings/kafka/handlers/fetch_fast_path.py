@@ -20,6 +20,7 @@ import msgspec
 
 from tidings.core.partition import Partition
 from tidings.core.state import State
+from tidings.engine.calls.base import reader_of
 from tidings.engine.read.batches import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
@@ -372,7 +373,7 @@ class SharedFetch:
             by_partition[name] = result
         for next_fetch in lagging:
             # The response is sent first.
-            broker.deadlines.loop.call_soon(log.prefetch, *next_fetch)
+            broker.deadlines.loop.call_soon(reader_of(log).prefetch, *next_fetch)
         return by_partition
 
     def _suits_backlog(

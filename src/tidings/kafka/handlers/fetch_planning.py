@@ -8,6 +8,7 @@ the same time.
 from collections.abc import Sequence
 from itertools import chain
 
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.state.fetch_sessions import SessionPartition
@@ -71,7 +72,7 @@ async def plan_next_fetch(
             offset = item.offset
             if result.records:
                 offset, count = Offset(result.next_offset), count + 1
-                log.prefetch(item.name, offset, 0)
+                reader_of(log).prefetch(item.name, offset, 0)
             if not result.error_code and offset < result.end_offset(is_committed=is_committed):
                 is_served = had_share(result, item.size_bytes_max, left_bytes, size_bytes_max)
                 (served if is_served and not postponed else postponed).append((item, offset))
@@ -79,5 +80,5 @@ async def plan_next_fetch(
     # The next response is likely to hold as many partitions as this one.
     async for upcoming in slices((postponed + served)[:count]):
         for item, offset in upcoming:
-            log.prefetch(item.name, offset, min(item.size_bytes_max, size_bytes_max))
+            reader_of(log).prefetch(item.name, offset, min(item.size_bytes_max, size_bytes_max))
     return postponed[0][0].name if postponed else None
