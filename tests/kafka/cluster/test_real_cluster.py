@@ -9,6 +9,7 @@ import asyncio
 import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import count
 
 import pytest
@@ -40,6 +41,7 @@ from tests.support.cluster.real_cluster import (
 from tests.support.servers.databases import Server
 from tests.support.servers.skipping import start_or_skip
 from tidings.client.connection import Connection, connect
+from tidings.errors import Unavailable
 from tidings.protocol.batches.compression import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
 
@@ -167,26 +169,32 @@ def test_resumed_broker_rejects_a_request_received_while_paused(
     """The client may have resent the request to another broker in the meantime.
 
     librdkafka appears to do this, even with retries disabled, when a broker leaves the metadata.
+    A notice that the broker was dropped may be waiting too. If the broker reads that first, it
+    closes the connection instead of responding.
     """
     victim = cluster.broker_at(leaders_of(cluster, topic)[0])
     others = [broker for broker in cluster.brokers if broker is not victim]
+    earlier_output = output_of(victim)
+
+    async def expect_rejection(connection: Connection) -> None:
+        try:
+            assert await produce_once(connection, topic, b"1") == ErrorCode.not_leader_or_follower
+        except Unavailable:
+            wait_until(lambda: "all clients away" in output_of(victim).removeprefix(earlier_output))
 
     async def main() -> None:
-        old = await connect(*address_of(victim))
-        async with asyncio.TaskGroup() as tasks:
-            victim.pause()
-            try:
-                stale_request = tasks.create_task(produce_once(old, topic, b"1"))
-                # Give the task time to send the request.
-                await asyncio.sleep(0.1)
-                wait_until(lambda: all_know_broker_count(others, BROKERS - 1))
-                new = await connect(*address_of(others[0]))
-                assert await produce_once(new, topic, b"1") == ErrorCode.none
-                new.close()
-            finally:
-                victim.resume()
-        old.close()
-        assert stale_request.result() == ErrorCode.not_leader_or_follower
+        with closing(await connect(*address_of(victim))) as old:
+            async with asyncio.TaskGroup() as tasks:
+                victim.pause()
+                try:
+                    tasks.create_task(expect_rejection(old))
+                    # Give the task time to send the request.
+                    await asyncio.sleep(0.1)
+                    wait_until(lambda: all_know_broker_count(others, BROKERS - 1))
+                    with closing(await connect(*address_of(others[0]))) as new:
+                        assert await produce_once(new, topic, b"1") == ErrorCode.none
+                finally:
+                    victim.resume()
 
     asyncio.run(main())
     wait_until(lambda: all_know_broker_count(cluster.brokers, BROKERS))
