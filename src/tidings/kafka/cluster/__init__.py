@@ -1,8 +1,9 @@
 """Runs several brokers as a cluster on shared stores.
 
 `joining` adds a starting broker to the cluster, under one of the free `node_ids`. `presence` keeps
-the broker registered and tracks which other brokers are alive. `agreed_level` determines the
-format level during an upgrade. `membership` is the interface that `serve` uses.
+the broker registered, `roster` tracks which brokers are alive, and `standing` is the broker's own
+state. `agreed_level` determines the format level during an upgrade. `membership` is the interface
+that `serve` uses.
 
 - `peers` connects the brokers over TCP, and `peer_heartbeats` keeps them listed on a slow store.
 - `dropped_brokers` remembers the brokers that must be told to send their clients away.

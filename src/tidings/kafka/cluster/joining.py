@@ -32,7 +32,7 @@ from tidings.kafka.cluster.peers import (
 )
 from tidings.kafka.cluster.presence import Presence
 from tidings.kafka.cluster.settings import (
-    RECALL_INTERVAL_S,
+    REVIEW_INTERVAL_S,
     STOPPING_SLACK_S_MAX,
     WRITE_ROUND_TRIPS,
     PresenceSettings,
@@ -272,7 +272,7 @@ class BrokerMembership:
     async def _recall(self, broker: Broker) -> None:
         """Drop pending requests that clients may have resent to another broker."""
         while True:
-            await asyncio.sleep(RECALL_INTERVAL_S)
+            await asyncio.sleep(REVIEW_INTERVAL_S)
             if self.known.may_count_as_dead:
                 broker.deadlines.recall()
 

@@ -7,7 +7,7 @@ import msgspec
 
 from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.registrations import Registration, registered, update_brokers
-from tidings.errors import InvalidRequest
+from tidings.errors import Fenced, InvalidRequest
 from tidings.kafka.cluster.settings import PresenceSettings
 from tidings.ports import OrderStore
 
@@ -69,3 +69,23 @@ def _free_node_id(brokers: Sequence[Registration], own: Registration) -> int:
         for node_id in range(FIRST_NODE_ID, FIRST_NODE_ID + len(used_ids) + 1)
         if node_id not in used_ids
     )
+
+
+def check_node_id(own: Registration, brokers: Sequence[Registration]) -> None:
+    """Raise `Fenced` if another broker has taken the node id of a running broker."""
+    for broker in brokers:
+        if broker.node_id != own.node_id or broker.incarnation == own.incarnation:
+            continue
+        if broker.is_unregistered:
+            # This broker was unregistered prematurely: it was only silent, not dead.
+            continue
+        if broker.address == own.address:
+            raise Fenced(
+                f"another broker has the same address, {broker.host}:{broker.port}, and has"
+                " taken the node id of this one. Give each broker a different address with"
+                " --host or --advertise"
+            )
+        raise Fenced(
+            f"the broker at {broker.host}:{broker.port} has taken node id {broker.node_id}."
+            " Give each broker a different --node-id, or omit the option"
+        )

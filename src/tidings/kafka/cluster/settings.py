@@ -17,7 +17,7 @@ WRITE_ROUND_TRIPS = 10
 STOPPING_SLACK_S_MAX = 6.0
 """The most that a slow store adds to each of the two steps of a stop: leaving, and draining."""
 
-RECALL_INTERVAL_S = 0.25
+REVIEW_INTERVAL_S = 0.25
 """How often a broker checks whether others may have taken over its partitions."""
 
 
