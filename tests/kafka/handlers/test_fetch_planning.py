@@ -130,6 +130,14 @@ async def test_large_response_ends_early_and_the_next_is_read_in_advance(monkeyp
 
 
 @on_virtual_time
+async def test_second_replay_frees_its_batches_where_the_first_one_has_stopped():
+    async with broker_with_backlog() as (broker, _):
+        for _ in range(2):
+            await Consumer(broker).replay()
+            assert broker.log._reader.streams.size_bytes == 0
+
+
+@on_virtual_time
 async def test_prefetched_batches_of_a_stopped_consumer_expire():
     async with broker_with_backlog() as (broker, _):
         await Consumer(broker).fetch()

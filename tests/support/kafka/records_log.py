@@ -84,7 +84,7 @@ class RecordsLog(ConfiguredLog):
     def __init__(self, **partition_counts: int) -> None:
         self.state = RecordsState()
         self.watchers = Watchers()
-        self._reader = SimpleNamespace(prefetch=self.expect_fetch)
+        self._reader = SimpleNamespace(prefetch=self.expect_fetch, note_sent=lambda *_: None)
         self.background_reads = BackgroundReads(None, self.watchers.stir, 0)
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []

@@ -264,10 +264,17 @@ class Reader(Locator):
         for streams in by_topic.values():
             set_horizon(streams, self.blob_cache, self._bytes.window_blocks)
 
+    def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
+        """Free the prefetched batches that a response from `offset` to `next_offset` has taken."""
+        # A search for `next_offset` could find the stream of another consumer instead.
+        if self._prefetches and (stream := self.streams.resume(name, offset, joins=True)):
+            self.streams.move(stream, next_offset)
+            stream.used_s = now_s()
+
     def prefetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
         """Announce a consumer's next fetch from a local store, and free the batches before it.
 
-        Nothing is read if `size_bytes_max` is 0, or if the next batch is new and still in memory.
+        Nothing is read if the next batch is new and still in memory.
         """
         if not self._prefetches:
             return

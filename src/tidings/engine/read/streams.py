@@ -163,14 +163,18 @@ class Streams:
         if not found.is_current() or not (found.batches or now_s() < found.used_s + IDLE_S):
             self._remove(found)
             return None
-        found.offset = offset
-        if found.batches and found.batches[0].last_offset < offset:
-            batches = found.batches
-            self.keep(found, batches[bisect_left(batches, offset, key=last_offset_of) :])
-        if found.entries and found.entries[0].last_offset < offset:
-            del found.entries[: bisect_left(found.entries, offset, key=last_offset_of)]
-            self.recount(found)
+        self.move(found, offset)
         return found
+
+    def move(self, stream: Stream, offset: Offset) -> None:
+        """Advance a stream, and free what precedes `offset`."""
+        stream.offset = offset
+        if stream.batches and stream.batches[0].last_offset < offset:
+            batches = stream.batches
+            self.keep(stream, batches[bisect_left(batches, offset, key=last_offset_of) :])
+        if stream.entries and stream.entries[0].last_offset < offset:
+            del stream.entries[: bisect_left(stream.entries, offset, key=last_offset_of)]
+            self.recount(stream)
 
     @property
     def filled_count(self) -> int:

@@ -72,7 +72,7 @@ async def plan_next_fetch(
             offset = item.offset
             if result.records:
                 offset, count = Offset(result.next_offset), count + 1
-                reader_of(log).prefetch(item.name, offset, 0)
+                reader_of(log).note_sent(item.name, item.offset, offset)
             if not result.error_code and offset < result.end_offset(is_committed=is_committed):
                 is_served = had_share(result, item.size_bytes_max, left_bytes, size_bytes_max)
                 (served if is_served and not postponed else postponed).append((item, offset))
