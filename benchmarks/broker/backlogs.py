@@ -67,7 +67,8 @@ def _compacted(address: str, topic: str, scale: float) -> int:
 def _transactions(address: str, topic: str, scale: float) -> int:
     """Write transactions with two records for each partition. Every tenth is aborted."""
     _create(address, topic)
-    transaction_count = int(20 * scale) * 10
+    # Each partition takes several fetches, so that no broker can repeat its last response.
+    transaction_count = int(80 * scale) * 10
 
     def write(producer_number: int) -> None:
         config = {"transactional.id": f"{topic}-{producer_number}", "enable.metrics.push": False}

@@ -9,7 +9,7 @@ from functools import partial
 from threading import Thread
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
@@ -111,8 +111,13 @@ def commit(address: str, group: str, topic: str, offsets: Sequence[int]) -> None
     """Commit an offset for each partition, in a group without members."""
     positions = [TopicPartition(topic, number, offset) for number, offset in enumerate(offsets)]
     with contextlib.closing(Consumer({**client_config(address), "group.id": group})) as consumer:
-        # Unlike a commit, this waits for a coordinator that is still loading.
-        consumer.committed(positions[:1], WAIT_TIMEOUT_S)
+        # A new Kafka names a coordinator before that has loaded its partition.
+        deadline_s = time.perf_counter() + WAIT_TIMEOUT_S
+        while time.perf_counter() < deadline_s:
+            with contextlib.suppress(KafkaException):
+                consumer.committed(positions[:1], WAIT_TIMEOUT_S)
+                break
+            time.sleep(0.1)
         for result in consumer.commit(offsets=positions, asynchronous=False):
             if result.error:
                 raise MeasurementError(f"a commit failed: {result.error}")

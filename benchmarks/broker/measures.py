@@ -50,7 +50,7 @@ class Load:
     """The size of the backlogs of the perf tools."""
     read_share: float = 1.0
     """The part of a backlog that the perf tools read."""
-    warm_up_s_max: float = 75.0
+    warm_up_s_max: float = 120.0
     """The timeout for the warm-up of one broker in one row."""
 
 

@@ -162,12 +162,16 @@ class Benchmark:
         # The grid's clients share a JVM, which needs a long warm-up even without Kafka.
         warming = [peer for peer in running if peer.is_jvm] or (list(running) if self._grid else [])
         for peer in running:
+            is_warm = peer not in warming
             with self._attempt(peer.name, title):
-                if peer not in warming:
+                if is_warm:
                     warm_up_pass(peer, replace(self._load, read_share=SHORT_WARM_UP_READ_SHARE))
-                elif not warm_up(partial(warm_up_pass, peer, self._load), self._load.warm_up_s_max):
-                    self._unsettled.append(f"{peer.name}: {title}")
-                    print(f"  {peer.name}, warm-up: {title} did not settle", flush=True)
+                else:
+                    run_pass = partial(warm_up_pass, peer, self._load)
+                    is_warm = warm_up(run_pass, self._load.warm_up_s_max)
+            if not is_warm:
+                self._unsettled.append(f"{peer.name}: {title}")
+                print(f"  {peer.name}, warm-up: {title} did not settle", flush=True)
         for peer in self.session.turns(title, list(running)):
             with self._attempt(peer.name, title):
                 figures = scenario(running[peer], self._load)

@@ -6,8 +6,11 @@ from collections.abc import Callable
 GAIN_MIN = 1.03
 """A pass is an improvement if it is this many times as fast as the last improvement."""
 
-PLATEAU_S = 4.0
-"""The speed has settled when the passes since the last improvement have taken this long."""
+PLATEAU_S = 10.0
+"""The speed has settled when the passes since the last improvement have taken this long.
+
+A JVM's rate can stay flat for several seconds while its compiler shares the cores.
+"""
 
 PLATEAU_SHARE = 0.5
 """They must also have taken this share of the time before it, because noise hides a slow rise."""
