@@ -209,7 +209,6 @@ async def _produce_in_parts(broker: Broker, context: Context, request: Entity) -
     try:
         with broker.log.holding_places() as places:
             await _append_parts(broker, context, request, places, parts)
-        context.turn.end()
         for items, pending, _ in parts:
             results += _produced(broker, context, request, items, await pending.wait())
             topics += [item.topic for item in items]
@@ -223,17 +222,26 @@ async def _produce_in_parts(broker: Broker, context: Context, request: Entity) -
 async def _append_parts(
     broker: Broker, context: Context, request: Entity, places: Places, parts: list[_Part]
 ) -> None:
-    """Hold a place for each batch, then validate the batches and put them into their places."""
+    """Hold a place for each batch, then validate the batches and put them into their places.
+
+    This ends the request's turn.
+    """
     bind = _binder(broker, request)
     keys: list[Hashable] = []
     sent_bytes = 0
-    may_be_behind = False
+    may_be_behind, has_all_names = False, True
     async for chunk in slices(_sent_batches(broker, request)):
         chunk_keys = [batch_key(name, _producer_id_of(data)) for name, data in chunk]
         places.hold(chunk_keys)
         keys += chunk_keys
         sent_bytes += sum([len(data) for _, data in chunk])
         may_be_behind |= _may_lack_partition(broker, chunk)
+        has_all_names &= all(name.topic for name, _ in chunk)
+    # With `acks=0`, the producer may go on with a new connection at once. So its further requests
+    # must take their places during the wait. A batch with an unknown topic id has no place yet.
+    ends_turn_early = may_be_behind and has_all_names and request.acks == 0
+    if ends_turn_early:
+        context.turn.end()
     if may_be_behind:
         await broker.catch_up()
     budget = DecompressionBudget(max(DECOMPRESSED_BYTES_MAX, DECOMPRESSED_RATIO_MAX * sent_bytes))
@@ -255,6 +263,8 @@ async def _append_parts(
         broker.log.release_places(places, keys[start : start + part_size])
         parts.append(_Part(items, pending, sum([len(batch.data) for batch in batches])))
         unfinished.append(parts[-1])
+    if not ends_turn_early:
+        context.turn.end()
 
 
 async def _with_schemas_checked(
