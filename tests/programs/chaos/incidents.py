@@ -22,6 +22,9 @@ BROKER_CUT_OFF_S = 30.0
 OUTAGE_S = (8.0, 18.0)
 """The range of the durations of an outage."""
 
+RESTART_S = 1.0
+POOLER_PAUSE_S = 30.0
+
 FAILOVER_MOMENTS = 20
 MOMENTS = 3
 
@@ -69,7 +72,10 @@ class Incidents:
                 "a broker alone loses the blob store", partial(self._cut, [cluster.blobs.host])
             )
             return
-        if not has_pooler:
+        yield Incident("PostgreSQL restarts", self._restarted, STORE_BACK_S, hold_s=2.0)
+        if has_pooler:
+            yield Incident("the pooler is paused", self._pooler_paused, STORE_BACK_S, hold_s=2.0)
+        else:
             yield Incident("a broker misses a password rotation", self._locked_out)
         yield outage("the order store is full", postgres.full)
         for kind in (RESET, SILENT):
@@ -88,6 +94,21 @@ class Incidents:
             yield
 
         return Incident(name, happen, STORE_BACK_S, moments, hold_s=2.0)
+
+    @contextmanager
+    def _restarted(self, _member: Member) -> Iterator[None]:
+        """A pooler keeps running, and so do the brokers' connections to it."""
+        with _down([self._cluster.production.server]):
+            time.sleep(RESTART_S)
+        yield
+
+    @contextmanager
+    def _pooler_paused(self, _member: Member) -> Iterator[None]:
+        postgres = self._cluster.production
+        with postgres.slow_logins():
+            with postgres.pooler_paused():
+                time.sleep(POOLER_PAUSE_S)
+            yield
 
     @contextmanager
     def _started(self, member: Member) -> Iterator[None]:

@@ -1,6 +1,8 @@
 """PostgreSQL as production has it: TLS, SCRAM, one address, and optionally PgBouncer."""
 
+import os
 import shutil
+import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -27,10 +29,26 @@ class ProductionPostgres:
     relay_state: Path
     """The file for `failover_relay.set_state`."""
     tablespace: Path
+    pooler: Server | None
 
     def execute(self, *statements: str) -> None:
         """Run statements as a superuser."""
         _execute(self.server, *statements)
+
+    @contextmanager
+    def pooler_paused(self) -> Iterator[None]:
+        """Run PgBouncer's PAUSE, and then its RESUME."""
+        (process_id,) = self.pooler.process_ids()
+        os.kill(process_id, signal.SIGUSR1)
+        yield
+        os.kill(process_id, signal.SIGUSR2)
+
+    @contextmanager
+    def slow_logins(self) -> Iterator[None]:
+        """Make the server take a second for each login."""
+        self.execute("ALTER SYSTEM SET pre_auth_delay = 1", "SELECT pg_reload_conf()")
+        yield
+        self.execute("ALTER SYSTEM RESET pre_auth_delay", "SELECT pg_reload_conf()")
 
     @contextmanager
     def full(self) -> Iterator[None]:
@@ -76,16 +94,17 @@ def production_postgres(host: Host, *, has_pooler: bool) -> Iterator[ProductionP
             f"CREATE DATABASE log OWNER {ROLE} TABLESPACE data",
         )
         if has_pooler:
-            security = [
+            options = [
+                "server_login_retry = 1",  # as the guide advises
                 *("auth_type = scram-sha-256", f"auth_file = {users}"),
                 *("client_tls_sslmode = require", "server_tls_sslmode = require"),
                 *(f"client_tls_cert_file = {certificate}", f"client_tls_key_file = {key}"),
             ]
-            pooler = databases.pgbouncer(server.address, *security, size=20, role=ROLE, on=host)
+            pooler = databases.pgbouncer(server.address, *options, size=20, role=ROLE, on=host)
             entrance = stack.enter_context(pooler)
         relay = stack.enter_context(databases.failing_over(entrance, state := folder / "state"))
         url = f"postgres://{ROLE}@{relay.address}/log?sslmode=verify-ca&sslrootcert={certificate}"
-        yield ProductionPostgres(server, url, state, tablespace)
+        yield ProductionPostgres(server, url, state, tablespace, entrance if has_pooler else None)
 
 
 def _execute(server: Server, *statements: str) -> None:

@@ -30,6 +30,7 @@ from tidings.stores.postgres import PostgresStores, connections, limits, open_po
 from tidings.stores.postgres.address import PostgresAddress
 from tidings.stores.postgres.bootstrap import BLOB_CONNECTIONS_MAX, CONNECTIONS_MAX
 from tidings.stores.postgres.servers import Servers
+from tidings.stores.postgres.statements import TO_PRIMARY
 from tidings.types import Slot
 
 pytestmark = pytest.mark.real
@@ -221,7 +222,7 @@ def test_only_reads_that_timed_out_exceed_the_bound_and_their_processes_end(
 
     async def read_locked_table(session: Any) -> None:
         query = f"SELECT {session.key} FROM tidings.blob"
-        sessions[query] = session
+        sessions[TO_PRIMARY + query] = session
         await session.fetch(query)
 
     async def time_out_repeatedly(calls: Any) -> None:

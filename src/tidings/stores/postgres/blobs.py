@@ -26,11 +26,17 @@ WITH stored AS (
 )
 SELECT {IS_SAFE.format(trusted="$5::boolean")}
 """
-_GET = "SELECT data, crc FROM tidings.blob WHERE journal = $1 AND name = $2"
-_GET_RANGE = """
-SELECT substring(data FROM $3 FOR $4) FROM tidings.blob WHERE journal = $1 AND name = $2
+_GET = """
+SELECT data, crc, pg_is_in_recovery() AS is_replica
+FROM (SELECT) AS always LEFT JOIN tidings.blob ON journal = $1 AND name = $2
 """
-_HAS_ANY = "SELECT EXISTS (SELECT FROM tidings.blob WHERE journal = $1)"
+_GET_RANGE = """
+SELECT substring(data FROM $3 FOR $4), pg_is_in_recovery() AS is_replica
+FROM (SELECT) AS always LEFT JOIN tidings.blob ON journal = $1 AND name = $2
+"""
+_HAS_ANY = """
+SELECT EXISTS (SELECT FROM tidings.blob WHERE journal = $1), pg_is_in_recovery() AS is_replica
+"""
 _DELETE = f"DELETE FROM tidings.blob WHERE {MARKED} AND journal = $1 AND name = $2"  # noqa: S608
 
 
@@ -55,13 +61,9 @@ class PostgresBlobStore:
 
     async def get(self, name: str) -> bytes | None:
         """See `BlobStore`."""
-        rows = await self._connections.read(
-            lambda session: session.fetch(_GET, self._journal, name)
-        )
-        if not rows:
-            return None
-        data: bytes = rows[0]["data"]
-        if zlib.crc32(data) != rows[0]["crc"]:
+        rows = await self._connections.read(lambda session: session.read(_GET, self._journal, name))
+        data: bytes | None = rows[0]["data"]
+        if data is not None and zlib.crc32(data) != rows[0]["crc"]:
             raise Corrupt(f"blob {name} is damaged: it fails its checksum")
         return data
 
@@ -70,9 +72,10 @@ class PostgresBlobStore:
         # PostgreSQL counts bytes from 1.
         byte_range = (min(position, RANGE_BYTES_MAX) + 1, min(size_bytes, RANGE_BYTES_MAX))
         rows = await self._connections.read(
-            lambda session: session.fetch(_GET_RANGE, self._journal, name, *byte_range)
+            lambda session: session.read(_GET_RANGE, self._journal, name, *byte_range)
         )
-        return rows[0][0] if rows else None
+        data: bytes | None = rows[0][0]
+        return data
 
     async def delete(self, name: str) -> None:
         """See `BlobStore`."""
@@ -80,7 +83,7 @@ class PostgresBlobStore:
 
     async def is_empty(self) -> bool:
         """See `SearchableBlobStore`."""
-        rows = await self._connections.read(lambda session: session.fetch(_HAS_ANY, self._journal))
+        rows = await self._connections.read(lambda session: session.read(_HAS_ANY, self._journal))
         return not rows[0][0]
 
 

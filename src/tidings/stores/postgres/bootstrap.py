@@ -132,7 +132,7 @@ async def _prepare(servers: Servers, journal: str, timeout_s: float) -> tuple[li
     with ExitStack() as cleanup:
 
         async def connect() -> Opened:
-            opened = await servers.connect(OPENING_TIMEOUT_S, timeout_s)
+            opened = await servers.connect(timeout_s)
             cleanup.callback(opened.connection.terminate)
             return opened
 

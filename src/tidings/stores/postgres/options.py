@@ -114,8 +114,9 @@ class Options:
         _resolve_tls(options)
         fallback_name = options.pop("fallback_application_name", APPLICATION_NAME)
         options.setdefault("application_name", fallback_name)
-        if options.get("client_encoding") == "auto":
-            del options["client_encoding"]
+        if options.get("client_encoding", "auto") == "auto":
+            # For asyncpg's spelling, PgBouncer would send a SET before almost every call.
+            options["client_encoding"] = "UTF8"
         connect_timeout_s = _pop_integer(options, "connect_timeout", 0) or CONNECT_TIMEOUT_S
         socket_options = _pop_socket_options(options)
         trusts_storage = options.pop(TRUST_STORAGE, None) == "true"

@@ -91,6 +91,8 @@ _IS_SAFE = IS_SAFE.format(trusted="$4::boolean")
 _OUTCOME = f"SELECT EXISTS (SELECT FROM changed) AS is_changed, {_IS_SAFE} AS is_safe"  # noqa: S608
 """The result of a write in the WITH clause `changed`."""
 
+_NOTIFY = f"pg_notify('{CHANNEL}', slot || ' ' || $1)"
+
 _FILL = f"""
 WITH head AS (
   UPDATE tidings.journal SET end_slot = end_slot + 1
@@ -102,7 +104,7 @@ WITH head AS (
   RETURNING slot
 )
 SELECT
-  (SELECT count(pg_notify('{CHANNEL}', slot || ' ' || $1)) FROM filled) AS filled,
+  (SELECT count({_NOTIFY}) FROM filled) AS filled,
   (SELECT ctid FROM head) AS row_id
 """  # noqa: S608 -- no value of a caller's is in it
 
@@ -139,11 +141,10 @@ WITH head AS (
 """  # noqa: S608 -- no value of a caller's is in it
 
 _READ = """
-SELECT below, end_slot, slot, entry
-FROM tidings.journal LEFT JOIN LATERAL (
+SELECT below, end_slot, slot, entry, pg_is_in_recovery() AS is_replica
+FROM (SELECT) AS always LEFT JOIN tidings.journal ON name = $1 LEFT JOIN LATERAL (
   SELECT slot, entry FROM tidings.slot WHERE journal = $1 AND slot >= $2 ORDER BY slot LIMIT $3
 ) AS found ON true
-WHERE name = $1
 ORDER BY slot
 """
 
@@ -161,7 +162,10 @@ DELETE FROM tidings.slot WHERE {MARKED} AND journal = $1 AND slot IN (
 RETURNING slot
 """  # noqa: S608 -- no value of a caller's is in it
 
-_READ_CELL = "SELECT value FROM tidings.cell WHERE journal = $1 AND name = $2"
+_READ_CELL = """
+SELECT value, pg_is_in_recovery() AS is_replica
+FROM (SELECT) AS always LEFT JOIN tidings.cell ON journal = $1 AND name = $2
+"""
 _CREATE_CELL = f"""
 WITH changed AS (
   INSERT INTO tidings.cell SELECT $1::text, $2::text, $3::bytea WHERE {MARKED} AND {_IS_SAFE}
@@ -223,6 +227,11 @@ class PostgresOrderStore:
         self._connections = connections
         self._journal = journal
         self._can_follow = can_follow
+        # NOTIFY delays all notifying commits of the server, and behind a pooler nobody listens.
+        self._append, self._append_next = (
+            query if can_follow else query.replace(_NOTIFY, "*")
+            for query in (_APPEND, _APPEND_NEXT)
+        )
         self._has_blobs = has_blobs
         # The slot after this client's last append, and the `ctid` that the journal's row had then.
         self._next: tuple[int, object] = (-1, None)
@@ -256,9 +265,11 @@ class PostgresOrderStore:
         try:
             rows = []
             if slot == next_slot:
-                rows = await write(lambda session: session.fetch(_APPEND_NEXT, *values, row_id))
+                rows = await write(
+                    lambda session: session.fetch(self._append_next, *values, row_id)
+                )
             if not (rows and rows[0]["filled"]):
-                rows = await write(lambda session: session.fetch(_APPEND, *values))
+                rows = await write(lambda session: session.fetch(self._append, *values))
         except Indeterminate as error:
             return Unsettled(str(error))
         if not rows:
@@ -300,9 +311,9 @@ class PostgresOrderStore:
 
     async def _read(self, start: Slot, count: int) -> list[bytes] | Trimmed:
         rows = await self._connections.read(
-            lambda session: session.fetch(_READ, self._journal, start, count)
+            lambda session: session.read(_READ, self._journal, start, count)
         )
-        if not rows:
+        if rows[0]["below"] is None:
             raise self._lost_journal()
         if start < rows[0]["below"]:
             return Trimmed()
@@ -353,9 +364,10 @@ class PostgresOrderStore:
     async def read_cell(self, name: str) -> bytes | None:
         """See `OrderStore`."""
         rows = await self._connections.read(
-            lambda session: session.fetch(_READ_CELL, self._journal, name)
+            lambda session: session.read(_READ_CELL, self._journal, name)
         )
-        return rows[0]["value"] if rows else None
+        value: bytes | None = rows[0]["value"]
+        return value
 
     async def swap_cell(self, name: str, old: bytes | None, new: bytes) -> bool:
         """See `OrderStore`."""

@@ -14,11 +14,8 @@ from random import Random
 
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.stores.postgres.limits import IDLE_S
-from tidings.stores.postgres.servers import Opened, Servers
+from tidings.stores.postgres.servers import ATTEMPT_INTERVAL_S, Opened, Queued, Servers
 from tidings.stores.postgres.session import Session
-
-ATTEMPT_INTERVAL_S = 2.0
-"""The pause between additional attempts, and so the delay after a silent failover."""
 
 ATTEMPTS_MAX = 10
 """The maximum number of attempts in progress. Each lasts long enough for round trips of 1.5 s."""
@@ -159,6 +156,8 @@ class Pool:
         """Add a connection to the idle ones, or return the reason why none could be opened."""
         try:
             session = await self.connect()
+        except Queued:
+            return None
         except (Unavailable, InvalidRequest) as error:
             return error
         if self.open_count < self._count_max:
@@ -183,7 +182,7 @@ class Pool:
 
     def _close_expired(self) -> None:
         """Close connections that have been idle for `IDLE_S`, and set a timer for the next one."""
-        while self._idle and self._loop.time() - self._idle[0].used_at >= IDLE_S:
+        while self._idle and self._loop.time() >= self._idle[0].used_at + IDLE_S:
             self._idle.pop(0).close()
         self._expiry = None
         if self._idle:

@@ -18,7 +18,7 @@ import asyncpg
 from tidings.errors import Corrupt
 from tidings.ports import AccessDenied
 from tidings.stores.postgres.options import TRUST_STORAGE
-from tidings.stores.postgres.statements import DriverConnection
+from tidings.stores.postgres.statements import TO_PRIMARY, DriverConnection
 
 MIGRATIONS = (
     """
@@ -116,7 +116,7 @@ async def migrate(connection: DriverConnection, journal: str) -> None:
         Corrupt: The tables belong to a later version.
         AccessDenied: The role cannot create or use the tables; the message says what to grant.
     """
-    is_made = await connection.fetchval(_HAS_SCHEMA)
+    is_made = await connection.fetchval(TO_PRIMARY + _HAS_SCHEMA)
     role = await connection.fetchval("SELECT quote_ident(current_user)")
     try:
         if not is_made or await _version(connection) != len(MIGRATIONS):
@@ -149,9 +149,10 @@ async def _version(connection: DriverConnection) -> int:
     Raises:
         Corrupt: The database has more migrations than this version knows.
     """
-    if await connection.fetchval("SELECT to_regclass('tidings.layout')") is None:
+    if await connection.fetchval(f"{TO_PRIMARY}SELECT to_regclass('tidings.layout')") is None:
         return 0
-    version: int = await connection.fetchval("SELECT coalesce(max(version), 0) FROM tidings.layout")
+    query = "SELECT coalesce(max(version), 0) FROM tidings.layout"
+    version: int = await connection.fetchval(TO_PRIMARY + query)
     if version > len(MIGRATIONS):
         raise Corrupt(
             f"the database has layout {version}, but this version supports {len(MIGRATIONS)}: use "
@@ -162,7 +163,7 @@ async def _version(connection: DriverConnection) -> int:
 
 async def _carry_out_missing(connection: DriverConnection) -> None:
     # Not IF NOT EXISTS, which needs the right to create schemas even if this one exists.
-    if not await connection.fetchval(_HAS_SCHEMA):
+    if not await connection.fetchval(TO_PRIMARY + _HAS_SCHEMA):
         await connection.execute("CREATE SCHEMA tidings")
     await connection.execute("CREATE TABLE IF NOT EXISTS tidings.layout (version int NOT NULL)")
     for number in range(await _version(connection), len(MIGRATIONS)):

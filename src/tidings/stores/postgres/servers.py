@@ -9,6 +9,10 @@ that came back, and writes to it would be lost.
 The driver reports no progress during its handshake, which takes up to seven round trips. So the
 handshake has only the URL's `connect_timeout`. But once a younger attempt to connect has succeeded,
 an older attempt is dead rather than slow, and it ends five seconds later.
+
+A pooler that has no server connection lets a client log in, and queues its first query. It may not
+notice that such a client has left, and then wastes a server connection on it. So an attempt that
+has logged in is kept, and further attempts to that server wait for it.
 """
 
 import asyncio
@@ -35,7 +39,6 @@ from tidings.stores.postgres.limits import (
 from tidings.stores.postgres.schema import find_danger
 from tidings.stores.postgres.statements import (
     DriverConnection,
-    OnResponse,
     UnnamedStatements,
     transport_of,
 )
@@ -53,6 +56,15 @@ FIRST_SHARE = 0.25
 
 RIVAL_S = 0.3
 """How long to wait for the other servers after finding a server that accepts writes."""
+
+ATTEMPT_INTERVAL_S = 2.0
+"""The pause between additional attempts, and so the delay after a silent failover."""
+
+QUEUED_INTERVAL_S = 15.0
+"""The pause instead, if the last attempt has logged in. Its connection may have been lost since."""
+
+QUEUED_S_MAX = 130.0
+"""How long an attempt may take after its login. PgBouncer ends the wait itself after 120 s."""
 
 _ABOUT = f"""
 SELECT
@@ -101,6 +113,10 @@ class Misconfigured(Unavailable):
     """
 
 
+class Queued(Unavailable):
+    """No attempt was made, because an earlier one has logged in and waits for a response."""
+
+
 @dataclass(frozen=True, slots=True)
 class Opened:
     """A connection to a server that accepts writes."""
@@ -117,11 +133,10 @@ class Opened:
     timeline: int
 
 
-class _Timeouts(NamedTuple):
-    round_trip_s: float
-    """For a round trip of the attempt to connect."""
-    call_s: float
-    """For the calls on the connection."""
+class _Login(NamedTuple):
+    at: float
+    has_ended: asyncio.Event
+    """Is set when the attempt has succeeded or failed."""
 
 
 class Servers:
@@ -142,16 +157,17 @@ class Servers:
         self._seen = (0, 0)
         # The deadlines of the attempts to connect that no younger one has overtaken, oldest first.
         self._attempts: list[asyncio.Timeout] = []
+        # The latest login to each server, by its index.
+        self._logins: dict[int, _Login] = {}
 
     def doubt(self) -> None:
         """After an error, make the next connection try all servers."""
         self._current = None
 
-    async def connect(self, timeout_s: float, limit_s: float | None = None) -> Opened:
+    async def connect(self, timeout_s: float) -> Opened:
         """Connect to the primary. The caller must close the connection.
 
-        `timeout_s` applies to each round trip after the handshake. `limit_s` is the timeout of the
-        connection's calls, which determines its `limits`. It defaults to `timeout_s`.
+        `timeout_s` is the timeout of the connection's calls, which determines its `limits`.
 
         Raises:
             InvalidRequest: The URL is invalid.
@@ -162,7 +178,7 @@ class Servers:
         try:
             async with deadline:
                 self._attempts.append(deadline)
-                opened = await self._connect(_Timeouts(timeout_s, limit_s or timeout_s))
+                opened = await self._connect(timeout_s)
             self._overtake(deadline, min(timeout_s, OVERDUE_S))
         except TimeoutError as error:
             raise Unavailable(NO_RESPONSE) from error
@@ -179,18 +195,18 @@ class Servers:
         while winner in self._attempts[1:]:
             self._attempts.pop(0).reschedule(asyncio.get_running_loop().time() + timeout_s)
 
-    async def _connect(self, timeouts: _Timeouts) -> Opened:
+    async def _connect(self, timeout_s: float) -> Opened:
         if len(self.address.urls) == 1:
-            return await self._open(0, timeouts)
+            return await self._open(0, timeout_s)
         if self._current is not None:
             try:
-                async with asyncio.timeout(min(timeouts.round_trip_s, OVERDUE_S) * FIRST_SHARE):
-                    return await self._open(self._current, timeouts)
+                async with asyncio.timeout(min(timeout_s, OVERDUE_S) * FIRST_SHARE):
+                    return await self._open(self._current, timeout_s)
             except (TimeoutError, Unavailable):
                 self._current = None
-        return await self._choose(timeouts)
+        return await self._choose(timeout_s)
 
-    async def _choose(self, timeouts: _Timeouts) -> Opened:
+    async def _choose(self, timeout_s: float) -> Opened:
         """Probe all servers concurrently, and connect to the server with the newest timeline."""
         results: asyncio.Queue[Opened | Unavailable | InvalidRequest] = asyncio.Queue()
         opened: list[Opened] = []
@@ -199,7 +215,7 @@ class Servers:
 
         async def ask(place: int) -> None:
             try:
-                results.put_nowait(await self._open(place, timeouts))
+                results.put_nowait(await self._open(place, timeout_s))
             except (Unavailable, InvalidRequest) as error:
                 results.put_nowait(error)
 
@@ -240,23 +256,19 @@ class Servers:
         """Return the sort key of a server: the known system first, then the newest timeline."""
         return opened.system == self._seen[0], opened.timeline, -opened.place
 
-    async def _open(self, index: int, timeouts: _Timeouts) -> Opened:
+    async def _open(self, index: int, timeout_s: float) -> Opened:
         """Open a connection to one server, if it accepts writes and its settings are safe.
 
         Raises:
             InvalidRequest, Misconfigured, Unavailable: See `connect`.
         """
-        loop = asyncio.get_running_loop()
+        await self._wait_for_turn(index)
         connection = await self._shake_hands(index)
+        login = self._logins[index] = _Login(asyncio.get_running_loop().time(), asyncio.Event())
         try:
             self._set_socket_options(connection)
-            async with asyncio.timeout(timeouts.round_trip_s) as deadline:
-
-                def note_response() -> None:
-                    if not deadline.expired():
-                        deadline.reschedule(loop.time() + timeouts.round_trip_s)
-
-                return await self._look_at(connection, index, timeouts.call_s, note_response)
+            async with asyncio.timeout(QUEUED_S_MAX):
+                return await self._look_at(connection, index, timeout_s)
         except TimeoutError as error:
             connection.terminate()
             raise Unavailable(NO_RESPONSE) from error
@@ -268,6 +280,19 @@ class Servers:
         except BaseException:
             connection.terminate()
             raise
+        finally:
+            login.has_ended.set()
+
+    async def _wait_for_turn(self, index: int) -> None:
+        """Wait briefly for the end of a recent attempt that has logged in, or raise `Queued`."""
+        login = self._logins.get(index)
+        if login is None or asyncio.get_running_loop().time() - login.at >= QUEUED_INTERVAL_S:
+            return
+        try:
+            async with asyncio.timeout(ATTEMPT_INTERVAL_S):
+                await login.has_ended.wait()
+        except TimeoutError:
+            raise Queued(f"{NO_RESPONSE} after a login: is a pooler paused or full?") from None
 
     async def _shake_hands(self, index: int) -> DriverConnection:
         host, timeout_s = self.address.hosts[index], self.address.options.connect_timeout_s
@@ -294,11 +319,9 @@ class Servers:
             for arguments in self.address.options.socket_options:
                 handle.setsockopt(*arguments)
 
-    async def _look_at(
-        self, connection: DriverConnection, index: int, timeout_s: float, on_response: OnResponse
-    ) -> Opened:
+    async def _look_at(self, connection: DriverConnection, index: int, timeout_s: float) -> Opened:
         host = self.address.hosts[index]
-        status = await _read_status(connection, on_response)
+        status = await _read_status(connection)
         if status["is_read_only"]:
             raise Unavailable(
                 f"PostgreSQL at {host} does not accept writes: it is a replica, or read-only"
@@ -323,16 +346,15 @@ class Servers:
         return Opened(connection, index, is_proxied, limits, system, timeline)
 
 
-async def _read_status(connection: DriverConnection, on_response: OnResponse) -> Mapping[str, Any]:
+async def _read_status(connection: DriverConnection) -> Mapping[str, Any]:
     """Return a server's settings, and its history unless it hides that."""
     status: Mapping[str, Any]
-    statements = UnnamedStatements(connection, on_response)
+    statements = UnnamedStatements(connection)
     try:
         (status,) = await statements.fetch(_ABOUT_WITH_HISTORY)
     except asyncpg.PostgresError as error:
         if isinstance(error, asyncpg.PostgresConnectionError):
             raise
-        on_response()
         (status,) = await statements.fetch(_ABOUT)
     return status
 
@@ -367,7 +389,7 @@ def _is_home_closed() -> bool:
 def _worst(errors: Sequence[Unavailable | InvalidRequest]) -> Unavailable | InvalidRequest:
     """Return the error that best explains why there is no primary."""
     for error in errors:
-        if isinstance(error, InvalidRequest | Misconfigured):
+        if isinstance(error, InvalidRequest | Misconfigured | Queued):
             return error
     is_denied = all(isinstance(error, AccessDenied) for error in errors)
     return (AccessDenied if is_denied else Unavailable)("; ".join(map(str, errors)))

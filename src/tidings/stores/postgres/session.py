@@ -13,7 +13,7 @@ import asyncpg
 
 from tidings.stores.postgres.progress import Progress
 from tidings.stores.postgres.servers import Opened, Servers
-from tidings.stores.postgres.statements import Statement, UnnamedStatements, preamble_of
+from tidings.stores.postgres.statements import TO_PRIMARY, Statement, UnnamedStatements, preamble_of
 
 _KEY = "$key"
 
@@ -22,7 +22,8 @@ MARKED = f"(SELECT pg_try_advisory_xact_lock({_KEY}::bigint)) IS NOT NULL"
 
 _PROGRESS = """
 SELECT NOT pg_try_advisory_xact_lock($1) AS is_open,
-  current_setting('synchronous_standby_names') <> '' AS needs_replica
+  current_setting('synchronous_standby_names') <> '' AS needs_replica,
+  pg_is_in_recovery() AS is_replica
 """
 
 _END_HOLDER = """
@@ -76,7 +77,9 @@ class Session:
                 statement = self._named.get(query)
                 if statement is None:
                     name = f"tidings_{self.key:016x}_{len(self._named)}"
-                    statement = await self.connection.prepare(_text(query, arguments), name=name)
+                    statement = await self.connection.prepare(
+                        TO_PRIMARY + _text(query, arguments), name=name
+                    )
                     self._named[query] = statement
                     self.progress.note()
                 rows: list[Any] = await statement.fetch(*arguments)
@@ -91,9 +94,22 @@ class Session:
         text = _text(query, arguments)
         return await self._unnamed.fetch(text, *arguments, preamble=self._preamble)
 
+    async def read(self, query: str, *arguments: object) -> list[Any]:
+        """Run a query that always returns a row, with `pg_is_in_recovery() AS is_replica`.
+
+        A proxy may send any single read to a replica. Such a read fails as a write would, because
+        its result could look like lost data.
+        """
+        rows = await self.fetch(query, *arguments)
+        if rows[0]["is_replica"]:
+            raise asyncpg.ReadOnlySQLTransactionError(
+                "a replica has responded. Make the proxy send this role's reads to the primary"
+            )
+        return rows
+
     async def progress_of(self, key: int) -> tuple[bool, bool]:
         """Return whether another session's write is open, and whether commits need a replica."""
-        (row,) = await self.fetch(_PROGRESS, key)
+        (row,) = await self.read(_PROGRESS, key)
         return row["is_open"], row["needs_replica"]
 
     async def end_if_stuck(self, key: int) -> None:

@@ -24,6 +24,9 @@ Statement: TypeAlias = "asyncpg.prepared_stmt.PreparedStatement[Any]"
 OnResponse: TypeAlias = Callable[[], None]
 """Called after each round trip."""
 
+TO_PRIMARY = "/*NO LOAD BALANCE*/"
+"""Begins every query, because Pgpool-II would otherwise send reads to a replica."""
+
 
 def transport_of(connection: DriverConnection) -> asyncio.Transport:
     """Return the transport. It is private, so pyproject.toml bounds asyncpg's version."""
@@ -40,7 +43,7 @@ def preamble_of(settings: Mapping[str, object]) -> bytes:
     if not settings:
         return b""
     calls = ", ".join(f"set_config('{name}', '{value}', true)" for name, value in settings.items())
-    query = f"SELECT WHERE concat({calls}) IS NULL"
+    query = f"{TO_PRIMARY}SELECT WHERE concat({calls}) IS NULL"
     # The zero bytes are empty names for the statement and the portal, and counts of zero.
     parse, bind, execute = b"\0" + query.encode() + bytes(3), bytes(8), bytes(5)
     return b"".join(
@@ -69,7 +72,8 @@ class UnnamedStatements:
         if statement is None:
             # Parsing already waits for locked tables, so it needs the settings too.
             self._send(preamble)
-            statement = self._described[query] = await self._connection.prepare(query, name="")
+            statement = await self._connection.prepare(TO_PRIMARY + query, name="")
+            self._described[query] = statement
             self._on_response()
         self._send(preamble)
         rows: list[Any] = await statement.fetch(*arguments)
