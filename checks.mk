@@ -133,6 +133,7 @@ bench: setup  ## Run every benchmark that the manual cites (hours; needs idle co
 	$(BIN)/python benchmarks/broker/holds.py
 	$(BIN)/python benchmarks/checker.py
 	$(BIN)/python benchmarks/churn.py
+	$(BIN)/python benchmarks/postgres_cost.py
 	$(BIN)/python benchmarks/data.py
 	$(BIN)/python benchmarks/data.py --schemas --rows 100000
 	$(BIN)/python benchmarks/designs.py

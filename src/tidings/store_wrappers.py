@@ -40,6 +40,9 @@ Send = Callable[[], Coroutine[Any, Any, T]]
 
 AnyAppendOutcome = AppendOutcome | BlobsLost
 
+HUNG_PUT_S = 2.0
+"""A wrapper counts a put as failed if its caller abandons it after this long."""
+
 
 class Call(StrEnum):
     """A kind of call. Its variants have the same kind."""

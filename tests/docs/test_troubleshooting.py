@@ -418,7 +418,8 @@ def test_hanging_blob_upload_is_reported(symptoms: Row) -> None:
     prelude = (
         "from tidings.engine.write.link import BlobStoreLink\n"
         "BlobStoreLink.stall_s = lambda *_: 0.5\n"
-        "from tidings.kafka.metrics import stores; stores.HUNG_S = 0.1"
+        "from tidings.kafka.metrics import stores; stores.HUNG_PUT_S = 0.1\n"
+        "from tidings.kafka.cluster import blob_probe; blob_probe.HUNG_PUT_S = 0.1"
     )
     with postgres_and_s3() as (options, s3), observed_broker(*options, prelude=prelude) as waiting:
         producer = Producer(client_config(waiting))

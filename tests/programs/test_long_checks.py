@@ -41,6 +41,8 @@ SHORT_RUNS = {
     "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings --scenarios lifetime "
     "one-by-one --grid produce-16k --clients librdkafka",
     "checker.py": "benchmarks/checker.py --sizes 100",
+    "postgres_cost.py": "benchmarks/postgres_cost.py --segments 1 --backlog 60 --rounds 1 "
+    "--setups lz4 --values JSON",
     "churn.py": "benchmarks/churn.py --connections 60 --idle 0",
     "data.py": "benchmarks/data.py --rows 100",
     "designs.py": "benchmarks/designs.py --rounds 1 --time-limit 1 --only 'journal, 2 nodes'",

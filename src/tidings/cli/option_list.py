@@ -15,7 +15,7 @@ SECTIONS = {
         "TLS": "ssl-*",
         "Authentication and ACLs": "sasl-* *-reauth-ms users-file super-users allow-everyone-*",
         "Topics": "auto-create topic-defaults retention-* compaction-*",
-        "Cluster": "order blob* node-id rack client-zones gossip-* cluster-secret-file",
+        "Cluster": "order blob* journal-* node-id rack client-zones gossip-* cluster-secret-file",
         "HTTP services": "console* schema-registry* rest-proxy* tables* http-*",
         "Operation": "metrics-* log-* ready-file shutdown-timeout hold-* kafka-environment trouble",
         "Transactions and producers": "transaction* producer-*",

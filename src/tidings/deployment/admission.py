@@ -52,10 +52,13 @@ STARTUP_WAIT_S = 1.25 * POLL_INTERVAL_S
 BUSY_S = 0.5
 """How long a broker polls quickly after the cell has changed."""
 
+PROBE_BLOB = "probe"
+"""The blob with which a running broker tests the blob store."""
+
 
 def is_admission_blob(name: str) -> bool:
     """Whether a blob serves only to check the stores, so that no journal refers to it."""
-    return name in (OWNER_BLOB, MARKER_BLOB) or name.startswith(PROOF_BLOBS)
+    return name in (OWNER_BLOB, MARKER_BLOB, PROBE_BLOB) or name.startswith(PROOF_BLOBS)
 
 
 class Admission:

@@ -57,6 +57,8 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     """The generation that the broker last joined, or an empty string. Older versions omit it."""
     has_peer_heartbeats: bool = False
     """Whether the broker accepts heartbeats over its peer connections."""
+    tests_blob_store: bool = False
+    """Whether the broker tests the blob store when a peer asks it to."""
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":

@@ -315,7 +315,7 @@ async def _serving_counted(
     ) as running:
         await startup.hand_over()
         async with metrics.serve(
-            metrics_listening, running.broker, running.connections, running.around, storage.blobs
+            metrics_listening, running.broker, running.connections, running.around
         ) as address:
             yield running._replace(metrics=address)
 
@@ -392,7 +392,7 @@ async def working(
     """
     log = Log(
         storage.order,
-        storage.blobs,
+        around.blob_probe.watch(storage.blobs) if around.blob_probe else storage.blobs,
         peers=around.peers,
         clock=runtime.clock,
         rng=runtime.rng,
@@ -465,9 +465,11 @@ async def _check_recovery(log: Log, settings: BrokerSettings) -> None:
 def engine_settings(settings: BrokerSettings, engine: Settings = ENGINE) -> Settings:
     """Derive the engine's settings from the broker's."""
     page_cache_bytes = settings.cache_bytes_max // 9
+    linger_ms = settings.journal_linger_ms
     return _changed_engine(
         engine,
         settings.memory_scale,
+        linger_s=engine.linger_s if linger_ms is None else linger_ms / 1000,
         entry_cache_bytes=4 * page_cache_bytes,
         blob_cache_bytes=3 * page_cache_bytes,
         fresh_blob_bytes=page_cache_bytes,

@@ -176,6 +176,15 @@ class BrokerSettings:
         fast=True,
     )
 
+    journal_linger_ms: int | None = setting(
+        None,
+        "The minimum interval between a broker's appends to the journal. A longer interval saves "
+        "writes to the order store, and adds about as much latency.",
+        limits=(0, 50),
+        shown_default="2 on PostgreSQL, 3 on etcd, otherwise 0",
+        fast=True,
+    )
+
     offsets_retention_minutes: int = setting(
         7 * 24 * 60,
         "How long the committed offsets of a consumer group without members are kept.",

@@ -14,6 +14,7 @@ from random import Random
 from typing import Any, Final
 
 from tidings.core.blob_numbers import DATA_BLOBS
+from tidings.deployment.registrations import CELL, decode_brokers
 from tidings.deployment.shared import ENGINE
 from tidings.errors import Indeterminate, Unavailable
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
@@ -162,7 +163,7 @@ class _Run:
             ]
             lasting = [self._start(consumer.run(), consumer.name) for consumer in consumers]
             jobs = self._lose_connections(), self._watch_journal(), self._delete_records(consumers)
-            lasting += map(self._tasks.create_task, jobs)
+            lasting += map(self._tasks.create_task, (*jobs, self._watch_roles()))
             async with within(plan.time_limit_s + DELIVERY_S, "A19: all records are delivered"):
                 await self._deliver(consumers)
             async with within(CLEANUP_S, "A19: the garbage is deleted"):
@@ -231,6 +232,18 @@ class _Run:
                 await asyncio.sleep(self._plan.call_timeout_s)
             finally:
                 life.reach_stores()
+
+    async def _watch_roles(self) -> None:
+        """Check that these faults, which all brokers share, put no serving broker on standby."""
+        serving: set[str] = set()
+        while True:
+            await asyncio.sleep(POLL_S)
+            for broker in decode_brokers(await self._world.storage.order.read_cell(CELL)):
+                if broker.is_serving:
+                    serving.add(broker.incarnation)
+                assert broker.is_serving or broker.incarnation not in serving, (
+                    f"A19: broker {broker.node_id} has given up its partitions"
+                )
 
     # Garbage ------------------------------------------------------------------------------------
 

@@ -56,7 +56,7 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
                 lines.append(f'{key} = "::1"')
             case None if field in ("metrics_host", "rack"):
                 lines.append(f'{key} = "127.0.0.1"')
-            case None if field == "hold_format_level":
+            case None if field in ("hold_format_level", "journal_linger_ms"):
                 lines.append(f"{key} = 10")
             case None:
                 lines.append(f"{key} = {9463 if 'heartbeat' in key else 9464}")

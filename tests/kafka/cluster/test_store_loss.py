@@ -6,13 +6,14 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.support.batch_builders import SampleRecord, batch_of
-from tests.support.cluster.started_brokers import Cluster, Failing
+from tests.support.cluster.started_brokers import Cluster, Failing, run
 from tests.support.kafka.connection_harness import frame
 from tests.support.kafka.produce_requests import produce_frame
 from tests.support.stores.scripted import ScriptedOrder
 from tidings.kafka.cluster.settings import PresenceSettings
-from tidings.kafka.metrics.service import SLOW_STORE_S, readiness
-from tidings.simulator.brokers.process import SimulatedProcess, new_process_loop
+from tidings.kafka.metrics.service import SLOW_STORE_S, readiness, serving_status
+from tidings.simulator.brokers.process import SimulatedProcess
+from tidings.types import TopicPartition
 
 SESSION_S = PresenceSettings().session_s
 
@@ -54,15 +55,6 @@ async def broker_on(cluster: Cluster, host: str):
         yield serving, link
 
 
-def run(main) -> None:
-    loop = new_process_loop()
-    try:
-        loop.run_until_complete(main)
-    finally:
-        loop.cancel_all()
-        loop.close()
-
-
 @pytest.mark.parametrize("lost_index", [0, 1], ids=["dialing", "accepting"])
 def test_broker_that_alone_loses_the_store_sends_its_clients_away(lost_index, monkeypatch) -> None:
     async def main() -> None:
@@ -89,6 +81,67 @@ def test_broker_that_alone_loses_the_store_sends_its_clients_away(lost_index, mo
             await asyncio.sleep(3)
             assert await gets_metadata(host)
             assert one[0].broker.brokers.node_ids == two[0].broker.brokers.node_ids == [1, 2]
+
+    run(main())
+
+
+@pytest.mark.parametrize("silence_s", [0, 2 * SESSION_S], ids=["at once", "after an outage"])
+def test_dropped_broker_keeps_clients_away_after_its_peer_restarts(silence_s, monkeypatch) -> None:
+    async def main() -> None:
+        cluster = Cluster(monkeypatch)
+        async with broker_on(cluster, "one") as (lost, link):
+            async with broker_on(cluster, "two") as (_, peer_link):
+                outage = link.refuse("*")
+                await asyncio.sleep(SESSION_S + 3)
+                peer_outage = peer_link.refuse("*")
+                await asyncio.sleep(silence_s)
+                assert serving_status(lost.broker).status == (200 if silence_s else 503)
+                peer_outage.is_active = False
+            async with broker_on(cluster, "two"):
+                for _ in range(30):
+                    assert not await gets_metadata("one")
+                    assert serving_status(lost.broker).status == 503
+                outage.is_active = False
+                await asyncio.sleep(10)
+                assert await gets_metadata("one")
+                assert serving_status(lost.broker).status == 200
+                assert lost.broker.brokers.node_ids == [1, 2]
+
+    run(main())
+
+
+def test_requests_without_acks_keep_their_order_while_the_broker_catches_up(monkeypatch) -> None:
+    def request(value: bytes) -> bytes:
+        data = produce_frame(9, [("new", [(0, batch_of([SampleRecord(value=value)]))])], acks=0)
+        return len(data).to_bytes(4) + data
+
+    async def main() -> None:
+        async with broker_on(Cluster(monkeypatch), "one") as (serving, _):
+            log = serving.broker.log
+            monkeypatch.setattr(type(serving.broker), "catch_up", lambda _: asyncio.sleep(1))
+            await send("one", request(b"1") + request(b"2"))
+            await asyncio.sleep(0.2)
+            await log.create_topic("new", 1)
+            await send("one", request(b"3"))
+            await asyncio.sleep(3)
+            batches = await log.fetch(TopicPartition("new", 0), 0, 10_000)
+            assert bytes(batch.data[-2] for batch in batches) == b"123"
+
+    run(main())
+
+
+@pytest.mark.parametrize(("linger_ms", "appends"), [(None, 100), (20, 25)])
+def test_journal_linger_combines_appends(linger_ms, appends, monkeypatch) -> None:
+    async def main() -> None:
+        options = {"journal_linger_ms": linger_ms}
+        async with Cluster(monkeypatch).broker("one", options) as serving:
+            log = serving.broker.log
+            first_slot = log.state.next_slot
+            async with asyncio.TaskGroup() as tasks:
+                for number in range(100):
+                    tasks.create_task(log.create_topic(f"topic-{number}", 1))
+                    await asyncio.sleep(0.005)
+            assert log.state.next_slot - first_slot == pytest.approx(appends, abs=2)
 
     run(main())
 

@@ -19,7 +19,7 @@ from tidings.kafka.server.listeners import Listening
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings, DeclaredTopic
 from tidings.ports import Unsettled
-from tidings.simulator.brokers.process import SimulatedProcess
+from tidings.simulator.brokers.process import SimulatedProcess, new_process_loop
 from tidings.simulator.brokers.tcp import TcpNetwork
 from tidings.simulator.clone_simulation import draw_clones
 from tidings.simulator.faults.tcp_fault_model import TcpFaultModel
@@ -30,6 +30,16 @@ from tidings.topics.workers import NoThreads
 
 OUTAGE_S = 5.0
 """Longer than the retries of a single request."""
+
+
+def run(main) -> None:
+    """Run a coroutine on virtual time, with simulated processes."""
+    loop = new_process_loop()
+    try:
+        loop.run_until_complete(main)
+    finally:
+        loop.cancel_all()
+        loop.close()
 
 
 class Failing:

@@ -17,9 +17,9 @@ SLOWNESS_MUTANTS = [
     ),
     Mutant(
         "slow store: a broker leads partitions before it may upload",
-        PRESENCE,
-        "or not has_uploader",
-        "or True",
+        "kafka/cluster/standing.py",
+        "(is_admitted and not lacks_blobs)",
+        "not lacks_blobs",
         SLOWNESS,
     ),
     Mutant(
@@ -32,7 +32,7 @@ SLOWNESS_MUTANTS = [
     ),
     Mutant(
         "slow store: one peer's confirmation counts for all",
-        PRESENCE,
+        "kafka/cluster/roster.py",
         "        return all(\n",
         "        return any(\n",
         test=f"{HEARTBEAT_TESTS}::test_broker_refuses_records_unless_every_peer_confirms",

@@ -7,6 +7,7 @@ that `serve` uses.
 
 - `peers` connects the brokers over TCP, and `peer_heartbeats` keeps them listed on a slow store.
 - `dropped_brokers` remembers the brokers that must be told to send their clients away.
+- `blob_probe` checks the blob store, and whether this broker alone has lost it.
 - `preferences` chooses a broker for each partition and group.
 - `metrics` reports a broker's view of the others.
 - `cost` and `prices` estimate what a cluster costs.

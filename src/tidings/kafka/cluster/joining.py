@@ -21,6 +21,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import InvalidConfig
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster import peer_heartbeats
+from tidings.kafka.cluster.blob_probe import BlobProbe
 from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.node_ids import register
 from tidings.kafka.cluster.peers import (
@@ -110,6 +111,7 @@ async def join(
         listener=name,
         generation=storage.admission.generation_id,
         has_peer_heartbeats=True,
+        tests_blob_store=True,
     )
     own = await wait_for_stores(
         partial(register, storage.order, own, node_id=location.node_id, settings=presence_settings),
@@ -125,6 +127,7 @@ async def join(
         encryption=_encryption(settings),
         incarnation=own.incarnation,
     )
+    probe = BlobProbe(storage.blobs, runtime.rng)
     presence = Presence(
         storage.order,
         own,
@@ -132,6 +135,7 @@ async def join(
         is_linked=lambda node_id: _name(node_id) in peers.connected(),
         generation_id=lambda: storage.admission.generation_id,
         send=lambda node_id, message: peers.notify(_name(node_id), message),
+        blob_witness=lambda: probe.witness,
     )
     await wait_for_stores(presence.discover, on_wait)
     try:
@@ -143,7 +147,7 @@ async def join(
         gossip.close()
         raise InvalidRequest(f"{error}.") from error
     return BrokerMembership(
-        storage, replace(settings, node_id=own.node_id), presence, peers, gossip
+        storage, replace(settings, node_id=own.node_id), presence, peers, gossip, blob_probe=probe
     )
 
 
@@ -208,12 +212,15 @@ class BrokerMembership:
         presence: Presence,
         peers: TcpPeers,
         gossip: socket.socket,
+        *,
+        blob_probe: BlobProbe,
     ) -> None:
         """`gossip` is the listening socket for other brokers, closed when `running()` exits."""
         self.settings = settings
         self.engine: Settings = storage.engine
         self.peers = peers
         self.known = presence
+        self.blob_probe = blob_probe
         self._order: FollowedOrderStore = storage.order
         self._admission = storage.admission
         self._gossip = gossip
@@ -241,6 +248,7 @@ class BrokerMembership:
             self.peers.run(self._gossip, partial(self._receive, log)),
             self._order.follow(partial(hear, log.journal)),
             self._admission.run(),
+            self.blob_probe.run(self.known.peer_heartbeats),
             self._serve(log),
             self._recall(broker),
         )

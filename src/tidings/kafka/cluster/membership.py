@@ -14,6 +14,7 @@ from tidings.ports import Peers
 from tidings.web.prometheus import Family
 
 if TYPE_CHECKING:
+    from tidings.kafka.cluster.blob_probe import BlobProbe
     from tidings.kafka.cluster.presence import Presence
 
 
@@ -35,6 +36,10 @@ class ClusterMembership(Protocol):
     @property
     def known(self) -> "Presence | None":
         """The brokers of the cluster; None for a single broker."""
+
+    @property
+    def blob_probe(self) -> "BlobProbe | None":
+        """The probe of the shared blob store; None for a single broker."""
 
     @property
     def may_upload(self) -> bool:
@@ -68,6 +73,7 @@ class StandaloneMembership:
     """The trivial membership of a standalone broker."""
 
     known = None
+    blob_probe = None
     may_upload = True
     drain_slack_s = 0.0
 

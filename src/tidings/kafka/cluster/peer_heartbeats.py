@@ -9,13 +9,15 @@ its own estimate never ends later than the peer's session.
 A broker that has lost the store cannot read that the others have dropped it. So they tell it, in a
 heartbeat that names it. Version 0.4.0 ignores that part.
 
+A broker that has lost the blob store asks the others whether they have it; see `blob_probe`.
+
 Only brokers that have `Registration.has_peer_heartbeats` get these messages.
 """
 
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
@@ -43,7 +45,23 @@ class _Confirmation(msgspec.Struct, frozen=True, array_like=True, tag=1):
     heartbeat: _Heartbeat
 
 
-_decode = msgspec.msgpack.Decoder(_Heartbeat | _Confirmation).decode
+class _BlobQuestion(msgspec.Struct, frozen=True, array_like=True, tag=2):
+    """Asks a broker that has `Registration.tests_blob_store` whether it can use the blob store."""
+
+    sender: str
+    sent_at: float
+
+
+class _BlobReport(msgspec.Struct, frozen=True, array_like=True, tag=3):
+    """Says that a put and a get have succeeded, which began after the question had arrived."""
+
+    sender: str
+    question: _BlobQuestion
+
+
+_Message = _Heartbeat | _Confirmation | _BlobQuestion | _BlobReport
+
+_decode = msgspec.msgpack.Decoder(_Message).decode
 
 
 class _Peer(msgspec.Struct):
@@ -52,6 +70,10 @@ class _Peer(msgspec.Struct):
     registration: Registration
     confirmed_at: float = -math.inf
     asked_at: float = -math.inf
+    had_blobs_at: float = -math.inf
+    """When this broker sent the latest question that the peer has answered."""
+    question: _BlobQuestion | None = None
+    """The peer's question, until a test of the blob store begins."""
 
 
 class PeerHeartbeats:
@@ -75,6 +97,7 @@ class PeerHeartbeats:
         self._now = asyncio.get_running_loop().time
         # By incarnation, because a queued message may reach the next run of a broker.
         self._peers: dict[str, _Peer] = {}
+        self._has_questions = asyncio.Event()
 
     def set_peers(self, brokers: Sequence[Registration]) -> None:
         """Name the live brokers. Messages of all others are ignored."""
@@ -105,10 +128,20 @@ class PeerHeartbeats:
             return
         if (peer := self._peers.get(message.sender)) is None:
             return
-        if isinstance(message, _Confirmation):
-            if message.heartbeat.sender == self._incarnation:
-                peer.confirmed_at = message.heartbeat.sent_at
-            return
+        match message:
+            case _Heartbeat():
+                self._handle_heartbeat(peer, message)
+            case _Confirmation(_, heartbeat) if heartbeat.sender == self._incarnation:
+                peer.confirmed_at = heartbeat.sent_at
+            case _BlobQuestion():
+                peer.question = message
+                self._has_questions.set()
+            case _BlobReport(_, question) if question.sender == self._incarnation:
+                peer.had_blobs_at = question.sent_at
+            case _:
+                pass  # A reply to a former run of this broker.
+
+    def _handle_heartbeat(self, peer: _Peer, message: _Heartbeat) -> None:
         if message.dropped is not None:
             incarnation, beat = message.dropped
             if incarnation == self._incarnation:
@@ -131,6 +164,34 @@ class PeerHeartbeats:
         peer = self._peers.get(incarnation)
         return -math.inf if peer is None else peer.asked_at
 
+    # The blob store -----------------------------------------------------------------------------
 
-def _encode(message: _Heartbeat | _Confirmation) -> bytes:
+    def ask_about_blobs(self) -> None:
+        """Ask all peers to test the blob store."""
+        message = _encode(_BlobQuestion(self._incarnation, self._now()))
+        for peer in self._peers.values():
+            if peer.registration.tests_blob_store:
+                self._send(peer.registration.node_id, message)
+
+    def blob_witness(self, since_s: float) -> str | None:
+        """Return the incarnation of the last peer to have used the blob store since a time."""
+        times = {name: peer.had_blobs_at for name, peer in self._peers.items()}
+        latest = max(times, key=times.__getitem__, default=None)
+        return latest if latest and times[latest] >= since_s else None
+
+    async def answer_about_blobs(self, can_use_blobs: Callable[[], Awaitable[bool]]) -> None:
+        """Answer the peers' questions until cancelled, with one test at a time."""
+        while True:
+            await self._has_questions.wait()
+            self._has_questions.clear()
+            asking = [(peer, peer.question) for peer in self._peers.values() if peer.question]
+            for peer, _ in asking:
+                peer.question = None
+            if await can_use_blobs():
+                for peer, question in asking:
+                    report = _BlobReport(self._incarnation, question)
+                    self._send(peer.registration.node_id, _encode(report))
+
+
+def _encode(message: _Message) -> bytes:
     return PREFIX + msgspec.msgpack.encode(message)

@@ -57,16 +57,19 @@ class Presence:
         is_linked: Callable[[int], bool],
         generation_id: Callable[[], str] = lambda: "",
         send: Callable[[int, bytes], None] = lambda _node_id, _message: None,
+        blob_witness: Callable[[], str | None] = lambda: None,
     ) -> None:
         """Start with no known peers.
 
         `is_linked` returns whether the broker with a given node id is connected to this broker.
         `generation_id` returns the value of `Registration.generation` for a heartbeat.
         `send` sends a message to the `peer_heartbeats` of another broker.
+        `blob_witness` returns `BlobProbe.witness`.
         """
         self._order = order
         self._settings = settings
         self._generation_id = generation_id
+        self._blob_witness = blob_witness
         # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._roster = Roster(own, settings, is_linked, self._loop.time())
@@ -358,16 +361,13 @@ class Presence:
             broker.is_serving and broker.incarnation == self.own.incarnation
             for broker in (self.own, *brokers)
         )
-        has_uploader = any(
-            broker.is_serving and broker.generation != "" for broker in self._roster.serving
+        is_serving = self._standing.choose_role(
+            self._roster.others(self._roster.running),
+            is_admitted=was_serving or generation != "",
+            witness=self._blob_witness(),
         )
         return msgspec.structs.replace(
-            self.own,
-            beat=self._next_beat(brokers),
-            is_serving=self._standing.choose_role(
-                was_serving=was_serving, may_upload=generation != "", has_uploader=has_uploader
-            ),
-            generation=generation,
+            self.own, beat=self._next_beat(brokers), is_serving=is_serving, generation=generation
         )
 
     def _gives_way(self, own: Registration) -> bool:
@@ -395,13 +395,7 @@ class Presence:
         """Handle a peer's message that it has dropped this broker, whose last beat was `beat`."""
         if beat < self.own.beat:
             return  # The peer is about to see a newer heartbeat.
-        if not self.is_dropped:
-            logger.warning(
-                "broker %d has the order store, and has dropped this broker: sending all clients "
-                "away until a heartbeat succeeds",
-                peer.node_id,
-            )
-        self._standing.note_notice(self._loop.time())
+        self._standing.note_notice(peer, self._loop.time())
         if self._review is None:
             self._review_notices()
 
@@ -409,15 +403,27 @@ class Presence:
         # The heartbeat loop cannot do this, because it may be waiting for the store.
         self._review = None
         if self._standing.state in (State.DROPPED, State.STRANDED):
-            self._standing.review_notices(self._loop.time())
+            linked = [broker for broker in self.peers if self._roster.is_linked(broker.node_id)]
+            self._standing.review_notices(linked, self._loop.time())
             self._review = self._loop.call_later(REVIEW_INTERVAL_S, self._review_notices)
 
     def _announce(self, former: State, state: State) -> None:
         if state is State.DROPPED:
+            logger.warning(
+                "a broker that has the order store has dropped this broker: sending all clients "
+                "away until a heartbeat succeeds"
+            )
             for observe in self.drop_observers:
                 observe()
-        elif former is State.DROPPED and state is not State.STRANDED:
+        elif state is State.STRANDED:
+            logger.info("the other brokers have lost the order store too: accepting clients")
+        elif former is State.DROPPED:
             logger.info("this broker has the order store again, and accepts clients")
+        elif state is State.STANDBY and self.own.is_serving:
+            logger.warning(
+                "another broker can use the blob store, but this one cannot: leaving all "
+                "partitions and groups to the other brokers until it can"
+            )
 
     def _next_beat(self, brokers: Sequence[Registration]) -> int:
         """Return the next heartbeat number, allowing for a last write with an unknown outcome."""

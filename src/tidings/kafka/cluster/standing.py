@@ -34,6 +34,8 @@ class State(Enum):
 class Event(Enum):
     """What changes the state."""
 
+    STEP_DOWN = auto()
+    """The broker is about to register as not serving. Others may see that before it does."""
     STANDBY_BEAT = auto()
     """A heartbeat was stored that registers the broker as not serving."""
     BEAT = auto()
@@ -44,8 +46,10 @@ class Event(Enum):
     """Every live broker has stored a heartbeat since this one began to join or rejoin."""
     NOTICE = auto()
     """Another broker has sent a notice that it has dropped this one."""
-    NOTICES_ENDED = auto()
-    """No such notice has arrived for a session."""
+    NOTIFIERS_SILENT = auto()
+    """The senders of such notices are all connected, but have sent none for a session."""
+    NOTIFIER_GONE = auto()
+    """A sender has disconnected. It may be back with the store, and unable to say so."""
 
 
 _FIRST_BEAT: Final = {
@@ -58,7 +62,7 @@ _RETURN: Final = {
     Event.BEAT: State.REJOINING,
     Event.LATE_BEAT: State.REJOINING,
 }
-_DEMOTION: Final = {Event.NOTICE: State.DROPPED}
+_DEMOTION: Final = {Event.NOTICE: State.DROPPED, Event.STEP_DOWN: State.STANDBY}
 
 TRANSITIONS: Final[Mapping[State, Mapping[Event, State]]] = {
     State.STARTING: {**_FIRST_BEAT, **_DEMOTION},
@@ -66,8 +70,8 @@ TRANSITIONS: Final[Mapping[State, Mapping[Event, State]]] = {
     State.JOINING: {Event.SEEN: State.SERVING, Event.LATE_BEAT: State.JOINING, **_DEMOTION},
     State.SERVING: {Event.LATE_BEAT: State.REJOINING, **_DEMOTION},
     State.REJOINING: {Event.SEEN: State.SERVING, Event.LATE_BEAT: State.REJOINING, **_DEMOTION},
-    State.DROPPED: {**_RETURN, Event.NOTICES_ENDED: State.STRANDED},
-    State.STRANDED: {**_RETURN, Event.NOTICE: State.DROPPED},
+    State.DROPPED: {**_RETURN, Event.NOTIFIERS_SILENT: State.STRANDED},
+    State.STRANDED: {**_RETURN, Event.NOTICE: State.DROPPED, Event.NOTIFIER_GONE: State.DROPPED},
 }
 """The next state for each state and event. Other events change nothing."""
 
@@ -91,6 +95,8 @@ class Standing:
         self._on_change = on_change
         # The incarnation and beat of each broker that may not have seen this one join.
         self._unaware: set[tuple[str, int]] = set()
+        # The incarnations that have sent notices since this broker's last heartbeat.
+        self._notifiers: set[str] = set()
         self._notified_at = -math.inf
 
     def _handle(self, event: Event) -> bool:
@@ -101,14 +107,32 @@ class Standing:
             self._on_change(former, self.state)
         return event in TRANSITIONS[former]
 
-    def choose_role(self, *, was_serving: bool, may_upload: bool, has_uploader: bool) -> bool:
-        """Return whether the next heartbeat registers this broker as serving."""
-        return was_serving or may_upload or not has_uploader
+    def choose_role(
+        self, others: Sequence[Registration], *, is_admitted: bool, witness: str | None
+    ) -> bool:
+        """Return whether the next heartbeat registers this broker as serving.
+
+        The heartbeat replaces the cell from which `others` come, so the last two serving brokers
+        cannot both step down.
+
+        Args:
+            others: The other live brokers.
+            is_admitted: Whether this broker has joined a generation, or serves already.
+            witness: The incarnation of a peer that could use the blob store while this broker
+                could not. None if there was no such peer, or if this broker has the store again.
+        """
+        uploaders = [one.incarnation for one in others if one.is_serving and one.generation != ""]
+        lacks_blobs = witness in uploaders or (witness is not None and self.state is State.STANDBY)
+        if not uploaders or (is_admitted and not lacks_blobs):
+            return True
+        self._handle(Event.STEP_DOWN)
+        return False
 
     def note_beat(
         self, own: Registration, brokers: Sequence[Registration], *, is_late: bool
     ) -> None:
         """Handle a stored heartbeat. `brokers` is the cell as that heartbeat has left it."""
+        self._notifiers.clear()
         if not own.is_serving:
             self._handle(Event.STANDBY_BEAT)
         elif self._handle(Event.LATE_BEAT if is_late else Event.BEAT):
@@ -120,15 +144,18 @@ class Standing:
         if not self._unaware:
             self._handle(Event.SEEN)
 
-    def note_notice(self, now_s: float) -> None:
+    def note_notice(self, peer: Registration, now_s: float) -> None:
         """Handle a peer's notice that it has dropped this broker."""
+        self._notifiers.add(peer.incarnation)
         self._notified_at = now_s
         self._handle(Event.NOTICE)
 
-    def review_notices(self, now_s: float) -> None:
-        """Handle the passing of time."""
-        if now_s - self._notified_at >= self._session_s:
-            self._handle(Event.NOTICES_ENDED)
+    def review_notices(self, linked: Sequence[Registration], now_s: float) -> None:
+        """Handle the passing of time. `linked` are the brokers that are connected to this one."""
+        if not self._notifiers <= {broker.incarnation for broker in linked}:
+            self._handle(Event.NOTIFIER_GONE)
+        elif now_s - self._notified_at >= self._session_s:
+            self._handle(Event.NOTIFIERS_SILENT)
 
 
 def _beats(brokers: Sequence[Registration]) -> set[tuple[str, int]]:

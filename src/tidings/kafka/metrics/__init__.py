@@ -6,5 +6,4 @@
 - `requests`, `stores` and `appends` update counters while the broker runs.
 - `state` reads gauges at scrape time.
 - `startup` responds to health checks until the broker has started.
-- `blob_probe` periodically checks that the blob store is available.
 """

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
@@ -14,7 +14,6 @@ from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership
 from tidings.kafka.metrics.appends import AppendMetrics
-from tidings.kafka.metrics.blob_probe import BlobProbe
 from tidings.kafka.metrics.http import PlainResponse, pages_application
 from tidings.kafka.metrics.requests import RequestMetrics
 from tidings.kafka.metrics.state import families
@@ -22,13 +21,14 @@ from tidings.kafka.metrics.stores import StoreMetrics
 from tidings.kafka.security.rights import DESCRIBE_CLUSTER
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.web.guard import Protection, WebAddress, protection
-from tidings.ports import BlobStore, room_of
+from tidings.ports import room_of
 from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import serving
 from tidings.web.prometheus import CONTENT_TYPE, render
 from tidings.web.supervision import supervised
 
 if TYPE_CHECKING:
+    from tidings.kafka.cluster.blob_probe import BlobProbe
     from tidings.kafka.cluster.presence import Presence
 
 READY_TIMEOUT_S = 2.0
@@ -55,16 +55,12 @@ class Metrics:
         broker: Broker,
         connections: Connections,
         around: ClusterMembership,
-        blobs: BlobStore,
     ) -> AsyncIterator[WebAddress]:
         """Serve the metrics until the block ends; yield the address.
 
         If clients have to authenticate, remote access requires a user who may describe the cluster.
         It also requires HTTPS if the broker has a certificate.
-
-        A shared blob store is probed through `blobs`; the probes are not counted.
         """
-        probe = BlobProbe(blobs, self.stores) if around.known else None
         appends = AppendMetrics(around.peers.node_id)
         broker.holds.observe = self.requests.observe_hold
         connections.produce_rounds.observe = self.requests.observe_round
@@ -87,11 +83,11 @@ class Metrics:
             return PlainResponse(200, b"ok\n")
 
         async def serves() -> PlainResponse:
-            return await health() if broker.log.has_recovered else await ready()
+            return serving_status(broker)
 
         async def ready() -> PlainResponse:
             return await readiness(
-                broker, probe, may_upload=around.may_upload, presence=around.known
+                broker, around.blob_probe, may_upload=around.may_upload, presence=around.known
             )
 
         pages = {"/metrics": metrics, "/healthz": health, "/readyz": ready, "/servingz": serves}
@@ -102,7 +98,6 @@ class Metrics:
         async with (
             serving(listening, partial(pages_application, pages), **guard._asdict()),
             supervised("the append metrics", partial(_begin, broker.log, appends)),
-            nullcontext() if probe is None else supervised("the blob probe", probe.run),
         ):
             yield WebAddress(host, port, guard.tls is not None)
 
@@ -113,16 +108,25 @@ async def _begin(log: Log, appends: AppendMetrics) -> None:
     log.journal.observers.append(appends.observe)
 
 
+def serving_status(broker: Broker) -> PlainResponse:
+    """Return whether the broker has read the journal and accepts clients."""
+    if not broker.log.has_recovered:
+        return PlainResponse(503, b"reading the journal\n")
+    if broker.brokers.is_dropped:
+        return PlainResponse(503, b"the other brokers have dropped this one\n")
+    return PlainResponse(200, b"ok\n")
+
+
 async def readiness(
     broker: Broker,
-    probe: BlobProbe | None = None,
+    probe: "BlobProbe | None" = None,
     *,
     may_upload: bool = True,
     presence: "Presence | None" = None,
 ) -> PlainResponse:
     """Return whether the broker has read the journal and can use both stores."""
     if not broker.log.has_recovered:
-        return PlainResponse(503, b"reading the journal\n")
+        return serving_status(broker)
     try:
         async with asyncio.timeout(READY_TIMEOUT_S):
             await broker.log.barrier()
@@ -136,8 +140,6 @@ async def readiness(
         return PlainResponse(503, f"the order store is not responding: {error}\n".encode())
     if probe is not None and probe.trouble is not None:
         return PlainResponse(503, f"the blob store is unavailable: {probe.trouble}\n".encode())
-    if broker.brokers.is_dropped:
-        return PlainResponse(503, b"the other brokers have dropped this one\n")
     if not may_upload:
         return PlainResponse(503, b"the other brokers have not confirmed the blob store yet\n")
-    return PlainResponse(200, b"ok\n")
+    return serving_status(broker)

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from tidings.deployment.standalone import Storage, Stores
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
-from tidings.errors import TidingsError, Unavailable
+from tidings.errors import TidingsError
 from tidings.kafka.metrics.requests import DURATIONS_S
 from tidings.ports import (
     BlobSpan,
@@ -22,6 +22,7 @@ from tidings.ports import (
     Unsettled,
 )
 from tidings.store_wrappers import (
+    HUNG_PUT_S,
     AnyAppendOutcome,
     BlobStoreWrapper,
     Call,
@@ -37,9 +38,6 @@ logger = logging.getLogger(__name__)
 
 _ENTRY_BYTES = tuple(256.0 * 4**power for power in range(8))
 """The bucket bounds for entry sizes, from 256 bytes to 4 MiB."""
-
-HUNG_S = 2.0
-"""A put that the engine abandons after this long counts as failed."""
 
 _Key = tuple[str, str]
 """The names of a store and of a call."""
@@ -75,8 +73,6 @@ class StoreMetrics:
         self.checkpoint_slot = 0
         # None until this process writes a checkpoint.
         self._checkpoint_ms: int | None = None
-        self.put_failure: str | None = None
-        """The error message of the last blob write, or None if it succeeded."""
 
     def around(self, storage: Storage) -> Storage:
         """Wrap a storage so that calls to its stores are counted."""
@@ -283,15 +279,10 @@ class CountedBlobStore(BlobStoreWrapper):
         begun_s = self._metrics.now_s()
         try:
             await super().put(name, data)
-        except Unavailable as error:
-            self._metrics.put_failure = str(error)
-            raise
         except asyncio.CancelledError:
-            if self._metrics.now_s() - begun_s >= HUNG_S:
+            if self._metrics.now_s() - begun_s >= HUNG_PUT_S:
                 self._metrics.failures["blob", "put"] += 1
-                self._metrics.put_failure = "a put did not complete"
             raise
-        self._metrics.put_failure = None
 
     async def around_get(
         self, name: str, span: slice | None, send: Send[bytes | None]

@@ -10,15 +10,18 @@ import pytest
 from tests.support.stores.scripted import ScriptedBlobs
 from tests.support.virtual_time import on_virtual_time
 from tidings.clock import SystemClock
+from tidings.deployment.admission import PROBE_BLOB
 from tidings.deployment.standalone import NoPeers, new_memory
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.metrics.blob_probe import INTERVAL_S, PROBE, RETRY_S, TIMEOUT_S, BlobProbe
+from tidings.kafka.cluster.blob_probe import INTERVAL_S, RETRY_S, TIMEOUT_S, BlobProbe
+from tidings.kafka.cluster.peer_heartbeats import PeerHeartbeats
 from tidings.kafka.metrics.http import PlainResponse
 from tidings.kafka.metrics.service import readiness
-from tidings.kafka.metrics.stores import HUNG_S, CountedBlobStore, StoreMetrics
+from tidings.kafka.metrics.stores import CountedBlobStore, StoreMetrics
 from tidings.kafka.settings import BrokerSettings
+from tidings.store_wrappers import HUNG_PUT_S
 from tidings.testing.loop import run
 
 GET_ERROR, PUT_ERROR = "away", "no space"
@@ -29,9 +32,8 @@ class Harness:
 
     def __init__(self) -> None:
         self.blobs = ScriptedBlobs()
-        metrics = StoreMetrics(lambda: 0.0, lambda: 0)
-        self.counted = CountedBlobStore(self.blobs, metrics)
-        self.probe = BlobProbe(self.blobs, metrics)
+        self.probe = BlobProbe(self.blobs, random.Random(1))
+        self.watched = self.probe.watch(self.blobs)
 
     async def statuses_after(self, *failures: bool) -> list[str | None]:
         """Run one probe per argument, failing it if true; return the status after each."""
@@ -48,7 +50,7 @@ async def running_probe() -> AsyncIterator[Harness]:
     """Run the probe in the background."""
     harness = Harness()
     async with asyncio.TaskGroup() as tasks:
-        probing = tasks.create_task(harness.probe.run())
+        probing = tasks.create_task(harness.probe.run(PeerHeartbeats("alone", None, None, None)))
         yield harness
         probing.cancel()
 
@@ -65,8 +67,9 @@ async def test_healthy_store_is_probed_with_periodic_gets() -> None:
         assert harness.probe.trouble is None
 
 
-def test_status_changes_after_two_consecutive_failures_or_successes() -> None:
-    statuses = run(Harness().statuses_after(False, True, True, False, False))
+@on_virtual_time
+async def test_status_changes_after_two_consecutive_failures_or_successes() -> None:
+    statuses = await Harness().statuses_after(False, True, True, False, False)
     assert statuses == [None, None, GET_ERROR, GET_ERROR, None]
 
 
@@ -99,7 +102,7 @@ async def test_failed_put_triggers_probe_puts_until_one_succeeds() -> None:
     async with running_probe() as harness:
         harness.blobs.is_full = True
         with pytest.raises(Unavailable):
-            await harness.counted.put("of the broker", b"x")
+            await harness.watched.put("of the broker", b"x")
         await asyncio.sleep(INTERVAL_S + 1.5 * RETRY_S)
         statuses = [harness.probe.trouble]
         harness.blobs.is_full = False
@@ -108,7 +111,7 @@ async def test_failed_put_triggers_probe_puts_until_one_succeeds() -> None:
         statuses.append(harness.probe.trouble)
         assert statuses == [PUT_ERROR, None]
         assert [call.kind for call in harness.blobs.requests[call_count:]] == ["put", "get"]
-        assert await harness.blobs.get(PROBE)
+        assert await harness.blobs.get(PROBE_BLOB)
 
 
 @on_virtual_time
@@ -116,11 +119,11 @@ async def test_successful_broker_put_cancels_the_probe_puts() -> None:
     async with running_probe() as harness:
         harness.blobs.is_full = True
         with pytest.raises(Unavailable):
-            await harness.counted.put("of the broker", b"x")
+            await harness.watched.put("of the broker", b"x")
         harness.blobs.is_full = False
-        await harness.counted.put("of the broker", b"x")
+        await harness.watched.put("of the broker", b"x")
         await asyncio.sleep(2 * INTERVAL_S)
-        assert await harness.blobs.get(PROBE) is None
+        assert await harness.blobs.get(PROBE_BLOB) is None
 
 
 def test_unhealthy_blob_store_fails_the_readiness_check() -> None:
@@ -144,16 +147,17 @@ def test_unhealthy_blob_store_fails_the_readiness_check() -> None:
     assert unhealthy == PlainResponse(503, b"the blob store is unavailable: away\n")
 
 
-@pytest.mark.parametrize(("waited_s", "failures"), [(HUNG_S / 2, 0), (HUNG_S, 1)])
+@pytest.mark.parametrize(("waited_s", "failures"), [(HUNG_PUT_S / 2, 0), (HUNG_PUT_S, 1)])
 @on_virtual_time
 async def test_cancelled_put_counts_as_a_failure_only_if_it_hung(waited_s, failures) -> None:
     blobs, metrics = ScriptedBlobs(), StoreMetrics(asyncio.get_running_loop().time, lambda: 0)
+    probe = BlobProbe(blobs, random.Random(1))
     blobs.hang("*")
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(waited_s):
-            await CountedBlobStore(blobs, metrics).put("blob", b"x")
+            await probe.watch(CountedBlobStore(blobs, metrics)).put("blob", b"x")
     assert metrics.failures["blob", "put"] == failures
-    assert (metrics.put_failure is not None) == failures
+    assert probe.has_put_failed == failures
 
 
 @on_virtual_time
