@@ -538,3 +538,57 @@ def test_conditional_append_rejects_invalid_arguments() -> None:
         assert await values(log.read("a")) == [b"x"]
 
     with_log(scenario)
+
+
+# Headers, start times and event loops -------------------------------------------------------------
+
+
+def test_headers_can_be_a_dictionary() -> None:
+    async def scenario(log: EmbeddedLog) -> None:
+        await log.create_topic("a")
+        headers = {"id": b"7", "trace": None}
+        await log.append("a", b"", headers=headers)
+        async with log.transaction() as transaction:
+            transaction.append("a", b"", headers=headers)
+        for invalid in (None, "id", [("id",)], {"id": "7"}, {7: b""}):
+            with pytest.raises(InvalidRequest, match="header"):
+                await log.append("a", b"", headers=invalid)
+        assert [record.headers async for record in log.read("a")] == [tuple(headers.items())] * 2
+
+    with_log(scenario)
+
+
+def test_reading_from_a_time_starts_at_the_offsets_of_its_call() -> None:
+    async def scenario(log: EmbeddedLog) -> None:
+        await log.create_topic("a", 2)
+        records = [NewRecord(b"%d" % second, timestamp_ms=1000 * second) for second in (1, 2, 3)]
+        await log.append_many("a", records, partition=0)
+        await log.append("a", b"old", timestamp_ms=0, partition=1)
+        start = datetime.fromtimestamp(2, UTC)
+        reading, following = log.read("a", start=start), log.follow("a", partition=1, start=start)
+        await log.append_many("a", records, partition=1)
+        assert await values(reading) == [b"2", b"3"]
+        assert (await anext(following)).value == b"1"
+        await log.commit_offsets("g", "a", {0: 3})
+        resumed = [(r.partition, r.offset) async for r in log.read("a", start=start, group="g")]
+        assert resumed == [(1, 2), (1, 3)]
+        with pytest.raises(InvalidRequest, match="time zone"):
+            log.read("a", start=start.replace(tzinfo=None))
+
+    with_log(scenario)
+
+
+def test_calls_from_another_event_loop_are_refused_without_effect() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        async with tidings.open("memory:") as log:
+            await log.create_topic("a")
+            for call in (log.append("a", b"refused"), log.delete_topic("a"), values(log.read("a"))):
+                with pytest.raises(InvalidRequest, match="run_coroutine_threadsafe"):
+                    await loop.run_in_executor(None, asyncio.run, call)
+            await loop.run_in_executor(
+                None, lambda: asyncio.run_coroutine_threadsafe(log.append("a", b"1"), loop).result()
+            )
+            assert await values(log.read("a")) == [b"1"]
+
+    asyncio.run(main())

@@ -2,6 +2,7 @@
 
 import operator
 from collections.abc import Mapping
+from datetime import datetime
 
 from tidings.errors import InvalidRequest
 
@@ -53,6 +54,17 @@ def mapping(values: object, what: str) -> Mapping[object, object]:
     if not isinstance(values, Mapping):
         raise InvalidRequest(f"{what} must be a mapping, not {_described(values)}")
     return values
+
+
+def milliseconds(time: object) -> int:
+    """Return a time as a record timestamp.
+
+    Raises:
+        InvalidRequest: The value is not a datetime with a time zone.
+    """
+    if not isinstance(time, datetime) or time.tzinfo is None:
+        raise InvalidRequest("the time must have a time zone, as in datetime.now(UTC)")
+    return max(int(time.timestamp() * 1000), 0)
 
 
 def _described(value: object) -> str:

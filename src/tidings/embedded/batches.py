@@ -1,11 +1,11 @@
 """Encodes the records passed to an append as Kafka record batches."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from tidings.core.limits import TIMESTAMP_MS_MAX
 from tidings.embedded.arguments import text, whole
-from tidings.embedded.records import NewRecord, Record
+from tidings.embedded.records import Header, Headers, NewRecord, Record
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
 from tidings.inputs.topic_configs import SchemaRule
@@ -73,9 +73,8 @@ def fields_of(record: NewRecord | bytes, now_ms: int) -> RecordFields:
         return RecordFields(now_ms, None, record, ())
     if not isinstance(record, NewRecord):
         raise InvalidRequest(f"a record must be a NewRecord or bytes, not {type(record).__name__}")
-    for key, _ in record.headers:
-        text(key, "a header's key")
-    for content in (record.key, record.value, *(value for _, value in record.headers)):
+    headers = header_pairs(record.headers)
+    for content in (record.key, record.value, *(value for _, value in headers)):
         if content is not None and not isinstance(content, bytes):
             raise InvalidRequest(
                 "keys, values and header values must be bytes or None, "
@@ -86,7 +85,23 @@ def fields_of(record: NewRecord | bytes, now_ms: int) -> RecordFields:
         timestamp_ms = whole(record.timestamp_ms, "timestamp_ms")
     if not 0 <= timestamp_ms <= TIMESTAMP_MS_MAX:
         raise InvalidRequest(f"timestamp_ms must be between 0 and 2**63 - 1, not {timestamp_ms}")
-    return RecordFields(timestamp_ms, record.key, record.value, tuple(record.headers))
+    return RecordFields(timestamp_ms, record.key, record.value, headers)
+
+
+def header_pairs(headers: Headers) -> tuple[Header, ...]:
+    """Return the headers of a new record as pairs. Raises InvalidRequest for any other form."""
+    if headers == ():
+        return ()
+    items = headers.items() if isinstance(headers, Mapping) else headers
+    try:
+        pairs = tuple((key, value) for key, value in items)
+    except (TypeError, ValueError):
+        raise InvalidRequest(
+            f"headers must be a dictionary or (key, value) pairs, not {headers!r:.60}"
+        ) from None
+    for key, _ in pairs:
+        text(key, "a header's key")
+    return pairs
 
 
 def plan_batches(

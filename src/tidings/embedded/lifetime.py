@@ -14,8 +14,10 @@ CLOSE_TIMEOUT_S = 10.0
 class Lifetime:
     """Tracks whether a log is open, and the pending calls to wait for or wake up on close."""
 
-    def __init__(self) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
+        """With a `loop`, calls from other event loops are refused."""
         self.is_open = True
+        self._loop = loop
         self._under_way = 0
         self._is_idle = asyncio.Event()
         self._is_idle.set()
@@ -23,16 +25,29 @@ class Lifetime:
         self._waiting: dict[Watch, None] = {}
 
     def check(self) -> None:
-        """Raise InvalidRequest if the log is closed."""
+        """Raise InvalidRequest if the log is closed, or the caller runs on another event loop."""
         if not self.is_open:
             raise InvalidRequest("the log was closed: use it inside `async with tidings.open(…)`")
+        self.check_loop()
+
+    def check_loop(self) -> None:
+        """Raise InvalidRequest if the caller runs on another event loop."""
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:
+            return  # A thread without a loop can create a reading, but cannot await anything.
+        if self._loop not in (None, loop):
+            raise InvalidRequest(
+                "the log belongs to the event loop that opened it. From another thread, use "
+                "asyncio.run_coroutine_threadsafe(log.append(…), that_loop)"
+            )
 
     @contextmanager
     def write(self) -> Iterator[None]:
         """Register a write in progress, so that closing the log waits for it.
 
         Raises:
-            InvalidRequest: The log was closed.
+            InvalidRequest: See `check`.
         """
         self.check()
         self._under_way += 1

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from tidings.core.entry import CommitOffsets
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
 from tidings.data.sql.async_session import open_session
-from tidings.embedded.arguments import mapping, text, texts, whole
+from tidings.embedded.arguments import mapping, milliseconds, text, texts, whole
 from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reader import Reading
-from tidings.embedded.records import Header, NewRecord, Record, TopicInfo
+from tidings.embedded.records import Headers, NewRecord, Record, TopicInfo
 from tidings.embedded.topic_source import LogSource
 from tidings.embedded.transaction import Commit, CompressionName, NewRecords, Transaction
 from tidings.engine.log import Log
@@ -60,7 +60,7 @@ class EmbeddedLog:
     """An in-process log. `tidings.open` creates and closes it.
 
     Use it on one event loop, with any number of concurrent tasks. Every call may also raise:
-        InvalidRequest: The log was closed.
+        InvalidRequest: The log was closed, or belongs to another event loop.
         Unavailable: The call had no effect, because the disk is full or too many calls are waiting.
             Try again later.
         Indeterminate: The outcome is unknown.
@@ -163,9 +163,7 @@ class EmbeddedLog:
             InvalidRequest: The time has no time zone.
         """
         self._lifetime.check()
-        if not isinstance(time, datetime) or time.tzinfo is None:
-            raise InvalidRequest("the time must have a time zone, as in datetime.now(UTC)")
-        timestamp_ms = max(int(time.timestamp() * 1000), 0)
+        timestamp_ms = milliseconds(time)
         await self._log.barrier()
         starts: dict[int, int] = {}
         for name in self._names(topic, None):
@@ -182,7 +180,7 @@ class EmbeddedLog:
         value: bytes | None,
         *,
         key: bytes | None = None,
-        headers: Sequence[Header] = (),
+        headers: Headers = (),
         timestamp_ms: int | None = None,
         partition: int | None = None,
         commit: Commit | None = None,
@@ -351,7 +349,7 @@ class EmbeddedLog:
         topic: str,
         *,
         partition: int | None = None,
-        start: Start = "beginning",
+        start: Start | datetime = "beginning",
         group: str | None = None,
         committed: bool = True,
     ) -> Reading:
@@ -361,26 +359,22 @@ class EmbeddedLog:
         `committed=False` includes them.
 
         The iterator reads `partition`, or all partitions, each in order. With `group`, it starts at
-        the group's committed offsets; partitions with no committed offset start at `start`.
+        the group's committed offsets; partitions with no committed offset start at `start`. A
+        datetime stands for the offsets that `offsets_at` would return.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
             OffsetOutOfRange: The start offset is beyond the end, or its record was deleted.
+            InvalidRequest: The start time has no time zone.
         """
-        starts = self._starts(topic, partition, start, group)
-        state = self._log.state
-        end_of = state.stable_offset if committed else state.end_offset
-        ends = {number: end_of(TopicPartition(topic, number)) for number in starts}
-        return Reading(
-            self._log, self._lifetime, topic, starts=starts, ends=ends, committed=committed
-        )
+        return self._reading(topic, partition, start, group, committed=committed, follows=False)
 
     def follow(
         self,
         topic: str,
         *,
         partition: int | None = None,
-        start: Start = "beginning",
+        start: Start | datetime = "beginning",
         group: str | None = None,
         committed: bool = True,
     ) -> Reading:
@@ -392,9 +386,41 @@ class EmbeddedLog:
         Raises:
             UnknownTopicOrPartition, OffsetOutOfRange: See `read`.
         """
-        starts = self._starts(topic, partition, start, group)
+        return self._reading(topic, partition, start, group, committed=committed, follows=True)
+
+    def _reading(
+        self,
+        topic: str,
+        partition: int | None,
+        start: Start | datetime,
+        group: str | None,
+        *,
+        committed: bool,
+        follows: bool,
+    ) -> Reading:
+        state = self._log.state
+        starts = self._starts(
+            topic, partition, "end" if isinstance(start, datetime) else start, group
+        )
+        names = [TopicPartition(topic, number) for number in starts]
+        times_ms = {}
+        if isinstance(start, datetime):
+            start_ms = milliseconds(start)
+            times_ms = {
+                name.partition: start_ms
+                for name in names
+                if group is None or state.committed_offset(group, name) is None
+            }
+        end_of = state.stable_offset if committed else state.end_offset
+        ends = None if follows else {name.partition: end_of(name) for name in names}
         return Reading(
-            self._log, self._lifetime, topic, starts=starts, ends=None, committed=committed
+            self._log,
+            self._lifetime,
+            topic,
+            starts=starts,
+            ends=ends,
+            committed=committed,
+            start_times_ms=times_ms,
         )
 
     def _starts(
@@ -455,10 +481,15 @@ class EmbeddedLog:
         source = LogSource(self._log, self._lifetime, committed=committed)
         return await table_of(source, topic, reading.spans())
 
-    async def sql(self, query: str) -> "pyarrow.Table":
+    async def sql(
+        self, query: str, parameters: Sequence[object] | Mapping[str, object] | None = None
+    ) -> "pyarrow.Table":
         """Run a DuckDB query in which topics are tables, and return the result.
 
             await log.sql("select value.status, count(*) from orders group by 1")
+            await log.sql("from orders where value.customer = ?", [name])
+
+        `parameters` is a list for the placeholders `?` or `$1`, or a dictionary for `$name`.
 
         A topic has the same columns as in `table`, plus `raw`, which holds the original bytes of
         any value with a field that does not fit its column. A warning is logged for such values.
@@ -471,7 +502,9 @@ class EmbeddedLog:
         self._lifetime.check()
         session = await open_session(self.source())
         try:
-            result = await session.execute_async(query, lambda rows: rows.read_all())
+            result = await session.execute_async(
+                query, lambda rows: rows.read_all(), parameters=parameters
+            )
             for warning in session.warnings():
                 logger.warning("%s", warning)
             return result
@@ -593,7 +626,9 @@ def _start_of(partition: int, start: Start, first: int, end: int) -> int:
         case Mapping():
             return whole(start.get(partition, first), f"the start of partition {partition}")
         case _:
-            raise InvalidRequest(f"start must be 'beginning', 'end' or offsets, not {start!r}")
+            raise InvalidRequest(
+                f"start must be 'beginning', 'end', offsets or a datetime, not {start!r}"
+            )
 
 
 def _commit_of(group: str, records: Record | Sequence[Record]) -> CommitOffsets:

@@ -113,7 +113,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
                 TransactionCoordinator(log, clock).run(), name="transactions"
             )
             await log.barrier()
-            lifetime = Lifetime()
+            lifetime = Lifetime(asyncio.get_running_loop())
             try:
                 yield EmbeddedLog(log, clock, lifetime)
             except Exception as error:  # noqa: BLE001 -- it is raised below, but not in a group

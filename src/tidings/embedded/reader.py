@@ -10,6 +10,7 @@ from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
 from tidings.topics.aborted import committed_of
+from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
@@ -32,10 +33,12 @@ class Reading(AsyncIterator[Record]):
         starts: Mapping[int, int],
         ends: Mapping[int, int] | None,
         committed: bool,
+        start_times_ms: Mapping[int, int] | None = None,
     ) -> None:
         """Read partitions of an existing topic from `starts`, up to `ends` if given.
 
-        With `committed`, omit the records of open and aborted transactions.
+        With `committed`, omit the records of open and aborted transactions. A partition in
+        `start_times_ms` starts earlier than `starts` if it has a record at or after that time.
         """
         self._log = log
         self._lifetime = lifetime
@@ -45,6 +48,7 @@ class Reading(AsyncIterator[Record]):
         self._committed = committed
         # The next offset by partition. A partition moves to the end after its turn.
         self._next = dict(starts)
+        self._start_times_ms = dict(start_times_ms or {})
         self._ready: Iterator[Record] = iter(())
 
     def stop_at(self, ends: Mapping[int, int]) -> None:
@@ -80,7 +84,9 @@ class Reading(AsyncIterator[Record]):
         """Fetch from the first partition with unread records; return False if there is none."""
         if not self._lifetime.is_open:
             return False
+        self._lifetime.check_loop()
         self._check_topic()
+        await self._seek_start_times()
         for partition, offset in self._next.items():
             name = TopicPartition(self._topic, partition)
             if offset < self._end(name):
@@ -91,6 +97,13 @@ class Reading(AsyncIterator[Record]):
                 self._ready = self._records(partition, batches)
                 return True
         return False
+
+    async def _seek_start_times(self) -> None:
+        for partition, time_ms in list(self._start_times_ms.items()):
+            first = await first_at(self._log, TopicPartition(self._topic, partition), time_ms)
+            self._check_topic()
+            if self._start_times_ms.pop(partition, None) is not None and first != NOTHING:
+                self._next[partition] = min(self._next[partition], first.offset)
 
     async def _wait(self) -> bool:
         """Wait for a new record; return False if no more records will arrive."""

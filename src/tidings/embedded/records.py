@@ -6,6 +6,9 @@ from dataclasses import dataclass, field
 Header = tuple[str, bytes | None]
 """A header's key and value. Keys may repeat; their order is kept."""
 
+Headers = Sequence[Header] | Mapping[str, bytes | None]
+"""The headers of a new record: pairs, or a dictionary."""
+
 
 @dataclass(frozen=True, slots=True)
 class NewRecord:
@@ -15,7 +18,7 @@ class NewRecord:
     """None is a tombstone, as in Kafka: it deletes the key."""
 
     key: bytes | None = None
-    headers: Sequence[Header] = ()
+    headers: Headers = ()
     timestamp_ms: int | None = None
     """Milliseconds since the Unix epoch. Defaults to the time of the append."""
 

@@ -5,7 +5,7 @@ from types import TracebackType
 from typing import Literal, NamedTuple, TypeAlias
 
 from tidings.embedded.arguments import text, whole
-from tidings.embedded.records import Header, NewRecord, Record
+from tidings.embedded.records import Headers, NewRecord, Record
 from tidings.errors import InvalidRequest
 
 CompressionName: TypeAlias = Literal["none", "gzip", "snappy", "lz4", "zstd"]
@@ -48,7 +48,7 @@ class Transaction:
         value: bytes | None,
         *,
         key: bytes | None = None,
-        headers: Sequence[Header] = (),
+        headers: Headers = (),
         timestamp_ms: int | None = None,
         partition: int | None = None,
     ) -> None:

@@ -14,6 +14,7 @@ from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.sql import duckdb_compat, latest, syntax
 from tidings.data.sql.floats import DoublePrecision
 from tidings.data.sql.names import fields_of, literal, numbered
+from tidings.data.sql.parameters import Parameters, bind_parameters
 from tidings.data.sql.query_tables import QueryTables
 from tidings.data.sql.reader import ScanOvertaken, read_catalog
 from tidings.data.sql.source import BlockingSource
@@ -106,6 +107,7 @@ class QuerySession:
         batch_rows: int = BATCH_ROWS,
         *,
         is_printed: bool = False,
+        parameters: Parameters | None = None,
     ) -> T:
         """Run a query, and return the result of calling `take` with its last statement's rows.
 
@@ -119,6 +121,8 @@ class QuerySession:
         """
         self._tables.unregister()
         self._tables = QueryTables(self._connection, self._reader)
+        if parameters is not None:
+            query = bind_parameters(self._connection, query, parameters)
         query = syntax.Parser(self._connection).quoted(query, self.topics)
         words = [token.text.lower() for token in syntax.tokens(query) if token.text != ";"]
         if " ".join(words) in _SHOW:
@@ -217,9 +221,12 @@ class QuerySession:
         batch_rows: int = BATCH_ROWS,
         *,
         is_printed: bool = False,
+        parameters: Parameters | None = None,
     ) -> T:
         """Call `execute` in a thread. Cancellation stops the query."""
-        execute = partial(self.execute, query, take, batch_rows, is_printed=is_printed)
+        execute = partial(
+            self.execute, query, take, batch_rows, is_printed=is_printed, parameters=parameters
+        )
         running = asyncio.get_running_loop().run_in_executor(None, execute)
         try:
             return await asyncio.shield(running)

@@ -10,6 +10,7 @@ from itertools import count
 from typing import NamedTuple
 
 from tidings.embedded import NewRecord
+from tidings.embedded.batches import header_pairs
 from tidings.engine.log import NewBatch
 from tidings.kafka.broker import Broker
 from tidings.protocol.batches.partitioning import partition_of
@@ -175,7 +176,11 @@ def _bad_records(source: Input, layout: Sequence[Kind], now_ms: int) -> list[Rec
     if not values:
         return []
     first, *others = source.records
-    headers = [entry for entry in first.headers if all(entry in other.headers for other in others)]
+    headers = [
+        entry
+        for entry in header_pairs(first.headers)
+        if all(entry in header_pairs(other.headers) for other in others)
+    ]
     key = BAD_RECORD_HEADER.encode() if source.has_keys else None
     return [
         RecordFields(now_ms, key, value, (*headers, (BAD_RECORD_HEADER, b""))) for value in values
@@ -184,7 +189,7 @@ def _bad_records(source: Input, layout: Sequence[Kind], now_ms: int) -> list[Rec
 
 def _fields_of(record: NewRecord, now_ms: int) -> RecordFields:
     time_ms = now_ms if record.timestamp_ms is None else record.timestamp_ms
-    return RecordFields(time_ms, record.key, record.value, record.headers)
+    return RecordFields(time_ms, record.key, record.value, header_pairs(record.headers))
 
 
 def _batches(records: Sequence[RecordFields], size: int) -> Iterator[list[RecordFields]]:
