@@ -249,7 +249,7 @@ def test_transaction_is_one_request_and_advances_positions() -> None:
         list_committed_offsets={"type": "list_committed_offsets_ok", "offsets": {}},
     )
     completions, requests = perform(node, assign("k"), WorkloadOperation("txn", steps), POLL)
-    assert completions[1] == Completion("ok", completed_steps)
+    assert completions[1] == Completion("ok", completed_steps, requested_offsets={"k": 0})
     assert requests[1:] == [
         {"type": "txn", "txn": steps, "offsets": {"k": 0}},
         {"type": "poll", "offsets": {"k": 2}},

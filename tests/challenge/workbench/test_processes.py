@@ -145,6 +145,7 @@ def test_exec_failure_is_reported(tmp_path: Path, text: str, mode: int) -> None:
     assert "--bin must name an executable file" in failure
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="requires pidfd_open")
 def test_node_ignoring_sigterm_is_killed_with_its_children(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -165,6 +166,7 @@ def test_node_ignoring_sigterm_is_killed_with_its_children(
     assert all(exits_soon(pid) for pid in pids)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="requires pidfd_open")
 def test_children_are_killed_when_their_node_exits(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "sleep 1000 &", f"echo $! > {tmp_path}/pids", "exit 1")
     assert "exited unexpectedly with status 1" in failure_of(tmp_path, command)

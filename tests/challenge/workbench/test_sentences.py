@@ -19,7 +19,7 @@ from tidings.challenge.checker.verdict import INSTANCES_MAX
 from tidings.challenge.workbench import summary
 from tidings.challenge.workbench.report.story import StoryBuilder
 
-LINE = re.compile(r" +(\d+) +[\d.]+ s  process (\d+) +(\w+) +\w+ +(.*)")
+LINE = re.compile(r" +(\d+) +[\d.]+ s  process (\d+) +(\w+) +\w+ +(.*?)(?:  asked for offset \d+)?")
 RECORD = r"offset (\d+) \(message (\S+?)\)"
 ACTOR = r'process (\d+) (polled|sent to) key "([^"]*)"'
 PLACE = r"(at offset|\(seen elsewhere at offset) (\d+)\)?"
@@ -104,7 +104,8 @@ def _(name, lines, process, verb, key, first, second, rest):
     seen = re.findall(RECORD, rest)
     assert set(seen) <= shown(lines, key)
     assert all(int(before[0]) < int(after[0]) for before, after in pairwise(seen))
-    if between := re.match(r", but message (\S+) lies between them", rest):
+    if between := re.match(r", but message (\S+) (lies between them|has several offsets)", rest):
+        assert (between[1] in (first, second)) == (between[2] == "has several offsets")
         assert [message for _, message in seen] == [first, between[1], second]
     elif "opposite order" in rest:
         assert [message for _, message in seen] == [second, first]

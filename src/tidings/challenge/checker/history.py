@@ -54,6 +54,8 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     """For an assign operation, whether every assigned key is read from the beginning."""
     rebalanced: list[str] = []
     """The keys that the group assigned to or revoked from the client during the operation."""
+    requested_offsets: dict[str, int] = {}
+    """The offset from which a poll asked for each key that it returned. The checker ignores it."""
 
 
 LINE_BYTES_MAX = 64 * 1024 * 1024

@@ -79,10 +79,11 @@ def skip(
     )
     if has_skipped_record or _disagree(records, order, step):
         cited = [earlier, skipped[0], later]
+        between = order.messages[skipped[0]]
+        problem = "has several offsets" if between in step else "lies between them in the log"
         sentence = (
-            f"{_name_step(name, key, step, operations)}, but message "
-            f"{describe(order.messages[skipped[0]])} lies between them in the log: "
-            f"{_name_sightings(order, cited)}"
+            f"{_name_step(name, key, step, operations)}, but message {describe(between)} "
+            f"{problem}: {_name_sightings(order, cited)}"
         )
     else:
         cited = [earlier, *named, later]

@@ -5,7 +5,7 @@ starts the nodes as `processes`. `workload` generates the operations, and a `cli
 through the `network` to a node. `services` implements lin-kv and the other services.
 
 - `envelope` and `replies` are Maelstrom's message schemas. `diagnostics` collects violations,
-  and `node_logs` finds the stack traces that may explain them.
+  `node_logs` finds the stack traces that may explain them, and `exchanges` the endless retries.
 - `schedule` plans faults from the seed, `partitions` generates partitions, and `nemesis` injects
   the faults.
 - `operations` and `message_log` record the run. `progress`, `live_checker` and `displays` show it

@@ -198,6 +198,8 @@ class KafkaClient:
         self._commit_recorder = commit_recorder
         # The next offset to read from each assigned key.
         self._offsets: dict[str, int] = {}
+        # The offsets that the current operation asked for, of the keys that it got.
+        self._requested: dict[str, int] = {}
 
     def close(self) -> None:
         """Close the connection."""
@@ -205,6 +207,7 @@ class KafkaClient:
 
     async def perform(self, operation: WorkloadOperation) -> Completion:
         """Perform `operation` and return its outcome."""
+        self._requested = {}
         try:
             match operation.f:
                 case "send":
@@ -225,7 +228,7 @@ class KafkaClient:
         except RequestFailed as error:
             is_definite = error.definite or operation.f == "assign"
             return Completion("fail" if is_definite else "info", operation.value, str(error))
-        return Completion("ok", value)
+        return Completion("ok", value, requested_offsets=self._requested or None)
 
     async def list_committed_offsets(self, keys: list[str]) -> dict[str, int]:
         """Return the committed offsets of `keys`.
@@ -279,6 +282,8 @@ class KafkaClient:
         """
         highest = {}
         for key, records in records_by_key.items():
+            if key in self._offsets:
+                self._requested.setdefault(key, self._offsets[key])
             last = max((offset for offset, _ in records or ()), default=-1)
             self._offsets[key] = max(self._offsets.get(key, 0), last + 1)
             if records:

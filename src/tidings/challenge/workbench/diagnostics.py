@@ -3,12 +3,14 @@
 A protocol error never changes the verdict by itself. It explains why operations failed.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
 from tidings.challenge.checker.history import Event
+from tidings.challenge.workbench.exchanges import Exchange, RecentExchanges
 from tidings.challenge.workbench.node_logs import NodeLog
 
 ERRORS_MAX: Final = 20
@@ -47,11 +49,14 @@ class ProtocolError(msgspec.Struct, kw_only=True):
     count: int = 1
     stderr: str = ""
     """The lines of the node's stderr that may explain the error, after a heading."""
+    exchanges: str = ""
+    """The node's requests to services that may explain the error, each after a heading."""
 
     def __str__(self) -> str:
         times = f" ({self.count:,} times)" if self.count > 1 else ""
-        stderr = "".join(f"\n  {line}" for line in self.stderr.splitlines())
-        return f"{self.node} {self.problem}{times}:\n    {self.line}\n  {self.advice}{stderr}"
+        lines = *self.exchanges.splitlines(), *self.stderr.splitlines()
+        quotes = "".join(f"\n  {line}" for line in lines)
+        return f"{self.node} {self.problem}{times}:\n    {self.line}\n  {self.advice}{quotes}"
 
 
 class Diagnostics:
@@ -62,25 +67,41 @@ class Diagnostics:
 
     Attributes:
         unanswered: The node and line of each request that timed out, by client and `msg_id`.
+        exchanges: Each node's latest requests to services.
     """
 
     def __init__(self, on_new_error: Callable[[ProtocolError], None] | None = None) -> None:
         self._on_new_error = on_new_error
         self._errors: dict[str, ProtocolError] = {}
         self.unanswered: dict[tuple[str, int], tuple[str, bytes]] = {}
+        self.exchanges: defaultdict[str, RecentExchanges] = defaultdict(RecentExchanges)
 
     @property
     def errors(self) -> list[ProtocolError]:
         """The errors in order of first occurrence."""
         return list(self._errors.values())
 
-    def report(self, node: str, problem: str, line: bytes, advice: str, stderr: str = "") -> None:
+    def report(
+        self,
+        node: str,
+        problem: str,
+        line: bytes,
+        advice: str,
+        stderr: str = "",
+        *,
+        exchanges: str = "",
+    ) -> None:
         """Count an error. Only the first line with each `problem` is kept."""
         if problem in self._errors:
             self._errors[problem].count += 1
         elif len(self._errors) < ERRORS_MAX:
             error = ProtocolError(
-                node=node, problem=problem, line=excerpt(line), advice=advice, stderr=stderr
+                node=node,
+                problem=problem,
+                line=excerpt(line),
+                advice=advice,
+                stderr=stderr,
+                exchanges=exchanges,
             )
             self._errors[problem] = error
             if self._on_new_error is not None:
@@ -112,9 +133,18 @@ class Diagnostics:
                 return
         if timeouts:
             node, request = timeouts[0]
-            log = logs[node]
-            tail = _quote(f"The last lines of {log.path}:", log.last_lines)
-            self.report(node, _NO_REPLY, request, _DEADLOCK_ADVICE, tail)
+            self._report_timeout(node, request, logs[node])
+
+    def _report_timeout(self, node: str, request: bytes, log: NodeLog) -> None:
+        last, retried = self.exchanges[node].last_and_retried()
+        quotes = []
+        if retried is not None and retried != last:
+            quotes.append(_quote_exchange("Its most repeated failure", retried))
+        if last is not None:
+            quotes.append(_quote_exchange("Its last exchange", last))
+        advice = _DEADLOCK_ADVICE if retried is None else retried.advice()
+        tail = _quote(f"The last lines of {log.path}:", log.last_lines)
+        self.report(node, _NO_REPLY, request, advice, tail, exchanges="\n".join(quotes))
 
     def report_empty_keys(self, history: Iterable[Event], node_of: Callable[[Event], str]) -> None:
         """Report the keys that polls returned although they never got a record."""
@@ -140,6 +170,14 @@ class Diagnostics:
                     'Omit keys without records from "msgs". Maelstrom\'s checker crashes on a key '
                     "that stays empty, and its verdict is then :unknown.",
                 )
+
+
+def _quote_exchange(title: str, exchange: Exchange) -> str:
+    times = "not repeated"
+    if exchange.times > 1:
+        times = f"{exchange.times:,} times in its last {exchange.among:,} requests"
+    lines = b"request " + exchange.request, b"reply   " + exchange.reply
+    return _quote(f"{title} with {exchange.service} ({times}):", lines)
 
 
 def _quote(heading: str, lines: Sequence[bytes]) -> str:

@@ -348,6 +348,7 @@ class Network:
         if message.src in self._clients:
             self._send_for_client(reply, reply_endpoint)
         else:
+            self.diagnostics.exchanges[message.src].add(service, message.body, reply.body)
             self._send_to_node(reply, service, reply_endpoint)
 
     def _report(self, message: Envelope, problem: str, advice: str) -> None:

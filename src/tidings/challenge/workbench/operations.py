@@ -26,6 +26,7 @@ class Completion:
     type: CompletionType
     value: Json
     error: str | None = None
+    requested_offsets: dict[str, int] | None = None
 
 
 class Recorder:
@@ -52,7 +53,14 @@ class Recorder:
         self, process: int | str, operation: WorkloadOperation, completion: Completion
     ) -> Event:
         """Record the outcome of `operation`."""
-        return self._add(completion.type, process, operation, completion.value, completion.error)
+        return self._add(
+            completion.type,
+            process,
+            operation,
+            completion.value,
+            completion.error,
+            requested_offsets=completion.requested_offsets,
+        )
 
     def note(self, f: str, value: Json, why: str | None = None) -> Event:
         """Record a fault, or another event that affects the nodes."""
@@ -65,6 +73,8 @@ class Recorder:
         operation: WorkloadOperation,
         value: Json,
         error: str | None,
+        *,
+        requested_offsets: dict[str, int] | None = None,
     ) -> Event:
         event = Event(
             index=len(self.events),
@@ -75,6 +85,7 @@ class Recorder:
             value=value,
             error=error,
             seek_to_beginning=operation.seek_to_beginning,
+            requested_offsets=requested_offsets or {},
         )
         self.events.append(event)
         if self._observe is not None:

@@ -132,15 +132,17 @@ async def run(settings: Settings, *, display: Display, interrupt: asyncio.Event)
     try:
         await _supervise(phases, cluster, interrupt, outcome)
         outcome.traffic = copy.deepcopy(network.traffic)
-        if outcome.failure is None and not outcome.is_interrupted:
+        is_complete = outcome.failure is None and not outcome.is_interrupted
+        if is_complete:
             await phases.audit_commits()
-            diagnostics.report_empty_keys(outcome.history, phases.node_of)
         # Read before the drain, because a closed stdin may cause an error of its own.
         logs = cluster.read_logs()
         if diagnostics.unanswered:
             await cluster.drain()
         if outcome.failure is None:  # A failure already shows the node's stderr.
             diagnostics.report_node_errors(logs, has_faults=bool(settings.faults or cluster.muted))
+        if is_complete:  # This comes last, because an empty key explains no timeout.
+            diagnostics.report_empty_keys(outcome.history, phases.node_of)
     finally:
         display.end()
         await cluster.stop()

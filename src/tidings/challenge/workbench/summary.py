@@ -108,9 +108,11 @@ def _event_lines(anomaly: Anomaly, history: Sequence[Event], node_of: NodeOf) ->
         event = history[bisect_left(history, index, key=lambda other: other.index)]
         node = node_of(event.process)
         client = f"{event.process!s:<5}" if node is None else f"{event.process!s:<3} on {node:<3}"
+        offset = None if anomaly.key is None else event.requested_offsets.get(anomaly.key)
+        request = "" if offset is None else f"  asked for offset {offset}"
         yield (
             f"    {event.index:>7}  {event.time / 1e9:9.3f} s  process {client} "
-            f"{event.type:<6} {event.f:<6} {_show(event.value, anomaly)}"
+            f"{event.type:<6} {event.f:<6} {_show(event.value, anomaly)}{request}"
         )
     if len(anomaly.event_indexes) > EVENTS_SHOWN:
         yield f"    … and {len(anomaly.event_indexes) - EVENTS_SHOWN} more operations"
@@ -149,6 +151,8 @@ def _near(pairs: Sequence[Json], anomaly: Anomaly) -> Json:
         return pairs
     messages = [*anomaly.messages[:MESSAGES_SHOWN], *anomaly.nearby_messages]
     offsets = anomaly.offsets[:MESSAGES_SHOWN]
+    if anomaly.name == "lost-write":  # The poll may have begun too late.
+        offsets.append(pairs[0][0])
     shown: list[Json] = []
     for is_named, run in groupby(pairs, lambda pair: pair[0] in offsets or pair[1] in messages):
         shown += run if is_named else ["…"]

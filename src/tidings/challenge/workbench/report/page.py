@@ -133,7 +133,7 @@ def _protocol_errors(run: RunRecord) -> Markup:
                 tag("h3", f"{error.node} {error.problem}"),
                 tag("p", f"Occurrences: {error.count:,}. The first: ", tag("code", error.line)),
                 tag("p", error.advice),
-                *([tag("pre", error.stderr)] if error.stderr else []),
+                *(tag("pre", text) for text in (error.exchanges, error.stderr) if text),
             )
             for error in run.protocol_errors
         )

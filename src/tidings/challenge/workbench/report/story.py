@@ -214,7 +214,9 @@ def narrate(operation: Operation, key: str | None) -> str:
     for name, batch in operation.polls.items():
         if key in {None, name}:
             result = f"got offsets {ranges(batch.offsets)}" if batch.offsets else "got nothing"
-            parts.append(f"polled key {name} and {result}")
+            start = operation.completion.requested_offsets.get(name)
+            request = "" if start is None else f" from offset {start}"
+            parts.append(f"polled key {name}{request} and {result}")
     actions = ", ".join(parts) or operation.f
     match operation.type:
         case "ok" if parts and offsets:
