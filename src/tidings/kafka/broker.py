@@ -94,6 +94,9 @@ class Broker:
     holds: Holds = field(default_factory=Holds)
     """Measures how long requests block the event loop."""
 
+    real_clock: Clock | None = None
+    """The machine's time, if a test may freeze `clock`. Clients in C keep using the real time."""
+
     order: OrderStore = field(default_factory=MemoryOrderStore)
     """Stores the dynamic configs."""
 

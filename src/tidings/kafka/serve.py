@@ -411,6 +411,7 @@ async def working(
         runtime.secret_rng,
         workers=runtime.make_workers(),
         holds=Holds(runtime.now_s),
+        real_clock=runtime.real_clock,
         order=storage.order,
         blobs=log.blobs,
     )

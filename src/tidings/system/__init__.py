@@ -14,4 +14,5 @@
 - `open_files` keeps some file descriptors in reserve.
 - `outage_log` logs a failure that is retried, and its end.
 - `process` starts and stops a user's command, and `process_group` signals all that it has started.
+- `real_time` has the clocks that an application's tests cannot freeze.
 """

@@ -1,11 +1,11 @@
 """A clock for timeouts, which a busy machine does not shorten."""
 
-import time
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from tidings.system.process_group import members_of
+from tidings.system.real_time import time
 
 UPDATE_INTERVAL_S = 0.5
 

@@ -9,13 +9,13 @@ import os
 import signal
 import subprocess
 import threading
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO
 
 from tidings.errors import InvalidRequest
 from tidings.system.process_group import ProcessGroup
+from tidings.system.real_time import time
 
 STOP_TIMEOUT_S = 30.0
 """The default grace period, as in Kubernetes."""

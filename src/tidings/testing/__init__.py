@@ -3,6 +3,7 @@
 **A broker in a test.** `real_broker` has `broker`, which `pytest_plugin` offers as fixtures, with
 the hooks in `pytest_promises`. The broker runs in `broker_thread`. `quarantine` keeps out clients
 of earlier tests, `schema_registry` serves its schemas, and `reset_endpoint` empties it over HTTP.
+`patches` protects the broker from a test's mocks.
 `faults` and `full_disk` let a test inject faults. `security` manages users and their client
 settings, and `authority` issues certificates and tokens. The faults of real clusters, and the
 judge of an application's promises, come from `tidings.trouble`.
@@ -52,10 +53,13 @@ def broker(
 
     Raises:
         Unavailable: The data folder is unusable, or open in another process.
-        InvalidRequest: The address cannot be bound, a value is out of range, or `security` needs
-            a library that is not installed.
+        InvalidRequest: The address cannot be bound, a value is out of range, `security` needs
+            a library that is not installed, or the test has replaced threads or sockets.
     """
     # Importing another part of this package must not load the broker.
+    from tidings.testing.patches import prepare_process  # noqa: PLC0415
+
+    prepare_process()
     from tidings.testing.real_broker import running_broker  # noqa: PLC0415
 
     return running_broker(

@@ -11,6 +11,7 @@ from joserfc.jwk import ECKey, KeySet
 
 from tidings.ports import Clock
 from tidings.protocol.security.certificate_authority import CertificateAuthority
+from tidings.system.real_time import RealClock
 
 TOKEN_LIFETIME_S = 3600
 
@@ -21,7 +22,9 @@ class Authority(CertificateAuthority):
     """Issues certificates and tokens, and stores their files in a folder."""
 
     def __init__(self, folder: Path, clock: Clock) -> None:
-        super().__init__(folder, clock)
+        """Tokens follow the broker's `clock`. TLS libraries check certificates in real time."""
+        super().__init__(folder, RealClock())
+        self._token_clock = clock
         self._signing_key = ECKey.generate_key("P-256", {"kid": "tests"})
         self.keys = folder / KEYS_FILE
         """The file with the public keys that verify tokens."""
@@ -29,7 +32,7 @@ class Authority(CertificateAuthority):
 
     def token(self, name: str, *, expired: bool = False) -> str:
         """Issue a token to a user."""
-        now_s = self._clock.now_ms() // 1000
+        now_s = self._token_clock.now_ms() // 1000
         issued_s = now_s - 2 * TOKEN_LIFETIME_S if expired else now_s
         claims = {"sub": name, "iat": issued_s, "exp": issued_s + TOKEN_LIFETIME_S}
         return jwt.encode({"alg": "ES256", "kid": "tests"}, claims, self._signing_key)

@@ -40,8 +40,10 @@ from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
 from tidings.system.event_loop import loop_factory
 from tidings.system.loopback import ServerSocket, sockets_of
+from tidings.system.real_time import RealClock
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
+from tidings.testing.patches import THREAD_NAME
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.reset_endpoint import ResetEndpoint
 from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
@@ -118,7 +120,7 @@ class BrokerThread(HostedBroker):
         self._broker: Broker
         self._server: Server
         self._requests: asyncio.TaskGroup
-        self._thread = threading.Thread(target=self._run, name="tidings broker", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
 
     def start(self) -> None:
         """Start the broker; return when clients can connect.
@@ -350,7 +352,8 @@ class BrokerThread(HostedBroker):
     @staticmethod
     def _working(storage: Storage, settings: BrokerSettings) -> AbstractAsyncContextManager[Broker]:
         # Loop blocking is not measured, because the test's threads block the loop too.
-        return working(storage, StandaloneMembership(settings), Runtime(now_s=lambda: 0.0))
+        runtime = Runtime(now_s=lambda: 0.0, real_clock=RealClock())
+        return working(storage, StandaloneMembership(settings), runtime)
 
     @asynccontextmanager
     async def _storage(self) -> AsyncIterator[Storage]:

@@ -19,6 +19,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, FaultKind, code_of_name
+from tidings.testing.patches import explaining_fake_files
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.trouble.environment import reachable_host
 from tidings.trouble.history import Event, Recorder
@@ -93,7 +94,8 @@ def running_broker(
             stack.callback(secure.close)
             settings = secure.secured(settings)
         thread = BrokerThread(settings, None if data is None else read_place(data))
-        thread.start()
+        with explaining_fake_files():
+            thread.start()
         stack.callback(thread.stop)
         running = RunningBroker(thread, reachable, secure)
         stack.enter_context(ACTIVE_BROKERS.running(running))
@@ -291,8 +293,12 @@ class RunningBroker:
 
         return self._thread.with_log(read)
 
-    def sql(self, query: str) -> list[dict[str, Any]]:
+    def sql(
+        self, query: str, parameters: Sequence[object] | Mapping[str, object] | None = None
+    ) -> list[dict[str, Any]]:
         """Run an SQL query on topics, such as `select count(*) as orders from orders`.
+
+        `parameters` is a list for the placeholders `?` or `$1`, or a dictionary for `$name`.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.
@@ -300,11 +306,12 @@ class RunningBroker:
         """
 
         async def run(log: EmbeddedLog) -> list[dict[str, Any]]:
-            result = await log.sql(query)
+            result = await log.sql(query, parameters)
             rows: list[dict[str, Any]] = result.to_pylist(maps_as_pydicts="strict")
             return rows
 
-        return self._thread.with_log(run)
+        with explaining_fake_files():
+            return self._thread.with_log(run)
 
     def committed(self, group: str, topic: str) -> dict[int, int]:
         """Return a group's committed offsets by partition. Each is the next offset to read.

@@ -38,6 +38,7 @@ from tidings.protocol.security.settings import (
     TokenSettings,
 )
 from tidings.system import extras
+from tidings.system.real_time import RealClock
 
 if TYPE_CHECKING:
     from tidings.testing.authority import Authority
@@ -253,7 +254,7 @@ class ClientSettings:
             settings["sasl.mechanism"] = self._mechanism
         if self._mechanism == OAUTHBEARER:
             # The client would not send a token that it knows to be expired.
-            settings["oauth_cb"] = lambda _: (self._token(), SystemClock().now_ms() / 1000 + 3600)
+            settings["oauth_cb"] = lambda _: (self._token(), RealClock().now_ms() / 1000 + 3600)
         elif self._mechanism is not None:
             settings["sasl.username"] = self._user
             settings["sasl.password"] = self._password

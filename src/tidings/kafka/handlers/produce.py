@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
+from msgspec.structs import replace
 
 from tidings.core.entry import Append, InTransaction, ProducerStamp
 from tidings.engine.calls.outcomes import OtherTransaction, SequenceReused
@@ -92,6 +93,9 @@ DECOMPRESSED_RATIO_MAX = 100
 TRANSACTIONAL_ID_BYTES_PER_ENTRY = 512 * 1024
 """The space reserved for transactional ids: half of an entry. Each batch repeats its id, which can
 take 32 KiB."""
+
+REAL_AGE_MS_MAX = 3_600_000
+"""An older timestamp was chosen by a test, so only the test's clock applies to it."""
 
 JOINS_FROM = 12
 """The first version in which Produce implicitly adds partitions to the transaction (KIP-890)."""
@@ -188,7 +192,7 @@ def begin(
     requested = list(_wanted(broker, context, request))
     if any(records.rules.schema_rules for records in requested):
         raise TooSlowForLoop
-    checked = _accept_all(requested, context.api_version, broker.clock.now_ms(), budget)
+    checked = _accept_all(broker, requested, context.api_version, broker.clock.now_ms(), budget)
     if _must_catch_up(broker, context, request, checked):
         raise TooSlowForLoop
     # Nothing is judged before `TooSlowForLoop` is ruled out, or a refusal would be noted twice.
@@ -251,7 +255,9 @@ async def _append_parts(
     has_caught_up = may_be_behind
     for start in range(0, len(keys), part_size):
         wanted = list(islice(remaining, part_size))
-        check = partial(_accept_all, wanted, context.api_version, broker.clock.now_ms(), budget)
+        check = partial(
+            _accept_all, broker, wanted, context.api_version, broker.clock.now_ms(), budget
+        )
         checked = await _with_schemas_checked(broker, await broker.workers.run(check))
         if not has_caught_up and _must_catch_up(broker, context, request, checked):
             has_caught_up = True
@@ -355,13 +361,34 @@ def _append(
 
 
 def _accept_all(
-    part: Iterable[PartitionRecords], version: int, now_ms: int, budget: DecompressionBudget
+    broker: Broker,
+    part: Iterable[PartitionRecords],
+    version: int,
+    now_ms: int,
+    budget: DecompressionBudget,
 ) -> list[tuple[PartitionRecords, Accepted | Refusal]]:
     accept_one = partial(accept, produce_version=version, now_ms=now_ms, budget=budget)
+    if broker.real_clock is not None:
+        accept_one = partial(_accept_by_either_clock, accept_one, broker.real_clock.now_ms())
     return [
         (records, records.refusal or accept_one(records.data.records, records.rules))
         for records in part
     ]
+
+
+def _accept_by_either_clock(
+    accept_one: Callable[..., Accepted | Refusal],
+    real_ms: int,
+    data: bytes | None,
+    rules: AppendRules,
+) -> Accepted | Refusal:
+    """Also accept a batch that has the real time, while a test has frozen the broker's clock."""
+    outcome = accept_one(data, rules)
+    if isinstance(outcome, Accepted) or outcome.error_code != ErrorCode.invalid_timestamp:
+        return outcome
+    recent = replace(rules, before_max_ms=min(rules.before_max_ms, REAL_AGE_MS_MAX))
+    in_real_time = accept_one(data, recent, now_ms=real_ms)
+    return in_real_time if isinstance(in_real_time, Accepted) else outcome
 
 
 def _batches_per_entry(request: Entity) -> int:

@@ -208,7 +208,7 @@ class Connections:
             return True
         self._refuse(
             "open_files",
-            f"the process may open only {open_files_max()} files; raise that limit (ulimit -Hn, "
+            f"the process may open only {open_files_max()} files; raise that limit (ulimit -n, "
             "or LimitNOFILE in systemd)",
         )
         return False

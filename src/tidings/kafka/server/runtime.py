@@ -18,6 +18,8 @@ class Runtime(msgspec.Struct, frozen=True, kw_only=True):
     """The system resources that a broker uses."""
 
     clock: Clock = msgspec.field(default_factory=SystemClock)
+    real_clock: Clock | None = None
+    """See `Broker.real_clock`."""
     rng: random.Random = msgspec.field(default_factory=random.Random)
     """The random number generator for choices that are not security-sensitive."""
     secret_rng: random.Random = msgspec.field(default_factory=random.SystemRandom)

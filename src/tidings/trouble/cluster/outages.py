@@ -1,11 +1,11 @@
 """Trouble that lasts: partitions that reject writes, and dependencies that refuse connections."""
 
-import time
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
+from tidings.system.real_time import time
 from tidings.types import TopicPartition
 
 

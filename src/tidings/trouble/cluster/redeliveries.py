@@ -6,9 +6,9 @@ the consumer polls.
 """
 
 import asyncio
-import time
 from collections.abc import Sequence
 
+from tidings.system.real_time import time
 from tidings.trouble.cluster.commit_activity import CommitActivity
 from tidings.types import Offset, TopicPartition
 

@@ -2,13 +2,13 @@
 
 import asyncio
 import inspect
-import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
 from tidings.errors import InvalidRequest
+from tidings.system.real_time import time
 from tidings.trouble.history import Event, Recorder
 from tidings.trouble.history.listings import Listing, Rows
 from tidings.trouble.hosted_broker import TIMEOUT_S, HostedBroker
@@ -113,7 +113,10 @@ def check_sources(promises: Sequence[Promise], thread: HostedBroker) -> None:
     for source in (name for promise in promises for name in promise.origins):
         if source not in topics and source not in listings:
             names = ", ".join(topics) or "none"
-            raise InvalidRequest(f"there is no topic {source}; there are: {names}")
+            raise InvalidRequest(
+                f"there is no topic {source}; there are: {names}. "
+                "Correct the source's name, or create the topic."
+            )
 
 
 def wait_until_done(

@@ -4,7 +4,6 @@ import copy
 import re
 import shlex
 import sys
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 from _pytest.runner import runtestprotocol  # private; see PYTEST_MAJOR_MAX in `pytest_plugin`
 
+from tidings.system.real_time import time
 from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.history import Event
 from tidings.trouble.planning.plan import BASELINE, Plan

@@ -1,6 +1,5 @@
 """The processes of an application's instances, and what trouble does to them."""
 
-import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -10,6 +9,7 @@ from typing import IO
 from tidings.errors import InvalidRequest
 from tidings.system.fair_clock import FairClock
 from tidings.system.process import Process
+from tidings.system.real_time import time
 from tidings.trouble.cluster.model import Interruption
 from tidings.trouble.history import Event, What
 from tidings.trouble.supervision.run_context import RunContext

@@ -1,12 +1,12 @@
 """Writes an application's input: most of it before the start, and the rest while it runs."""
 
 import asyncio
-import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
 
 from tidings.embedded import EmbeddedLog, NewRecord
+from tidings.system.real_time import time
 from tidings.trouble.history import stored_events
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.injection.input_writer import (

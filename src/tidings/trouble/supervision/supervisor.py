@@ -4,7 +4,6 @@ The supervisor polls. In each turn it restarts the processes that have ended, an
 phases of the run.
 """
 
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import IO
 
 from tidings.errors import InvalidRequest
+from tidings.system.real_time import time
 from tidings.trouble.history import Event, What
 from tidings.trouble.history.listings import UnreadableListing
 from tidings.trouble.promises import Verdict

@@ -1,0 +1,30 @@
+"""The machine's time, for code that runs in the process of an application's tests.
+
+Tests freeze clocks and skip pauses, but other processes and C libraries keep the real time.
+"""
+
+import sys
+from contextlib import suppress
+from importlib.util import find_spec, module_from_spec
+from typing import TYPE_CHECKING
+
+__all__ = ["RealClock", "time"]
+
+if TYPE_CHECKING:
+    import time
+else:
+    # Patches of the `time` module do not reach a second instance, even if they came first.
+    time = module_from_spec(find_spec("time"))
+    time.__spec__.loader.exec_module(time)
+
+
+class RealClock:
+    """The machine's wall clock, even while a test has replaced Python's."""
+
+    def now_ms(self) -> int:
+        """Return the milliseconds since the Unix epoch."""
+        # time-machine patches the wall clock in C, which affects every instance of the module.
+        if escape_hatch := getattr(sys.modules.get("time_machine"), "escape_hatch", None):
+            with suppress(ValueError):  # No test is traveling in time.
+                return int(escape_hatch.time.time_ns()) // 1_000_000
+        return time.time_ns() // 1_000_000

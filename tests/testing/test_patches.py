@@ -1,0 +1,222 @@
+"""The fixtures work, or say why they cannot, under the patches of an application's tests."""
+
+import os
+import subprocess
+import sys
+import time
+
+import pytest
+from confluent_kafka import Producer
+
+from tests.support.servers import dependencies
+from tests.support.servers.skipping import skip_if_missing
+from tidings.testing import broker
+
+pytestmark = pytest.mark.real
+
+LIBRARIES = "freezegun time-machine gevent eventlet pytest-socket pyfakefs moto respx django"
+
+SUITE = """
+{prologue}
+import asyncio, contextlib, http.client, time
+from unittest import mock
+import kafka, pytest, tidings.testing
+from confluent_kafka import Consumer, Producer
+
+def send(broker, settings=None):
+    producer = Producer(settings or {{"bootstrap.servers": broker.bootstrap_servers}})
+    producer.produce("orders", b"two apples")
+    producer.flush()
+    assert broker.records("orders")[-1].value == b"two apples"
+    return producer
+
+@pytest.fixture(autouse=True, scope="{scope}")
+def patched():
+    with {patch}:
+        yield
+
+def test_order_is_sent(fresh_kafka):
+    send(fresh_kafka)
+    consumer = Consumer({{
+        "bootstrap.servers": fresh_kafka.bootstrap_servers,
+        "group.id": "billing",
+        "auto.offset.reset": "earliest",
+    }})
+    consumer.subscribe(["orders"])
+    consumer.commit(consumer.poll(), asynchronous=False)
+    consumer.close()
+    assert fresh_kafka.committed("billing", "orders") == {{0: 1}}
+{more}
+"""
+
+REGISTRY = """
+def test_registry(fresh_kafka):
+    connection = http.client.HTTPConnection(fresh_kafka.schema_registry_url.split("/")[-1])
+    connection.request("GET", "/subjects")
+    assert connection.getresponse().read() == b"[]"
+"""
+
+FROZEN = """
+def test_python_client_keeps_the_frozen_time(fresh_kafka):
+    producer = kafka.KafkaProducer(bootstrap_servers=fresh_kafka.bootstrap_servers)
+    producer.send("orders", b"", timestamp_ms=int(time.time() * 1000))
+    producer.close()
+    assert [r.timestamp_ms for r in fresh_kafka.records("orders")] == [time.time() * 1000]
+
+def test_certificates_and_tokens():
+    from tidings.testing.security import Security
+    with tidings.testing.broker(security=Security(mechanism="OAUTHBEARER")) as broker:
+        send(broker, broker.client("alice").confluent_kafka)
+
+def test_query(fresh_kafka):
+    send(fresh_kafka)
+    assert 2020 < fresh_kafka.sql("select time from orders")[0]["time"].year < 2099
+
+def test_promise_is_judged(fresh_kafka):
+    send(fresh_kafka)
+    fresh_kafka.expect("orders", "invoices")
+    with pytest.raises(Exception, match="orders"):
+        fresh_kafka.judge(patience_s=0.1)
+"""
+
+SCOPES = pytest.mark.parametrize("scope", ["session", "function"])
+"""The patch begins before the broker is imported, or after it has started."""
+
+
+@pytest.fixture
+def libraries(monkeypatch):
+    with skip_if_missing():
+        folder = dependencies.python_packages("{}.{}".format(*sys.version_info), LIBRARIES.split())
+    monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+
+
+@pytest.fixture
+def run_suite(tmp_path):
+    def run(
+        prologue="",
+        patch="contextlib.nullcontext()",
+        scope="function",
+        more="",
+        *,
+        options=(),
+        status=0,
+    ):
+        text = SUITE.format(prologue=prologue, patch=patch, scope=scope, more=more)
+        (tmp_path / "test_orders.py").write_text(text)
+        arguments = (
+            "pytest",
+            "-q",
+            "--disable-warnings",
+            "--tb=short",
+            "--assert=plain",
+            "-ofaulthandler_timeout=240",
+        )
+        return run_module(tmp_path, *arguments, *options, status=status)
+
+    return run
+
+
+def run_module(folder, *arguments, status=0):
+    command = [sys.executable, "-m", *arguments]
+    with (folder / "output.log").open("w+") as log:
+        actual = subprocess.call(command, cwd=folder, stdout=log, stderr=log, timeout=300)
+        log.seek(0)
+        output = log.read()
+    assert actual == status, output
+    return output
+
+
+def test_frozen_clock_accepts_real_timestamps_and_still_judges_others(monkeypatch):
+    frozen_ms, errors = 1_700_000_000_000, []
+    monkeypatch.setattr(time, "time_ns", lambda: frozen_ms * 10**6)
+    with broker() as kafka:
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+        for stamp in ({}, {"timestamp": frozen_ms}, {"timestamp": frozen_ms + 7_200_000}):
+            producer.produce("a", b"", on_delivery=lambda error, _: errors.append(error), **stamp)
+            producer.flush()
+        assert kafka.append("a", [b""])[0].timestamp_ms == frozen_ms
+    assert [error and error.name() for error in errors] == [None, None, "INVALID_TIMESTAMP"]
+
+
+@pytest.mark.parametrize("scope", [pytest.param("session", marks=pytest.mark.extended), "function"])
+def test_patched_sleep_is_seen_only_by_the_application(run_suite, scope):
+    more = """
+def test_mock(fresh_kafka):
+    asyncio.run(asyncio.sleep(9))
+    asyncio.sleep.assert_awaited_once_with(9)
+"""
+    run_suite("", 'mock.patch("asyncio.sleep"), mock.patch("time.sleep")', scope, REGISTRY + more)
+
+
+@pytest.mark.extended
+def test_low_soft_limit_of_files_is_raised(run_suite):
+    limit = "from resource import *; setrlimit(RLIMIT_NOFILE, (256, getrlimit(RLIMIT_NOFILE)[1]))"
+    run_suite(limit, more="def test_many(fresh_kafka): [send(fresh_kafka) for _ in range(50)]")
+
+
+@pytest.mark.extended
+@pytest.mark.usefixtures("libraries")
+class TestRealLibraries:
+    @SCOPES
+    @pytest.mark.parametrize("year", [2020, pytest.param(2099, marks=pytest.mark.sweep)])
+    @pytest.mark.parametrize("freeze", ["freezegun.freeze_time", "time_machine.travel"])
+    def test_frozen_time(self, run_suite, freeze, year, scope):
+        # With a frozen monotonic clock, kafka-python hangs on any broker.
+        option = "ignore=['kafka']" if "freezegun" in freeze else "tick=False"
+        patch = f"{freeze}('{year}-05-01', {option})"
+        run_suite(f"import {freeze.split('.')[0]}", patch, scope, FROZEN + REGISTRY)
+
+    @SCOPES
+    def test_fake_files(self, run_suite, scope):
+        run_suite("from pyfakefs.fake_filesystem_unittest import Patcher", "Patcher()", scope)
+
+    def test_features_that_need_real_files_have_working_remedies(self, run_suite):
+        more = """
+def test_folder(tmp_path, fs):
+    with pytest.raises(Exception) as failure, tidings.testing.broker(data=str(tmp_path)):
+        pass
+    assert "fs.pause()" in failure.value.__notes__[0]
+    fs.pause()
+    with tidings.testing.broker(data=str(tmp_path)) as broker:
+        send(broker)
+"""
+        run_suite(more=more)
+
+    def test_mocks_of_aws_and_httpx(self, run_suite):
+        run_suite("import moto, respx", "moto.mock_aws(), respx.mock", "session", REGISTRY)
+
+    @pytest.mark.parametrize(
+        "patch",
+        ["from gevent import monkey; monkey.patch_all", "import eventlet; eventlet.monkey_patch"],
+        ids=["gevent", "eventlet"],
+    )
+    def test_green_threads_are_refused_with_a_working_remedy(self, run_suite, patch):
+        assert "Pass thread=False" in run_suite(f"{patch}()", status=1)
+        run_suite(f"{patch}(thread=False)", more=REGISTRY)
+
+    def test_blocked_sockets_are_refused_with_a_working_remedy(self, run_suite):
+        remedy = "--allow-hosts=127.0.0.1,::1"
+        run_suite(options=["--disable-socket", remedy])
+        run_suite(more="def test_started_earlier(socket_disabled, fresh_kafka): send(fresh_kafka)")
+        assert remedy in run_suite(options=["--disable-socket"], status=1)
+
+    def test_parallel_runner_of_django(self, tmp_path):
+        (tmp_path / "settings.py").write_text("")
+        (tmp_path / "test_orders.py").write_text("""
+import tidings.testing
+from confluent_kafka import Producer
+from django.test import SimpleTestCase
+
+class First(SimpleTestCase):
+    def test_order_is_sent(self):
+        kafka = self.enterContext(tidings.testing.broker())
+        producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+        producer.produce("orders", b"two apples")
+        producer.flush()
+        assert kafka.records("orders")[0].value == b"two apples"
+
+class Second(First):
+    pass
+""")
+        output = run_module(tmp_path, "django", "test", "--settings=settings", "--parallel=2")
+        assert "Ran 2 tests" in output
