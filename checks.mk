@@ -120,7 +120,8 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 	test -d $(DATABASES)/mysql || $(FROM_CONDA) $(DATABASES)/mysql mysql-server=8.4 mysql-client=8.4
 	test -d $(DATABASES)/postgres || $(FROM_CONDA) $(DATABASES)/postgres postgresql=18
 	PATH="$(DATABASES)/mysql/bin:$(DATABASES)/postgres/bin:$$PATH" POSTGRES_BIN=$(DATABASES)/postgres/bin $(BIN)/pytest -q $(OPTIONS) \
-	  tests/trouble/databases/test_isolation.py tests/trouble/databases/test_databases.py
+	  tests/trouble/databases/test_isolation.py tests/trouble/databases/test_databases.py \
+	  tests/trouble/sql tests/trouble/relays/test_deadlocks.py
 
 ## Benchmarks
 

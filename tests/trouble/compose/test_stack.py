@@ -134,7 +134,7 @@ def test_requests_reach_a_container_with_new_volumes_whose_redis_is_compared(sea
 
 
 @pytest.mark.sweep
-def test_service_on_the_host_is_told_of_its_migration_and_gets_faults(search, monkeypatch) -> None:
+def test_host_service_gets_a_migration_hint_and_faults(search, monkeypatch) -> None:
     with skip_if_missing():
         programs, port = postgres_bin_folder(), free_port()
     script = (

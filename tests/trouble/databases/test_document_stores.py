@@ -383,7 +383,7 @@ def test_transaction_of_a_killed_process_is_ended_and_no_other(mongodb_server, t
     assert "restarted after 1 exit" in (tmp_path / "search.log").read_text()
 
 
-def test_session_id_in_a_document_is_not_taken_for_the_clients_own() -> None:
+def test_session_id_inside_a_document_is_ignored() -> None:
     def fields(id_: bytes) -> dict:
         return {"lsid": {"id": Binary(id_, 4)}, "startTransaction": True}
 

@@ -395,7 +395,7 @@ def test_client_with_tls_verification_in_its_url_stays_protected(server: OwnServ
 
 
 @POSTGRES
-def test_client_with_its_own_authority_works_after_a_warning(server: OwnServer) -> None:
+def test_client_with_a_custom_ca_works_after_a_warning(server: OwnServer) -> None:
     line = f"psql -X \"$URL?sslmode=verify-full&sslrootcert={server.authority}\" -c 'delete from t'"
     command, service = succeeds(server.url(), setup=line, service=line)
     assert "a command accepts only the server's own certificate" in command
@@ -403,7 +403,7 @@ def test_client_with_its_own_authority_works_after_a_warning(server: OwnServer) 
 
 
 @POSTGRES
-def test_client_with_its_own_authority_cannot_follow_pgport_to_the_original(server) -> None:
+def test_client_with_a_custom_ca_cannot_follow_pgport_to_the_original(server) -> None:
     address = f"dbname=shop sslmode=verify-full sslrootcert={server.authority}"
     options = "--input=orders=orders", f"--database=URL={server.url()}"
     assert "That was denied" in trouble(*options, "psql", "-X", address, "-c", "delete from t")

@@ -156,7 +156,7 @@ DROP_ROW = "select pg_drop_replication_slot(s.slot_name) from pg_replication_slo
         ("CREATE_REPLICATION_SLOT a LOGICAL pgoutput", SlotUse(True, "a")),
     ],
 )
-def test_name_of_a_slot_is_known_only_if_it_is_certain(statement, use) -> None:
+def test_slot_name_is_extracted_only_if_unambiguous(statement, use) -> None:
     assert list(slot_uses(statement)) == [use]
 
 

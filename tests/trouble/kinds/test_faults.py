@@ -129,7 +129,7 @@ def test_redelivery_is_split_until_its_first_batch_is_committed(kafka, monkeypat
         consumer.close()
 
 
-def test_restarted_process_is_at_work_although_it_gets_only_redeliveries(kafka) -> None:
+def test_restarted_process_with_only_redeliveries_counts_as_active(kafka) -> None:
     with forced():
         start_run(kafka)
         kafka.create_topic("orders")

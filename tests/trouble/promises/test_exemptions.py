@@ -183,7 +183,7 @@ def test_order_follows_offsets_although_keys_interleave():
     assert kinds(history, ordered=True) == []
 
 
-def test_values_that_are_not_json_tell_inputs_with_one_key_apart():
+def test_inputs_with_the_same_key_are_distinguished_by_non_json_values():
     def kinds_of(inputs, outputs):
         history = History()
         for topic, values in ((SOURCE, inputs), (SINK, outputs)):

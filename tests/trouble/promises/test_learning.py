@@ -509,7 +509,7 @@ def test_malformed_record_needs_no_output_and_may_add_a_row() -> None:
     assert verdict_of(lesson_of(TABLE, invoices(), invoices(salt="b")).promise, history).is_kept
 
 
-def test_early_commit_is_a_violation_only_if_no_baseline_has_one() -> None:
+def test_early_commit_is_allowed_if_a_baseline_commits_early() -> None:
     early = History().write_input(*ORDERS).fetch(0, 5).commit(6).write_output(*ORDERS).events
     careful = run({"invoices": ORDERS})
     assert "committed early" in str(
@@ -584,7 +584,7 @@ class TestStatedPromise:
         lesson = lesson_of(self.LISTING, ORDERS[4:], ORDERS[4:], stated=stated, rules=LENIENT)
         assert violations(lesson, {self.LISTING: ORDERS[3:5]})[0].startswith("different")
 
-    def test_table_that_keeps_every_update_still_shows_a_lost_one(self) -> None:
+    def test_lost_update_is_detected_in_a_history_table(self) -> None:
         stated = promise("orders", self.LISTING, "customer")
         assert "lost: customer c1" in str(judge(stated, run({self.LISTING: ORDERS[:5]})))
 

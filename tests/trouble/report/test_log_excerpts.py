@@ -60,7 +60,7 @@ def test_endless_line_is_cut(tmp_path: Path) -> None:
     assert len("".join(lines)) <= 8 * LINE_BYTES_MAX
 
 
-def test_warnings_are_those_of_the_period_and_each_is_shown_once(tmp_path) -> None:
+def test_warnings_are_limited_to_the_period_and_deduplicated(tmp_path) -> None:
     retries = "".join(
         f"12:00:0{n} ERROR 7 --- Record in retry\njava.sql.SQLException: reset\n\tat a.Error.b()\n"
         for n in range(9)

@@ -109,7 +109,7 @@ def test_failure_that_needs_only_an_outage_says_so(kinds: list[str], is_said: bo
 @pytest.mark.parametrize(
     ("backoffs", "full_run_count"), [({"0005"}, range(2, 100)), (set(), range(1, 2))]
 )
-def test_hang_is_shrunk_with_short_waits_and_confirmed_with_the_full_one(
+def test_hang_is_shrunk_with_short_waits_and_confirmed_with_the_full_timeout(
     backoffs: set[str], full_run_count: range
 ) -> None:
     waits = []

@@ -31,7 +31,7 @@ from tidings.types import TopicPartition
 
 
 class Interruption(Enum):
-    """What trouble does to a process of the application."""
+    """A fault that affects a process of the application."""
 
     KILL = "kill"
     """SIGKILL, which simulates a machine failure."""

@@ -34,7 +34,7 @@ Filter = Callable[[TopicPartition], bool]
 
 
 class RequestShape(NamedTuple):
-    """What a request to a dependency does, without its values."""
+    """The shape of a request to a dependency: the request without its values."""
 
     key: str
     """Equal for requests that differ only in their values. Empty if the request has no effect."""

@@ -39,7 +39,10 @@ class StandIn:
     def listen(self, ports: Iterable[int]) -> None:
         """Listen on exactly these ports."""
         if problem := self._gateway.call(self.tunnel.call({"listen": list(ports)})):
-            raise EngineError(f"the container {self.name} cannot listen: {problem}")
+            raise EngineError(
+                f"the container {self.name} cannot listen: {problem}. "
+                "Check that the compose file gives no port to two listeners."
+            )
 
     def address_in(self, networks: Iterable[str]) -> str:
         """Return the stand-in's IP address in the first of these networks that it has joined."""

@@ -37,7 +37,7 @@ class Replaced(NamedTuple):
 
 
 def describe_replaced(model: Model, roles: Roles) -> Replaced:
-    """Return what Tidings has to provide.
+    """Describe the services that Tidings replaces.
 
     Raises:
         InvalidRequest: The services need TLS, SASL or ZooKeeper.

@@ -1,4 +1,4 @@
-"""What each service of a compose file is for, as far as the file shows it."""
+"""Infers the role of each service from its compose file."""
 
 import re
 from collections.abc import Mapping

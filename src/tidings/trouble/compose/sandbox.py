@@ -64,7 +64,10 @@ class Mirror:
         )
         if problem := self._answer():
             self.close()
-            raise EngineError(f"a helper container did not start: {problem}")
+            raise EngineError(
+                f"a helper container did not start: {problem}. "
+                "Check that `docker run` works, and try again."
+            )
 
     def copy(self, source: str, target: str, skipped: str = "") -> str:
         """Mirror a path in the container, or empty `target`; return an error, if any."""

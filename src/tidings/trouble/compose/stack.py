@@ -173,7 +173,10 @@ class ComposeStack:
 
     def _mirror(self, source: str, target: str) -> None:
         if self._keeper is not None and (problem := self._keeper.copy(source, target)):
-            raise EngineError(f"cannot copy the volumes: {problem}")
+            raise EngineError(
+                f"cannot copy the volumes: {problem}. "
+                "Free some disk space, or mount large volumes with :ro."
+            )
 
     def _new_startup(self, containers: Sequence[Container], output: IO[bytes]) -> Startup:
         return Startup(

@@ -43,7 +43,7 @@ LOG_NAME = "survey.log"
 
 
 class Behavior(NamedTuple):
-    """What a service has done without any input."""
+    """A service's observed behavior without any input."""
 
     ports: Sequence[int] = ()
     """The ports on which the service has listened."""

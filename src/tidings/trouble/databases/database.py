@@ -35,6 +35,7 @@ from tidings.trouble.relays.addresses import HOST, Dependency
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.server_types import COPYABLE, MONGODB, REDIS
 
+_UNREACHABLE = re.compile(r"Connection refused|Connect call failed|not known|name resolution")
 _REFUSED_LOGIN = re.compile(r"(?i)password|authenticat|access denied|role .* does not exist")
 
 DELETED = "(deleted)"
@@ -63,7 +64,7 @@ class Database:
         protocol = server.protocol if (server := self._engine.original.dependency) else ""
         self.has_sql = protocol not in (MONGODB, REDIS)
         self.note = ""
-        """What the user should know about the comparison."""
+        """A caveat about the comparison, which is shown to the user."""
         if protocol == REDIS:
             self.note = f"Keys with an expiry in {self.variable} count as caches, and are ignored."
         self.originals = [self._engine.original.name]
@@ -135,11 +136,13 @@ class Database:
         except InvalidRequest as error:
             verb = "read" if self.is_disposable else "copy"
             raise InvalidRequest(
-                f"cannot {verb} the database of {self.variable}: {error}{self._login_hint(error)}"
+                f"cannot {verb} the database of {self.variable}: {error}{self._access_hint(error)}"
             ) from error
 
-    def _login_hint(self, error: InvalidRequest) -> str:
-        """Return advice on credentials if the login failed and the address has none."""
+    def _access_hint(self, error: InvalidRequest) -> str:
+        """Return advice if the server is unreachable, or wants a login that the address lacks."""
+        if self.server and _UNREACHABLE.search(str(error)):
+            return ". Start the server, or correct its address in --database."
         if not self.server or self.server.password or not _REFUSED_LOGIN.search(str(error)):
             return ""
         user, password = login_variables(self.variable)

@@ -1,4 +1,4 @@
-"""What a database engine provides: copies of the original, and the rows of a database."""
+"""The interface of a database engine, which copies the original and reads its rows."""
 
 import re
 import secrets

@@ -33,7 +33,9 @@ def save_events(path: str | os.PathLike[str], events: Iterable[Event]) -> None:
         with Path(path).open("wb") as file:
             file.writelines(encode(event) + b"\n" for event in events)
     except OSError as error:
-        raise InvalidRequest(f"cannot write {path}: {error}") from error
+        raise InvalidRequest(
+            f"cannot write {path}: {error}. Choose a writable folder with free space."
+        ) from error
 
 
 def is_application_history(path: Path) -> bool:
@@ -61,12 +63,15 @@ def load_events(path: str | os.PathLike[str]) -> list[Event]:
                 number += 1
                 if len(line) > LINE_BYTES_MAX:
                     raise InvalidRequest(
-                        f"{path}, line {number}: too long (limit: {LINE_BYTES_MAX:,} bytes)"
+                        f"{path}, line {number}: too long (limit: {LINE_BYTES_MAX:,} bytes). "
+                        "Pass a history with one event on each line."
                     )
                 if not line.isspace():
                     events.append(_event(line))
     except (OSError, EOFError, zlib.error) as error:
-        raise InvalidRequest(f"cannot read {path}: {error}") from error
+        raise InvalidRequest(
+            f"cannot read {path}: {error}. Pass a history that trouble has saved."
+        ) from error
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise InvalidRequest(
             f"{path}, line {number}: not an event of an application's history: {error}. Correct "

@@ -101,7 +101,10 @@ def read_call(lines: deque[tuple[int, str]], read_file: Callable[[str], str]) ->
     values = dict(options)
     urls = [value for name, value in options if name == "--url"]
     if len(urls) != 1:
-        raise InvalidRequest(f"curl needs exactly one URL, but has {len(urls)}")
+        raise InvalidRequest(
+            f"curl needs exactly one URL, but has {len(urls)}. "
+            "Write one command for each request, and quote its values."
+        )
     headers = [_header(*option) for option in options if _is_header(option[0])]
     if len(cookies := [value for name, value in options if name == "--cookie"]) > 1:
         headers = [header for header in headers if header[1] not in cookies]
@@ -152,7 +155,10 @@ def _words(command: str) -> Iterator[str]:
     word, position = None, 0
     while position < len(command):
         if not (part := _PART.match(command, position)):
-            raise InvalidRequest("curl's line has an unclosed quote, or ends with a backslash")
+            raise InvalidRequest(
+                "curl's line has an unclosed quote, or ends with a backslash. "
+                "Copy the whole command."
+            )
         position = part.end()
         if part.lastgroup != "space":
             word = (word or "") + _literal(part)
@@ -204,7 +210,9 @@ def _unescaped(text: str) -> str:
     except ValueError as error:
         raise InvalidRequest("the escapes in $'…' must give valid UTF-8") from error
     if "\0" in value:
-        raise InvalidRequest("$'…' has a null character, which a shell cannot pass to curl")
+        raise InvalidRequest(
+            "$'…' has a null character, which a shell cannot pass to curl. Remove it."
+        )
     return value
 
 

@@ -9,7 +9,7 @@ SELECTOR = (
     r"""headers\.valueOf\(["'][\w-]+["']\)|headers\.[\w-]+"""
     r"""|body(?:\.\*|(?:\.\$)?(?:\.[\w-]+|\.?\[\d+\]|\[["'][^"']+["']\])*)"""
 )
-"""What may follow `response.`, in IntelliJ's scripts or in VS Code's placeholders."""
+"""The syntax after `response.`, in IntelliJ's scripts or in VS Code's placeholders."""
 
 _STEP = re.compile(r"""\.([\w-]+)|\[(\d+)\]|\[["']([^"']+)["']\]""")
 

@@ -70,7 +70,10 @@ def read_text(path: Path) -> str:
         data = path.read_bytes()
         return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
     except (OSError, UnicodeError) as error:
-        raise InvalidRequest(f"cannot read {path} as UTF-8 text: {error}") from error
+        raise InvalidRequest(
+            f"cannot read {path} as UTF-8 text: {error}. "
+            "Check the path, and save the file as UTF-8."
+        ) from error
 
 
 def parse_file(path: Path) -> list[Request]:
@@ -85,7 +88,8 @@ def parse_file(path: Path) -> list[Request]:
     requests = [request for block in blocks for request in parser.requests(block)]
     if not 0 < len(requests) <= REQUESTS_MAX:
         raise InvalidRequest(
-            f"{path} has {len(requests):,} requests (allowed: 1 to {REQUESTS_MAX:,})"
+            f"{path} has {len(requests):,} requests (allowed: 1 to {REQUESTS_MAX:,}). "
+            "Add a request, or split the file."
         )
     # VS Code also lets a request use a variable that is defined further down.
     return [entry._replace(variables=parser.variables | entry.variables) for entry in requests]

@@ -107,7 +107,7 @@ class LateBacklog(_Layout):
 
 
 class MorePartitions(_Layout):
-    """The topic has more partitions than the one that most tests use."""
+    """The topic has several partitions, whereas most tests use only one."""
 
     name = "more partitions"
     role = KindRole.ALONE  # After other trouble, a missing commit is not judged.

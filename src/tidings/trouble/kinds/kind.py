@@ -14,7 +14,7 @@ from tidings.trouble.relays.relay import RelayedRequest
 
 
 class Effect(Enum):
-    """What an event does to records. It determines which client reactions are watched for."""
+    """An event's effect on records, which determines which client reactions are watched for."""
 
     NONE = auto()
     WRITE_DROPPED = auto()

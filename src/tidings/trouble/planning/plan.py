@@ -56,6 +56,9 @@ def read_plan(text: str) -> Plan:
         )
     seed = int(match["seed"])
     if seed > SEED_MAX:
-        raise InvalidRequest(f"the seed {seed} is too large (limit: {SEED_MAX})")
+        raise InvalidRequest(
+            f"the seed {seed} is too large (limit: {SEED_MAX}). "
+            "Copy a seed from the output of a search."
+        )
     only = None if match["only"] is None else frozenset(filter(None, match["only"][1:].split(",")))
     return Plan(seed, only)

@@ -66,7 +66,7 @@ class Profile:
 
 
 def avoid(opportunities: Sequence[Opportunity], kind: type[Kind]) -> list[Opportunity]:
-    """Return a copy of the opportunities in which those for `kind` are marked as avoided."""
+    """Return a copy of the opportunities with `kind` marked as avoided."""
     return [
         entry._replace(is_avoided=True) if kind in map(type, entry.kinds) else entry
         for entry in opportunities

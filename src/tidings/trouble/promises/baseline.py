@@ -1,4 +1,4 @@
-"""What an application's runs without trouble have shown, and other runs must therefore match."""
+"""The expected results of an application, learned from its runs without trouble."""
 
 from collections.abc import Collection
 from fnmatch import fnmatchcase
@@ -18,7 +18,7 @@ def subject_of(output: str, column: str) -> str:
 
 
 class Rules(msgspec.Struct, frozen=True, kw_only=True):
-    """What the command line says about the comparison."""
+    """The command-line options for the comparison."""
 
     only_sinks: bool = False
     """Whether only the promise's sinks are outputs."""
@@ -78,7 +78,7 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     has_updates: bool = False
     """Whether a record replaces earlier records that differ only in the `running` columns."""
     keeps_latest: bool = False
-    """Whether it is a violation if a key's older record is repeated after its latest record."""
+    """Whether repeating a key's older record after its latest record is a violation."""
     summed: list[str] = []
     """The columns with a subtotal for each batch."""
     positions: dict[str, int] = {}

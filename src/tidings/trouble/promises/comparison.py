@@ -1,4 +1,4 @@
-"""Compares the rows of one output with those that it should have."""
+"""Compares the rows of one output with the expected rows."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence

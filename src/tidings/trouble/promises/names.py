@@ -1,4 +1,4 @@
-"""What the name of a column or an output suggests.
+"""Guesses the purpose of a column or an output from its name.
 
 A name is no evidence. It may turn a failure into a doubt, but never into a pass.
 """

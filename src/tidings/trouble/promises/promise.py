@@ -26,7 +26,7 @@ class SourceTraits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """How a kind of input behaves. The defaults describe the records of a topic or a listing."""
 
     noun: str = "record"
-    """What messages call one input."""
+    """The noun for one input in messages."""
     failures: str = ""
     """The listing of the inputs that were not accepted, and so need no results, if any."""
     is_uniform: bool = True
@@ -211,7 +211,9 @@ def promise_of_json(fields: dict[str, Json]) -> Promise:
     try:
         return msgspec.convert(fields, Promise)
     except msgspec.ValidationError as error:
-        raise InvalidRequest(f"invalid promise: {error}") from error
+        raise InvalidRequest(
+            f"invalid promise: {error}. Check the history with the version that saved it."
+        ) from error
 
 
 def _names(names: str | Sequence[str] | None) -> tuple[str, ...]:

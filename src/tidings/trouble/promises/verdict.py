@@ -69,7 +69,7 @@ class Verdict(msgspec.Struct, kw_only=True):
     counts: dict[Breach, int] = {}
     """The number of violations of each kind."""
     notes: list[str] = []
-    """What could not be judged, and why."""
+    """The checks that were skipped, each with its reason."""
     remarks: list[str] = []
     """Circumstances that may explain the violations."""
     warnings: dict[str, str] = {}

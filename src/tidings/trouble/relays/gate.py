@@ -1,4 +1,4 @@
-"""What a relay to a database does besides forwarding: it terminates TLS, and reads every request.
+"""The gate of a database relay, which terminates TLS and checks every request.
 
 Each engine has its own subclasses. A gate passes on only whole messages that it has checked, so
 the way in which a client splits its writes makes no difference.

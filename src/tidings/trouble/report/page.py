@@ -44,7 +44,9 @@ def write_report(
     try:
         path.write_text(render_report(events, verdicts, summary, log), encoding="utf-8")
     except OSError as error:
-        raise InvalidRequest(f"cannot write {path}: {error}") from error
+        raise InvalidRequest(
+            f"cannot write {path}: {error}. Choose a writable folder with free space."
+        ) from error
 
 
 def render_report(

@@ -57,7 +57,7 @@ class ActiveBrokers:
             self._configure(broker)
 
     def end_run(self) -> Observations:
-        """Return what all brokers saw during the run."""
+        """Return the observations of all brokers during the run."""
         for broker in self._brokers:
             self._collect(broker)
         return self._observations

@@ -56,7 +56,9 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         ElementTree(root).write(path, encoding="utf-8", xml_declaration=True)
     except OSError as error:
-        raise InvalidRequest(f"cannot write {path}: {error}") from error
+        raise InvalidRequest(
+            f"cannot write {path}: {error}. Give --junit a path in a writable folder."
+        ) from error
 
 
 def _publishable(text: str) -> str:

@@ -8,17 +8,17 @@ from tidings.trouble.sql.tokens import Token, statements
 
 
 class Effect(Enum):
-    """What a statement does, as far as its text shows."""
+    """The effect of a statement, as far as its text shows."""
 
     SESSION = auto()
-    """It controls a transaction or a setting, or shows metadata."""
+    """A statement that controls a transaction or a setting, or shows metadata."""
     READ = auto()
     LOCK = auto()
     """A query that locks rows, such as SELECT … FOR UPDATE."""
     CALL = auto()
     """A query that passes a value to an unknown function, which may store that value."""
     WRITE = auto()
-    """It inserts, updates or deletes rows, or is both a `LOCK` and a `CALL`."""
+    """A statement that inserts, updates or deletes rows, or is both a `LOCK` and a `CALL`."""
     OTHER = auto()
     """Any other statement, such as CREATE TABLE. It may change anything."""
 

@@ -17,7 +17,7 @@ class Resources:
     protection: Protection = field(default_factory=Protection)
     databases: Sequence[Database] = ()
     services: Sequence[Service] = ()
-    """What each instance runs, if that is not the application's command."""
+    """The services that each instance runs instead of the application's command."""
     stack: Stack | None = None
     forwardings: Mapping[Endpoint, Forwarding] = field(default_factory=dict)
     """The addresses at which the input reaches containers."""

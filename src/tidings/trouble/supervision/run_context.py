@@ -24,7 +24,7 @@ class RunContext:
     application: Application
     """The task's application, with the variables and the database servers of this run."""
     promises: Sequence[Promise] = ()
-    """What the application has to do. Without promises, it has to exit."""
+    """The promises to judge. Without any, the application only has to exit."""
     input: InputSource = NO_INPUT
     learned: Learned = field(default_factory=Learned)
     resources: Resources = field(default_factory=Resources)

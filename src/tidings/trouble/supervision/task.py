@@ -32,7 +32,7 @@ INSTANCES_MAX = 8
 
 
 class UnnamedStores(Enum):
-    """What happens when an application uses a database or a broker that no option names."""
+    """The policy for a database or a broker that no option names."""
 
     UNWATCHED = auto()
     WARNED = auto()

@@ -85,7 +85,7 @@ def test_option_that_leaves_nothing_to_compare_is_not_said_to_pass() -> None:
 
 
 @pytest.mark.extended
-def test_option_that_changes_the_runs_needs_new_ones() -> None:
+def test_option_that_changes_the_runs_needs_a_new_search() -> None:
     examiner = Mock(doubts={("--ignore", "a"): "", ("--partitions", "1"): ""})
     assert second_opinion(examiner, [[Mock()]])[1] == (
         "Only new runs can show whether it passes with --partitions 1."

@@ -137,7 +137,7 @@ def test_runs_that_share_something_only_later_are_repeated_alone(turns) -> None:
 @pytest.mark.extended
 @pytest.mark.real
 @needs_fence
-def test_baseline_that_differs_only_beside_others_is_inconclusive() -> None:
+def test_baseline_that_differs_only_in_parallel_is_inconclusive() -> None:
     result = search(only_beside_others("order.offset() == 2 or send(order)"), "--runs=2")
     assert result.exit_code == 3, result.output
     assert "only beside other runs, a baseline" in result.output
@@ -147,7 +147,7 @@ def test_baseline_that_differs_only_beside_others_is_inconclusive() -> None:
 @pytest.mark.real
 @needs_fence
 @pytest.mark.parametrize(("alone", "status"), [("send(order)", 3), ("None", 1)])
-def test_failure_beside_others_counts_only_if_it_recurs_alone(monkeypatch, alone, status) -> None:
+def test_failure_in_parallel_counts_only_if_it_recurs_alone(monkeypatch, alone, status) -> None:
     monkeypatch.setattr(plan_queue, "ALONE_RUNS_MAX", 2)
     run = commands.CommandRunner._run
 
@@ -297,7 +297,7 @@ def test_attempt_spoiled_by_neighbors_is_repeated_alone(first_outcome, overlaps_
     assert overlaps == [True, False, False, False, overlaps_later]
 
 
-def test_footprint_allows_only_what_no_other_run_can_reach(monkeypatch, tmp_path) -> None:
+def test_footprint_allows_only_private_resources(monkeypatch, tmp_path) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (tmp_path / "old-1234").mkdir()
     obstacles = []

@@ -12,7 +12,7 @@ _NAME = re.compile(r"[\w$]+")
 
 
 class Catalog:
-    """What a search knows about the user's databases on one server."""
+    """Metadata about the user's databases on one server."""
 
     def __init__(self) -> None:
         self.databases: list[str] = []

@@ -43,7 +43,7 @@ class Program(NamedTuple):
         return f"{self.kind.lower()} {self.name}"
 
     def reached(self, databases: Collection[str]) -> Iterator[str]:
-        """Yield those of the `databases` to which the program could write, judging by its SQL."""
+        """Yield the `databases` to which the program could write, judging by its SQL."""
         text = self.definition if self.kind == "VIEW" else re.sub(r"(?i)^\s*begin\b", "", self.body)
         return (name for name in databases if reaches(text, name))
 

@@ -59,7 +59,7 @@ def _find_programs(server_version: int) -> Path:
         return versions[min(suitable)]
     problem = f"pg_dump has version {max(versions)}" if versions else "pg_dump is not in PATH"
     raise InvalidRequest(
-        f"{problem}. Version {server_version} or later of PostgreSQL's client programs is required"
+        f"{problem}. Install version {server_version} or later of PostgreSQL's client programs"
     )
 
 

@@ -43,7 +43,7 @@ _SERVER_VERBS = (b"create", b"alter", b"drop", b"comment", b"grant", b"revoke")
 
 
 class Catalog(NamedTuple):
-    """What a search knows about the user's server."""
+    """Metadata about the user's server."""
 
     databases: list[Original]
     roles: set[str]

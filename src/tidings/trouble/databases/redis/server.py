@@ -134,7 +134,10 @@ class Redis:
         while "Ready to accept" not in (text := log.read_text("utf-8", "replace")):
             if process.wait(_POLL_S) is not None or time.perf_counter() > deadline_s:
                 last_line = text.strip().rpartition("\n")[2]
-                raise InvalidRequest(f"{self._program} did not start: {last_line}")
+                raise InvalidRequest(
+                    f"{self._program} did not start: {last_line}. "
+                    "Put a working server into PATH, at least as new as yours."
+                )
         return self.locate(str(port))
 
     @contextmanager

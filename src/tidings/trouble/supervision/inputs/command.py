@@ -83,7 +83,8 @@ class _CommandDelivery(Delivery):
             self._next_attempt_s = now_s + RETRY_INTERVAL_S
         elif status and not had_trouble:
             raise InvalidRequest(
-                f"--input-command exited with status {status}: its output is in {self._output.name}"
+                f"--input-command exited with status {status}: its output is in "
+                f"{self._output.name}. Fix the command, or let it continue after a failed request."
             )
         else:
             self._is_finished = True

@@ -20,7 +20,7 @@ from tidings.trouble.supervision.inputs.source import Course, Delivery, InputSou
 
 
 def direct_traits(noun: str) -> SourceTraits:
-    """Return what the judge has to know about a direct input."""
+    """Return the traits of an input that goes directly to the application."""
     return SourceTraits(
         noun=noun,
         failures=failed_listing(noun),
@@ -35,7 +35,7 @@ class DirectInput(InputSource):
     """A subclass sets `noun`, and implements `records` and `delivery`."""
 
     noun: ClassVar[str]
-    """What messages call one input, such as "request"."""
+    """The noun for one input in messages, such as "request"."""
 
     settle_factor = 2
     remark_on_failed_restart = ""

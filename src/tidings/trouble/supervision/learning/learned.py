@@ -1,4 +1,4 @@
-"""What the runs without trouble have shown about an application."""
+"""The facts about an application that were learned from its baselines."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple

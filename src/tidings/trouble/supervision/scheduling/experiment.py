@@ -12,7 +12,7 @@ from tidings.trouble.supervision.task import Task
 
 
 class Experiment(NamedTuple):
-    """What to run."""
+    """The specification of one run."""
 
     task: Task
     learned: Learned

@@ -48,7 +48,7 @@ def is_stateless(path: Path) -> bool:
 
 
 class Footprints:
-    """What the runs of one search have touched. It is thread-safe."""
+    """The files, ports and servers that the runs of one search have used. Thread-safe."""
 
     def __init__(self, on_obstacle: Callable[[str], None]) -> None:
         """`on_obstacle` is called with the reason why runs could interfere with each other.
@@ -103,7 +103,7 @@ class Footprints:
 
 
 class Footprint:
-    """What one run touches."""
+    """The files, ports and servers that one run uses."""
 
     def __init__(self, search: Footprints, folder: Path, *, moves_ports: bool) -> None:
         self._search = search
