@@ -11,12 +11,15 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from tests.support import skip_summary, tiers
+from tests.support import old_click, skip_summary, tiers
 from tests.support.sweeps import IS_SWEEPING, sample
+from tidings.system.open_files import OPEN_MAX, allow_open_files
 
 pytest_runtest_protocol = tiers.pytest_runtest_protocol
 pytest_runtest_makereport = skip_summary.pytest_runtest_makereport
 pytest_terminal_summary = pytest.hookimpl(trylast=True)(skip_summary.pytest_terminal_summary)
+
+old_click.adapt_runner()
 
 settings.register_profile(
     "repeatable",
@@ -36,6 +39,9 @@ pytest.MonkeyPatch().setattr(providers, "_get_local_constants", providers.Consta
 SHARED_MEMORY = Path("/dev/shm")
 if os.access(SHARED_MEMORY, os.W_OK) and shutil.disk_usage(SHARED_MEMORY).free > 4 * 1024**3:
     os.environ.setdefault("TIDINGS_TEST_SERVER_FOLDER", str(SHARED_MEMORY))
+
+# macOS starts with 256, but some tests open hundreds of connections.
+allow_open_files(OPEN_MAX)
 
 # With the default thresholds, scanning the collected tests takes a tenth of a worker's CPU time.
 gc.set_threshold(20_000, 10, 50)

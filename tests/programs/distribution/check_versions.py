@@ -15,18 +15,24 @@ TESTS = [
     "tests/testing/contract",
     "tests/data",
     "tests/embedded",
+    "tests/image",
     "tests/protocol",
     "tests/released",
     "tests/services",
     "tests/stores",
     "tests/web",
+    "tests/challenge/workbench/test_progress.py",
+    "tests/trouble/http_input",
     "tests/kafka/test_serve.py",
     "tests/kafka/security/test_tokens.py",
     "tests/testing/test_broker_security.py",
 ]
 """The tests of the code that calls the dependencies."""
 
-NEED_LOCKED_CLICK = ["test_outline_completions_match_real_completions"]
+NEED_LOCKED_CLICK = [
+    "test_outline_completions_match_real_completions",
+    "test_outline_help_matches_real_help",
+]
 """The help outline was generated with the locked click; other versions may differ."""
 
 

@@ -380,6 +380,10 @@ def test_static_files_are_immutable_only_at_current_version(console: Console) ->
             assert file.headers["Content-Type"].startswith("text/javascript")
 
 
+def test_static_files_ignore_ranges(console: Console) -> None:
+    assert console.request("/page/any/main.js", headers={"Range": "bytes=0-1"})[0] == 200
+
+
 def test_unknown_host_header_is_rejected(kafka: RunningBroker) -> None:
     options = ["--broker", kafka.bootstrap_servers, "--name", "a.example, B.example"]
     with running_console(*options) as console:

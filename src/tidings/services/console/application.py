@@ -51,9 +51,9 @@ _HEADERS = {
 class RequestContext:
     """Middleware that records each request's sender and stops other sites embedding responses."""
 
-    def __init__(self, application: ASGIApp, *, knows_visitors: bool) -> None:
+    def __init__(self, app: ASGIApp, *, knows_visitors: bool) -> None:
         """If `knows_visitors` is false, all visitors have the same permissions."""
-        self._application = application
+        self._application = app
         self._knows_visitors = knows_visitors
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -77,8 +77,8 @@ class RequestContext:
 class _ReadOnly:
     """Middleware that allows only the methods that read, so a new route for changes is closed."""
 
-    def __init__(self, application: ASGIApp) -> None:
-        self._application = application
+    def __init__(self, app: ASGIApp) -> None:
+        self._application = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan" or scope.get("method") in ("GET", "HEAD"):

@@ -47,6 +47,8 @@ def route() -> Mount:
 class _Files(StaticFiles):
     async def get_response(self, path: str, scope: Scope) -> Response:
         """See `StaticFiles`."""
+        # Starlette 0.39 to 0.49.0 takes quadratic time to parse ranges, which no page needs.
+        scope["headers"] = [header for header in scope["headers"] if header[0] != b"range"]
         response = await super().get_response(path, scope)
         # During an upgrade the page may come from another broker, whose files differ.
         is_ours = scope["path_params"]["version"] == await run_in_threadpool(_version)

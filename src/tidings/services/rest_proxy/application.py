@@ -54,8 +54,8 @@ def proxy_application(reach: ConnectAs, registry: ASGIApp | None, rng: Random) -
 class _RequestContext:
     """Records the sender of a request, and ignores a trailing slash as Confluent's proxy does."""
 
-    def __init__(self, application: ASGIApp) -> None:
-        self._application = application
+    def __init__(self, app: ASGIApp) -> None:
+        self._application = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http":
