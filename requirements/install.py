@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from importlib import metadata
 from pathlib import Path
+from platform import machine
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[1]
@@ -57,6 +58,8 @@ _UNDERSTOOD_SETTINGS = {
 
 _CERTIFICATE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """The environment variables that name trusted certificates for pip, but not for uv."""
+
+_PLATFORMS_WITH_WHEELS = {("linux", "x86_64"), ("linux", "aarch64"), ("darwin", "arm64")}
 
 _LOCKED = ("--require-hashes", "--no-deps", "--only-binary=:all:")
 _CHECKOUT = ("--no-deps", "--no-build-isolation", "--editable", str(ROOT))
@@ -222,6 +225,13 @@ def pip_install(pip: list[str], pins: list[Pin], from_source: list[str]) -> str 
     return missing[1]
 
 
+def missing_wheel_remedy(python: tuple[int, int], system: str, processor: str) -> str:
+    """Suggest an older Python only on the platforms where it has all wheels."""
+    if python > (3, 13) and (system, processor) in _PLATFORMS_WITH_WHEELS:
+        return "use an older Python: make clean run PYTHON=python3.13"
+    return "install compilers for C and Rust, and build it from source: make setup"
+
+
 def install(
     pins: list[Pin], *, needs_all: bool, attempt: Callable[[list[Pin], list[str]], str | None]
 ) -> None:
@@ -229,6 +239,7 @@ def install(
     project = PYPROJECT["project"]
     required = names_of([*project["dependencies"], *PYPROJECT["dependency-groups"]["build"]])
     platform = f"Python {sys.version_info.major}.{sys.version_info.minor} on this platform"
+    remedy = missing_wheel_remedy(sys.version_info[:2], sys.platform, machine())
     from_source: list[str] = []
     reported: set[str] = set()
     while (name := attempt(pins, from_source)) is not None:
@@ -244,8 +255,7 @@ def install(
             reported.update(lost or affected)
             print(
                 f"{name} has no wheel for {platform}. The broker works without it, but this is "
-                f"unavailable: {', '.join(lost or sorted(affected))}. To get it, use an older "
-                "Python: make clean run PYTHON=python3.13"
+                f"unavailable: {', '.join(lost or sorted(affected))}. To get it, {remedy}"
             )
 
 

@@ -121,3 +121,15 @@ def test_schemas_command_names_the_missing_extra_if_no_registry_listens(monkeypa
     result = CliRunner().invoke(main, ["schemas", "list", "--schema-registry", url])
     assert result.exit_code == 1
     assert re.search("requires the 'registry' extra. Install it with: .*jsonschema", result.stderr)
+
+
+@pytest.mark.parametrize(
+    ("python", "processor", "remedy"),
+    [
+        ((3, 15), "arm64", "older Python"),
+        ((3, 15), "x86_64", "source"),
+        ((3, 11), "arm64", "source"),
+    ],
+)
+def test_older_python_is_suggested_only_where_it_has_more_wheels(python, processor, remedy):
+    assert remedy in INSTALLER["missing_wheel_remedy"](python, "darwin", processor)

@@ -65,6 +65,24 @@ jobs:
         with:
           name: versions
 
+  # The two commands of the README.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: |
+          set -m
+          make run &
+          until nc -z 127.0.0.1 9092; do kill -0 "$!"; sleep 1; done
+          echo paid | .venv/bin/tidings produce payments
+          .venv/bin/tidings consume payments | grep paid
+          kill -- "-$!"
+      - run: make test
+
   portable:
     strategy:
       fail-fast: false

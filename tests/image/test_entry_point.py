@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import sys
 
 import pytest
 from click.testing import CliRunner
@@ -96,6 +97,7 @@ ADD_USER = "kafka-configs --zookeeper zk:2181 --alter --user"
 
 
 @pytest.mark.real
+@pytest.mark.skipif(sys.platform != "linux", reason="containers run Linux")
 def test_users_created_before_the_start_can_log_in(before_start, tmp_path):
     for command in (
         f"{ADD_USER} ada --add-config SCRAM-SHA-256=[iterations=8192,password=a:1]",
@@ -125,6 +127,7 @@ def test_users_created_before_the_start_can_log_in(before_start, tmp_path):
             broker.terminate()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="containers run Linux")
 def test_change_that_no_broker_would_apply_is_refused(before_start, monkeypatch):
     def refusal(arguments):
         result = before_start(f"{ADD_USER} {arguments}")

@@ -244,6 +244,7 @@ def test_damaged_folder_error_names_the_slot_and_suggests_verify(tmp_path: Path)
     assert "Exception" not in result.stderr
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="requires /proc")
 def test_serve_raises_its_open_file_limit() -> None:
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(256, before[1]), before[1]))

@@ -22,6 +22,8 @@ def is_taken(port: int, ip_address: str = "") -> bool:
             with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
                 if os.name != "nt":  # Connections that have just been closed do not count.
                     probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                if host == "::":  # Otherwise a server on IPv4 would count too.
+                    probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
                 probe.bind((host, port))
         except OSError as error:
             if error.errno == errno.EADDRINUSE:

@@ -183,6 +183,7 @@ def exported_names(exported: dict[str, Metric]) -> dict[str, str]:
     }
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="two process metrics require /proc")
 def test_docs_list_every_exported_metric_with_its_type(
     exported_in_a_cluster: dict[str, Metric],
 ) -> None:
@@ -222,6 +223,7 @@ def labels_of(metric: Metric) -> set[str]:
 
 
 @pytest.mark.parametrize("query", dashboard_queries())
+@pytest.mark.skipif(sys.platform != "linux", reason="two process metrics require /proc")
 def test_dashboard_queries_use_exported_metrics(
     exported_in_a_cluster: dict[str, Metric], query: str
 ) -> None:

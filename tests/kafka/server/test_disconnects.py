@@ -167,7 +167,7 @@ def test_health_checks_with_tcp_reset_leak_no_file_descriptors(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     def open_files() -> int:
-        return len(list(Path("/proc/self/fd").iterdir()))
+        return len(list(Path("/dev/fd").iterdir()))
 
     async def main() -> None:
         async with serve.serving(new_memory(), BrokerSettings(), listeners) as server:

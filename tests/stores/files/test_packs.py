@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -60,7 +61,7 @@ def present_blobs(files: BlobFiles, count: int = BLOB_COUNT) -> list[int]:
 
 
 def open_fd_count() -> int:
-    return sum(1 for _ in Path("/proc/self/fd").iterdir())
+    return sum(1 for _ in Path("/dev/fd").iterdir())
 
 
 def test_blobs_of_one_series_share_a_pack(tmp_path: Path) -> None:
@@ -272,7 +273,8 @@ def test_d5_delete_frees_blocks_and_last_delete_removes_pack(
     (pack,) = files_in(tmp_path)
     blocks = pack.stat().st_blocks
     files.delete(name_of(1))
-    assert pack.stat().st_blocks < blocks * 0.8
+    if sys.platform == "linux":  # Other systems free only whole packs.
+        assert pack.stat().st_blocks < blocks * 0.8
     for store in (files, BlobFiles(tmp_path)):
         assert [store.get(name_of(number)) is None for number in range(3)] == [False, True, False]
         assert len(list(map(store.check, store.places()))) == 2
@@ -385,7 +387,7 @@ def test_number_of_open_packs_is_bounded(tmp_path: Path, monkeypatch: pytest.Mon
     assert open_fd_count() == before
 
 
-@pytest.mark.parametrize("call", ["pwritev", "fdatasync"])
+@pytest.mark.parametrize("call", ["pwritev", "fdatasync" if hasattr(os, "fdatasync") else "fsync"])
 @pytest.mark.parametrize("count", [0, 3])
 def test_failed_put_leaves_no_partial_blob_and_can_be_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str, count: int

@@ -72,7 +72,9 @@ def test_d1_racing_put_keeps_existing_blob(tmp_path: Path, monkeypatch: pytest.M
     assert files_in(tmp_path) == [files.path("x")]
 
 
-@pytest.mark.parametrize("call", ["open", "pwritev", "fdatasync", "link"])
+@pytest.mark.parametrize(
+    "call", ["open", "pwritev", "fdatasync" if hasattr(os, "fdatasync") else "fsync", "link"]
+)
 def test_d1_disk_error_raises_unavailable_and_leaves_no_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: str
 ) -> None:

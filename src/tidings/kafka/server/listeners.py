@@ -2,7 +2,9 @@
 
 import errno
 import logging
+import os
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
@@ -12,6 +14,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka.known_brokers import Address, Listener
 from tidings.kafka.server.request_handler import REQUEST_HANDLER, RequestHandler
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
+from tidings.system.local_ports import is_taken
 from tidings.system.loopback import IPV4, IPV6, LoopbackPair, ServerSocket, canonical_host
 
 logger = logging.getLogger(__name__)
@@ -21,6 +24,9 @@ BIND_ATTEMPTS_MAX = 10
 
 BACKLOG = 1024
 """The length of the kernel's accept queue."""
+
+_ALLOWS_OVERLAP = sys.platform == "darwin" or "bsd" in sys.platform
+"""With SO_REUSEADDR, BSD lets a specific address and the wildcard address share a port."""
 
 _MAPPED = "::ffff:"
 """The prefix of an IPv4 address on an IPv6 socket."""
@@ -56,12 +62,21 @@ def listen(host: str, port: int) -> socket.socket:
     Raises:
         OSError: The address is in use, or does not belong to this machine.
     """
+    if port and _ALLOWS_OVERLAP and _overlaps_server(host, port):
+        raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
     if ":" not in host:
         return socket.create_server((host, port), backlog=BACKLOG)
     is_any = host.strip("0:") == "" and socket.has_dualstack_ipv6()
     return socket.create_server(
         (host, port), family=socket.AF_INET6, backlog=BACKLOG, dualstack_ipv6=is_any
     )
+
+
+def _overlaps_server(host: str, port: int) -> bool:
+    """Whether a listener on this address would share its clients with an existing server."""
+    wildcard, loopback = ("::", IPV6) if ":" in host else ("0.0.0.0", IPV4)  # noqa: S104 -- only probed
+    # Java listens on `::` for both versions of IP.
+    return is_taken(port, loopback if host == wildcard else wildcard) or is_taken(port, "::")
 
 
 def listen_for_clients(host: str, port: int) -> ServerSocket:

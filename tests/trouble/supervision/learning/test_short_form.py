@@ -288,7 +288,13 @@ def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bo
 @pytest.mark.parametrize(
     ("system", "options", "message", "write_count"),
     [
-        ("Linux", [], "tried to open your own database", 0),
+        pytest.param(
+            "Linux",
+            [],
+            "tried to open your own database",
+            0,
+            marks=pytest.mark.skipif(sys.platform != "linux", reason="the fence needs Linux"),
+        ),
         ("Darwin", [], "It got no input", 0),
         ("Darwin", ["--no-fence"], "your own database has new sessions or rows", 1),
     ],
