@@ -135,6 +135,9 @@ def run(
         Corrupt: Stored data is damaged. Once the broker runs, this is raised in an exception group.
     """
     tune_process(settings)
+    if isinstance(place, Path):
+        # A cluster would only need more memory.
+        reuse_freed_buffers()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(_open_and_serve(settings, place, parts, on_ready, between))
 
@@ -144,7 +147,6 @@ def tune_process(settings: BrokerSettings) -> None:
     allow_open_files(settings.connections_max + _OTHER_FILES)
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     tune_garbage_collection()
-    reuse_freed_buffers()
 
 
 def _log_limitations(settings: BrokerSettings) -> None:

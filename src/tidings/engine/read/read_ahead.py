@@ -37,6 +37,9 @@ RECENT_S: Final = 0.5
 AHEAD_BYTES_MIN: Final = 512 * KIB
 """A read has a fixed cost, so even a slow stream is read ahead by this much."""
 
+LOCATED_FACTOR: Final = 4
+"""A search of the index has a fixed cost too, so it looks up the batches for this many reads."""
+
 PREPARED_BYTES_MAX: Final = 2 * MIB
 """The maximum size of the batches that are verified ahead of a stream, in one step."""
 
@@ -202,7 +205,7 @@ class ReadAhead:
             ahead[-1] is not stream.entries[-1] or len(ahead) > self._settings.fetch_batches_max
         ):
             return
-        size_bytes -= size_of(ahead) if ahead else 0
+        size_bytes = LOCATED_FACTOR * size_bytes - (size_of(ahead) if ahead else 0)
         index = await self._locate(stream.name, end, size_bytes, joins=stream.joins)
         if stream.entries_end == end and stream in self._streams:
             self._set_entries(stream, stream.entries + index)
