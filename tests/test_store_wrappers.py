@@ -37,6 +37,7 @@ ORDER_CALLS = {
     "swap_and_trim": ((SWAP, 1, ANCHOR), Call.SWAP, ["swap", "trim"]),
     "load": ((0, [b"entry"]), Call.LOAD, []),
     "room": ((), Call.ROOM, []),
+    "scrub": ((), Call.SCRUB, []),
 }
 BLOB_CALLS = {
     "put": (("blob", b"data"), Call.PUT, []),
@@ -45,6 +46,8 @@ BLOB_CALLS = {
     "get_ranges": (([("blob", 1, 2)],), Call.GET_RANGE, []),
     "delete": (("blob",), Call.DELETE, []),
     "is_empty": ((), Call.IS_EMPTY, []),
+    "scrub": ((), Call.SCRUB, []),
+    "shrink": ((0.5, 1), Call.SHRINK, []),
 }
 """The arguments of each method, its kind, and the hooks that it passes."""
 

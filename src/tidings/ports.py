@@ -322,6 +322,20 @@ async def room_of(store: OrderStore) -> Room | None:
     return await cast("RoomyOrderStore", store).room()
 
 
+@runtime_checkable
+class ScrubbedOrderStore(OrderStore, Protocol):
+    """An order store whose files keep the bytes of trimmed slots until it is scrubbed."""
+
+    async def scrub(self) -> None:
+        """Overwrite all slots that were trimmed before the call. Calls must not overlap.
+
+        This may take long, and other calls continue meanwhile.
+
+        Raises:
+            Unavailable: Some bytes may remain.
+        """
+
+
 class BlobStore(Protocol):
     """A store of immutable, named blobs.
 
@@ -401,6 +415,28 @@ class ScatteredBlobStore(BlobStore, Protocol):
 
         The result is None if a span cannot be read completely. `get_range` then reports the cause.
         The result may be a bytearray, which belongs to the caller.
+
+        Raises:
+            Unavailable: The call timed out.
+        """
+
+
+@runtime_checkable
+class PackedBlobStore(BlobStore, Protocol):
+    """A blob store whose blobs share files, which may keep the bytes and space of deleted blobs."""
+
+    async def scrub(self) -> None:
+        """Overwrite all blobs that were deleted before the call. This may take long.
+
+        Raises:
+            Unavailable: Some bytes may remain.
+        """
+
+    async def shrink(self, live_share: float, spare_bytes: int) -> bool:
+        """Take a step to free the space of deleted blobs; return whether to call this again.
+
+        Blobs are moved out of file ranges of which at most `live_share` is live. That takes at most
+        `spare_bytes` of additional space.
 
         Raises:
             Unavailable: The call timed out.

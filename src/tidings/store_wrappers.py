@@ -59,10 +59,12 @@ class Call(StrEnum):
     GET_RANGE = "get_range"
     DELETE = "delete"
     IS_EMPTY = "is_empty"
+    SCRUB = "scrub"
+    SHRINK = "shrink"
 
     @property
     def is_write(self) -> bool:
-        """Whether the call may change the store."""
+        """Whether the call may change the contents of the store."""
         return self in (Call.APPEND, Call.TRIM, Call.SWAP, Call.LOAD, Call.PUT, Call.DELETE)
 
     def without_response(self, reason: str, send: Send[T]) -> T:
@@ -97,7 +99,7 @@ class OrderStoreWrapper:
 
     ABILITIES = (
         *("append_after", "append_with_blobs", "append_anchored", "swap_and_trim"),
-        *("load", "room", "follow"),
+        *("load", "room", "scrub", "follow"),
     )
 
     def __init__(self, inner: OrderStore, around: Around = _directly) -> None:
@@ -144,6 +146,9 @@ class OrderStoreWrapper:
 
     def _room(self) -> Pending[Room]:
         return self._around(Call.ROOM, self._able.room)
+
+    def _scrub(self) -> Pending[None]:
+        return self._around(Call.SCRUB, self._able.scrub)
 
     def _follow(self, on_entry: Callable[..., None]) -> Pending[None]:
         return cast("Pending[None]", self._able.follow(on_entry))
@@ -203,7 +208,7 @@ class OrderStoreWrapper:
 class BlobStoreWrapper:
     """A blob store that passes every call through its hooks to another blob store."""
 
-    ABILITIES = ("is_empty", "get_ranges")
+    ABILITIES = ("is_empty", "get_ranges", "scrub", "shrink")
 
     def __init__(self, inner: BlobStore, around: Around = _directly) -> None:
         self._around = around
@@ -230,6 +235,13 @@ class BlobStoreWrapper:
 
     def _is_empty(self) -> Pending[bool]:
         return self._around(Call.IS_EMPTY, cast("Any", self.inner).is_empty)
+
+    def _scrub(self) -> Pending[None]:
+        return self._around(Call.SCRUB, cast("Any", self.inner).scrub)
+
+    def _shrink(self, live_share: float, spare_bytes: int) -> Pending[bool]:
+        shrink = cast("Any", self.inner).shrink
+        return self._around(Call.SHRINK, partial(shrink, live_share, spare_bytes))
 
     def _get_ranges(self, spans: Sequence[BlobSpan]) -> Pending[bytes | None]:
         return self._around(Call.GET_RANGE, partial(cast("Any", self.inner).get_ranges, spans))

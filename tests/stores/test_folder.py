@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.stores.real_loop import run_real
 from tidings.errors import Corrupt, InvalidRequest, Unavailable
+from tidings.maintenance.verify.folder import verify_folder
 from tidings.ports import Appended
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE, open_folder
 from tidings.stores.folder_lock import locked
@@ -179,3 +180,20 @@ def test_exception_in_with_block_propagates_unchanged(tmp_path: Path) -> None:
                 raise ConnectionError("unrelated error")
 
     run_real(main())
+
+
+@pytest.mark.parametrize("name", [".gitkeep", ".gitignore", ".DS_Store", "._blobs", "Thumbs.db"])
+def test_files_of_git_and_file_managers_are_ignored_and_kept(tmp_path: Path, name: str) -> None:
+    async def use() -> None:
+        async with open_folder(tmp_path, Random(1)) as folder:
+            await folder.blobs.put("x", b"1")
+
+    (tmp_path / name).touch()
+    run_real(use())
+    paths = [folder / name for folder in (tmp_path, *tmp_path.rglob("*")) if folder.is_dir()]
+    for path in paths:
+        path.write_bytes(b"theirs")
+    run_real(use())
+    report = verify_folder(tmp_path)
+    assert (report.damages, report.blob_count) == ([], 1)
+    assert [path.read_bytes() for path in paths] == [b"theirs"] * 5

@@ -21,6 +21,7 @@ from tidings.errors import Corrupt, InvalidRequest, Unavailable
 from tidings.stores.direct_writes import DirectWrites
 from tidings.stores.files import FileBlobStore
 from tidings.stores.files.blob_files import BlobFiles
+from tidings.stores.files.ignored_files import list_folder
 from tidings.stores.files.system_calls import sync, sync_folder
 from tidings.stores.folder_lock import LOCK_FILE, WANTED_FILE, InUse, locked
 from tidings.stores.sqlite import SqliteOrderStore
@@ -191,7 +192,7 @@ def _read_or_make_identity(path: Path, rng: Random) -> FolderIdentity:
 
 
 def _reject_foreign_files(path: Path) -> None:
-    foreign = sorted(item.name for item in path.iterdir() if item.name not in _OWN_NAMES)
+    foreign = [item.name for item in list_folder(path) if item.name not in _OWN_NAMES]
     if foreign:
         raise InvalidRequest(
             f"{path} holds {foreign[0]}, which does not belong to Tidings: choose an empty folder"

@@ -6,7 +6,7 @@ the number of pending calls and their waiting time are bounded.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from queue import SimpleQueue
 from threading import Thread
 from typing import Any, TypeVar
@@ -25,6 +25,18 @@ TIMEOUT_S = 10.0
 
 CLOSE_TIMEOUT_S = 2 * TIMEOUT_S
 """How long closing waits for earlier calls."""
+
+BACKGROUND_SHARE = 0.25
+"""The fraction of the time for which a background job may keep a thread and the disk busy."""
+
+
+async def in_background(step: Awaitable[T]) -> T:
+    """Await one step of a background job, and then pause in proportion to its duration."""
+    loop = asyncio.get_running_loop()
+    begun_s = loop.time()
+    result = await step
+    await asyncio.sleep((loop.time() - begun_s) * (1 / BACKGROUND_SHARE - 1))
+    return result
 
 
 class Threads:

@@ -1,7 +1,7 @@
 """Acknowledged writes survive a crash at any point.
 
-Each seed simulates several successive processes on one file. Each process appends, swaps and trims
-until a kill, power loss or disk failure at a random point.
+Each seed simulates several successive processes on one file. Each process appends, swaps, trims
+and scrubs until a kill, power loss or disk failure at a random point.
 """
 
 from collections.abc import Awaitable
@@ -96,7 +96,7 @@ class CrashingProcess:
 
     async def _random_write(self, order: SqliteOrderStore, new: bytes) -> None:
         acked = self.acked
-        match self._rng.randrange(8):
+        match self._rng.randrange(9):
             case 0:
                 acked.pending_cells.append(new)
                 match await was_applied(order.swap_cell("x", acked.cell, new)):
@@ -110,6 +110,8 @@ class CrashingProcess:
                 acked.pending_below = max(below, acked.pending_below)
                 if await was_applied(order.trim(Slot(below))):
                     acked.below = below
+            case 2:
+                await was_applied(order.scrub())
             case _:
                 size = self._rng.choice([1, 10, 20_000, 90_000])
                 was_pending = acked.pending_entry is not None

@@ -5,6 +5,8 @@ gets its own file in `blob_files`.
 
 - `layout` defines the on-disk format of a blob, including its checksums.
 - `reader` and `writer` do the I/O for both kinds of files. `ranges` reads many ranges at once.
+- `pack_cleaner` removes the remains of deleted blobs from packs.
+- `ignored_files` names the files that git and file managers leave.
 - `system_calls` hides the differences between operating systems.
 """
 

@@ -23,8 +23,10 @@ from typing import TypeVar
 
 from tidings.errors import Corrupt
 from tidings.ports import BlobSpan
+from tidings.stores.files.ignored_files import list_folder
 from tidings.stores.files.layout import BlobHeader, encode_header
-from tidings.stores.files.packs import Numbered, Packs, numbered
+from tidings.stores.files.pack_cleaner import PackCleaner
+from tidings.stores.files.packs import Numbered, Packs, numbered, opened
 from tidings.stores.files.ranges import FileRange, read_ranges
 from tidings.stores.files.reader import (
     BlobLocation,
@@ -60,6 +62,7 @@ class BlobFiles:
         self._synced: dict[str, bool] = {}
         self._packed = packed
         self._packs = Packs(folder / "packs")
+        self.cleaner = PackCleaner(self._packs, self._unpack)
         # The locations of recently read blobs. The dictionary is replaced instead of cleared, so
         # that a read in progress cannot add a blob that has just been deleted.
         self._data_ranges: dict[str, FileRange] = {}
@@ -79,7 +82,7 @@ class BlobFiles:
         self._packs.folder.mkdir(exist_ok=True)
         sync_folder(self._folder)
         sync_folder(self._folder.parent)
-        for leftover in self._new.iterdir():
+        for leftover in list_folder(self._new):
             remove(leftover)
 
     def close(self) -> None:
@@ -99,8 +102,24 @@ class BlobFiles:
         """
         header = encode_header(name, data)
         place = self._numbered_for_packs(name)
-        if place is not None and self._packs.put(place, header, data):
-            return
+        if place is None or not self._packs.put(place, header, data):
+            self._put_file(name, header, data)
+
+    def _unpack(self, place: BlobLocation) -> None:
+        """Copy a blob from its pack to a file of its own."""
+        with opened(place.path, READ) as file:
+            header = read_header(file, place.position, f"a blob of pack {place.path.name}")
+            data = read_data(file, place.position, header)
+        self._put_file(header.name, encode_header(header.name, data), data)
+
+    def shrink(self, live_share: float, spare_bytes: int) -> bool:
+        """See `PackedBlobStore`."""
+        has_advanced = self.cleaner.shrink(live_share, spare_bytes)
+        if has_advanced:
+            self._data_ranges = {}
+        return has_advanced
+
+    def _put_file(self, name: str, header: bytes, data: bytes) -> None:
         path = self.path(name)
         # Even if the file exists, its directory entry may not be durable yet (D2). Retrying a
         # failed folder sync is safe, unlike a file sync: the file system's journal has failed, and
@@ -271,6 +290,9 @@ class BlobFiles:
         if place is not None:
             with contextlib.suppress(FileNotFoundError):
                 return open_file(place.path, READ), place
+        # It may have left its pack meanwhile (D6).
+        with contextlib.suppress(FileNotFoundError):
+            return open_file(path, READ), BlobLocation(path)
         return None
 
     def delete(self, *names: str) -> None:
@@ -292,11 +314,11 @@ class BlobFiles:
         """Yield the location of each blob for `check`, in a stable order."""
         if not self._folder.exists():
             return
-        for shard in sorted(self._folder.iterdir()):
+        for shard in list_folder(self._folder):
             if shard == self._packs.folder:
                 yield from self._packs.places()
             elif shard != self._new and shard.is_dir():
-                yield from map(BlobLocation, sorted(shard.iterdir()))
+                yield from map(BlobLocation, list_folder(shard))
 
     def torn_blob(self, place: BlobLocation) -> str | None:
         """Return the name of a damaged blob if a power loss explains the damage, else None.

@@ -21,7 +21,7 @@ import contextlib
 import os
 import re
 from bisect import bisect_right
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import lru_cache
 from hashlib import sha256
@@ -86,7 +86,7 @@ def _series_of(prefix: str) -> str:
     return sha256(prefix.encode()).hexdigest()[:32]
 
 
-class _Place(msgspec.Struct, frozen=True, gc=False):
+class Place(msgspec.Struct, frozen=True, gc=False):
     """The positions of a blob in its pack."""
 
     start: int
@@ -94,15 +94,19 @@ class _Place(msgspec.Struct, frozen=True, gc=False):
     end: int
 
 
-class _Contents(msgspec.Struct):
+class Contents(msgspec.Struct):
     """The blobs in a pack."""
 
-    positions: dict[int, _Place] = msgspec.field(default_factory=dict)
+    positions: dict[int, Place] = msgspec.field(default_factory=dict)
     """The place of each blob, by its number."""
     damages: list[tuple[int, int, int]] = msgspec.field(default_factory=list)
     """The positions of unreadable headers, each with the previous and next blob number."""
     last_number: int = -1
     """The highest blob number so far, including deleted blobs."""
+    deleted: list[Place] = msgspec.field(default_factory=list)
+    """The blobs that were marked as deleted when the pack was scanned."""
+    torn: Place | None = None
+    """The last blob, if the file ends before the blob does (D3)."""
 
 
 class _Growing(msgspec.Struct):
@@ -110,7 +114,7 @@ class _Growing(msgspec.Struct):
 
     path: Path
     file: int
-    contents: _Contents
+    contents: Contents
     end: int = 0
 
 
@@ -129,7 +133,9 @@ class Packs:
         self._firsts: dict[str, list[int]] = {}
         self._growing: OrderedDict[str, _Growing] = OrderedDict()
         # Most recently used last. Always contains the growing packs.
-        self._contents: OrderedDict[Path, _Contents] = OrderedDict()
+        self._contents: OrderedDict[Path, Contents] = OrderedDict()
+        # The number of deletions from each pack since the folder was opened.
+        self._versions: Counter[Path] = Counter()
         for path in self._paths():
             series, first = path.name.split("-")
             self._firsts.setdefault(series, []).append(int(first))
@@ -186,7 +192,7 @@ class Packs:
     def places(self) -> Iterator[BlobLocation]:
         """Yield the location of each blob, including those with a damaged header."""
         for path in self._paths():
-            contents = _read_contents(path)
+            contents = _scan(path)
             damaged = (position for position, *_ in contents.damages)
             intact = (place.start for place in contents.positions.values())
             for position in sorted((*intact, *damaged)):
@@ -194,11 +200,11 @@ class Packs:
 
     def torn_blob(self, place: BlobLocation) -> str | None:
         """Return the name of the blob at `place` if it is the last one in its pack (D3)."""
-        with _opened(place.path, READ) as file:
+        with opened(place.path, READ) as file:
             header = header_at(file, place.position)
             if header is None:
                 return None
-            end = _aligned(place.position + header.file_bytes)
+            end = aligned(place.position + header.file_bytes)
             return header.name if end >= os.fstat(file).st_size else None
 
     def _paths(self) -> list[Path]:
@@ -218,18 +224,18 @@ class Packs:
         growing = self._growing.get(series)
         return growing is not None and growing.path == path
 
-    def _look(self, path: Path) -> _Contents:
+    def _look(self, path: Path) -> Contents:
         """Return the contents of a pack; the caller holds `_looking`."""
         contents = self._contents.get(path)
         if contents is None:
-            contents = _read_contents(path)
+            contents = _scan(path)
             # Its writer may have been killed before the newest blob was synced.
             sync_file(path)
             self._remember(path, contents)
         self._contents.move_to_end(path)
         return contents
 
-    def _remember(self, path: Path, contents: _Contents) -> None:
+    def _remember(self, path: Path, contents: Contents) -> None:
         self._contents[path] = contents
         growing = {pack.path for pack in self._growing.values()}
         for oldest in list(self._contents)[:-KNOWN_PACKS_MAX]:
@@ -265,11 +271,9 @@ class Packs:
                 self._truncate_incomplete(name.series)
                 raise
             data_start = growing.end + len(header)
-            contents.positions[name.number] = _Place(
-                growing.end, data_start, data_start + len(data)
-            )
+            contents.positions[name.number] = Place(growing.end, data_start, data_start + len(data))
             contents.last_number = name.number
-            growing.end = _aligned(data_start + len(data))
+            growing.end = aligned(data_start + len(data))
             return True
 
     def put_whole(
@@ -315,7 +319,7 @@ class Packs:
         except FileExistsError:
             return None
         with self._looking:
-            growing = self._growing[name.series] = _Growing(path, file, _Contents())
+            growing = self._growing[name.series] = _Growing(path, file, Contents())
             self._remember(path, growing.contents)
             self._firsts[name.series] = [*self._firsts.get(name.series, ()), name.number]
         return growing
@@ -358,6 +362,7 @@ class Packs:
         with self._looking:
             positions = self._look(path).positions if self._exists(series, path) else {}
         if places := [positions[number] for number in numbers if number in positions]:
+            self._versions[path] += 1
             _mark_deleted(path, places)
             with self._looking:
                 # Another thread may have read the headers again meanwhile.
@@ -376,12 +381,52 @@ class Packs:
             # This comes first because on Windows it fails during a read, and can then be retried.
             with contextlib.suppress(FileNotFoundError):
                 remove(path)
-            del self._contents[path]
+            del self._contents[path], self._versions[path]
             first = _first_of(path)
             self._firsts[series] = [number for number in self._firsts[series] if number != first]
             if not self._firsts[series]:
                 del self._firsts[series]
         sync_folder(self.folder)
+
+    # For `pack_cleaner` -------------------------------------------------------------------------
+
+    def versions(self) -> dict[Path, int]:
+        """Return all packs, each with a number that rises when blobs are deleted from it."""
+        with self._looking:
+            by_series = self._firsts.copy()
+        paths = (self._path(series, first) for series in by_series for first in by_series[series])
+        return {path: self._versions[path] for path in paths}
+
+    def is_closed(self, path: Path) -> bool:
+        """Whether a pack exists, and nothing will be appended to it."""
+        series = _series_in(path)
+        with self._looking:
+            return self._exists(series, path) and not self._is_growing(series, path)
+
+    def close_pack(self, path: Path) -> None:
+        """Stop appending to a pack."""
+        with self._writing:
+            if self._is_growing(series := _series_in(path), path):
+                self._end(series)
+
+    def truncate(self, path: Path, size_bytes: int) -> bool:
+        """Durably drop the end of a closed pack (D6); return whether the pack was longer."""
+        series = _series_in(path)
+        with self._deleting:
+            with opened(path, CHANGE) as file:
+                with self._looking:
+                    if self._is_growing(series, path) or os.fstat(file).st_size <= size_bytes:
+                        return False
+                    contents = self._look(path)
+                    os.ftruncate(file, size_bytes)
+                    contents.positions = {
+                        number: place
+                        for number, place in contents.positions.items()
+                        if place.start < size_bytes
+                    }
+                sync(file)
+            self._remove_if_empty(series, path)
+        return True
 
 
 @lru_cache(maxsize=KNOWN_PACKS_MAX)
@@ -390,11 +435,16 @@ def _path_of(folder: Path, series: str, first: int) -> Path:
     return folder / f"{series}-{first}"
 
 
+def _series_in(pack: Path) -> str:
+    return pack.name.partition("-")[0]
+
+
 def _first_of(pack: Path) -> int:
     return int(pack.name.rpartition("-")[2])
 
 
-def _aligned(position: int) -> int:
+def aligned(position: int) -> int:
+    """Round a position up to the next one at which a blob may begin."""
     return -(-position // ALIGNMENT_BYTES) * ALIGNMENT_BYTES
 
 
@@ -402,7 +452,7 @@ def _write_pack(path: Path, blobs: Iterable[tuple[bytes, bytes]]) -> None:
     placed, end = [], 0
     for header, data in blobs:
         placed.append((end, header, data))
-        end = _aligned(end + len(header) + len(data))
+        end = aligned(end + len(header) + len(data))
     file = os.open(path, CREATE, 0o644)
     try:
         write_blobs(file, placed)
@@ -410,53 +460,60 @@ def _write_pack(path: Path, blobs: Iterable[tuple[bytes, bytes]]) -> None:
         os.close(file)
 
 
-def _read_contents(path: Path) -> _Contents:
-    """Find the blobs in a pack by scanning their headers."""
-    series = path.name.partition("-")[0]
-    contents = _Contents()
+def _scan(path: Path) -> Contents:
+    with opened(path, READ) as file:
+        return read_contents(path, file)
+
+
+def read_contents(path: Path, file: int) -> Contents:
+    """Find the blobs in an open pack by scanning their headers."""
+    series = _series_in(path)
+    contents = Contents()
     position = 0
     damaged: int | None = None
-    with _opened(path, READ) as file:
-        end = os.fstat(file).st_size
-        while position < end:
-            header = header_at(file, position)
-            name = numbered(header.name) if header else None
-            if (
-                header is None
-                or name is None
-                or name.series != series
-                or name.number <= contents.last_number
-            ):
-                # The next blob's position is unknown too, so try every aligned position.
-                damaged = position if damaged is None else damaged
-                position += ALIGNMENT_BYTES
-                continue
-            if position + header.file_bytes > end:
-                # D3: this is the last blob, and it is incomplete.
-                break
-            if damaged is not None:
-                contents.damages.append((damaged, contents.last_number, name.number))
-                damaged = None
-            if not header.is_deleted:
-                contents.positions[name.number] = _Place(
-                    position, position + header.data_position, position + header.file_bytes
-                )
-            contents.last_number = name.number
-            position = _aligned(position + header.file_bytes)
+    end = os.fstat(file).st_size
+    while position < end:
+        header = header_at(file, position)
+        name = numbered(header.name) if header else None
+        if (
+            header is None
+            or name is None
+            or name.series != series
+            or name.number <= contents.last_number
+        ):
+            # The next blob's position is unknown too, so try every aligned position.
+            damaged = position if damaged is None else damaged
+            position += ALIGNMENT_BYTES
+            continue
+        if position + header.file_bytes > end:
+            # D3: this is the last blob, and it is incomplete.
+            contents.torn = Place(position, position + header.data_position, end)
+            break
+        if damaged is not None:
+            contents.damages.append((damaged, contents.last_number, name.number))
+            damaged = None
+        place = Place(position, position + header.data_position, position + header.file_bytes)
+        if header.is_deleted:
+            contents.deleted.append(place)
+        else:
+            contents.positions[name.number] = place
+        contents.last_number = name.number
+        position = aligned(position + header.file_bytes)
     return contents
 
 
-def _mark_deleted(path: Path, places: list[_Place]) -> None:
-    with _opened(path, CHANGE) as file:
+def _mark_deleted(path: Path, places: list[Place]) -> None:
+    with opened(path, CHANGE) as file:
         for place in places:
             write_at(file, [DELETED_MAGIC], place.start)
-            first = _aligned(place.data_start)
-            punch_hole(file, first, _aligned(place.end) - first)
+            first = aligned(place.data_start)
+            punch_hole(file, first, aligned(place.end) - first)
         sync(file)
 
 
 @contextlib.contextmanager
-def _opened(path: Path, flags: int) -> Iterator[int]:
+def opened(path: Path, flags: int) -> Iterator[int]:
+    """Provide the descriptor of a pack."""
     file = open_file(path, flags)
     try:
         yield file

@@ -2,13 +2,14 @@
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
 from tidings.errors import Indeterminate, Unavailable
-from tidings.ports import BlobSpan, ScatteredBlobStore, SearchableBlobStore
+from tidings.ports import BlobSpan, PackedBlobStore, ScatteredBlobStore, SearchableBlobStore
 from tidings.stores.files.blob_files import BlobFiles
-from tidings.stores.threads import Threads
+from tidings.stores.threads import Threads, in_background
 
 logger = logging.getLogger(__name__)
 
@@ -101,6 +102,16 @@ class FileBlobStore:
             for finished in pending:
                 self._deletions.pop(finished, None)
 
+    async def scrub(self) -> None:
+        """See `PackedBlobStore`."""
+        cleaner = self._files.cleaner
+        for path, version in (await _answer(self._deleter, cleaner.unscrubbed)).items():
+            await in_background(_answer(self._deleter, partial(cleaner.scrub, path, version)))
+
+    async def shrink(self, live_share: float, spare_bytes: int) -> bool:
+        """See `PackedBlobStore`."""
+        return await _answer(self._deleter, lambda: self._files.shrink(live_share, spare_bytes))
+
     async def is_empty(self) -> bool:
         """See `SearchableBlobStore`."""
         return await _answer(self._readers, lambda: next(self._files.places(), None) is None)
@@ -115,3 +126,4 @@ async def _answer(threads: Threads, function: Callable[[], T]) -> T:
 
 _blob_store: type[SearchableBlobStore] = FileBlobStore
 _scattered_store: type[ScatteredBlobStore] = FileBlobStore
+_packed_store: type[PackedBlobStore] = FileBlobStore

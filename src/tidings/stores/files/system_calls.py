@@ -166,14 +166,13 @@ def begin_writing_back(file: int) -> None:
     _call("sync_file_range", "c_int64", "c_int64", "c_uint")(file, *_ALL, _BEGIN)
 
 
-def punch_hole(file: int, position: int, size_bytes: int) -> None:
+def punch_hole(file: int, position: int, size_bytes: int) -> bool:
     """Deallocate a range of a file, which then reads as zeros (fallocate(2)).
 
-    If the system lacks this call, the space is freed when the file is deleted.
+    Return False if the range is empty, or if the system or the file system cannot do that.
     """
-    if size_bytes > 0:
-        punch = _call("fallocate", "c_int", "c_int64", "c_int64")
-        punch(file, _PUNCH_HOLE, position, size_bytes)
+    punch = _call("fallocate", "c_int", "c_int64", "c_int64")
+    return size_bytes > 0 and punch(file, _PUNCH_HOLE, position, size_bytes) == 0
 
 
 @cache

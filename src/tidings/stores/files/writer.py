@@ -15,10 +15,10 @@ def write_blob(file: int, position: int, header: bytes, data: bytes) -> None:
         OSError: The blob may be partially written.
     """
     view = memoryview(data)
-    _write(file, position, header, view[:STEP_BYTES])
+    write_fully(file, position, header, view[:STEP_BYTES])
     for start in range(STEP_BYTES, len(data), STEP_BYTES):
         begin_writing_back(file)
-        _write(file, position + len(header) + start, view[start : start + STEP_BYTES])
+        write_fully(file, position + len(header) + start, view[start : start + STEP_BYTES])
     sync(file)
 
 
@@ -33,11 +33,12 @@ def write_blobs(file: int, blobs: Iterable[tuple[int, bytes, bytes]]) -> None:
         if position - step_start >= STEP_BYTES:
             begin_writing_back(file)
             step_start = position
-        _write(file, position, header, data)
+        write_fully(file, position, header, data)
     sync(file)
 
 
-def _write(file: int, position: int, *parts: bytes | memoryview) -> None:
+def write_fully(file: int, position: int, *parts: bytes | memoryview) -> None:
+    """Write all parts at `position`, without a sync."""
     left = [memoryview(part) for part in parts if part]
     while left:
         written = write_at(file, left, position)

@@ -16,8 +16,10 @@ from tidings.errors import Corrupt
 from tidings.ports import Trimmed
 from tidings.types import Slot
 
-SCHEMA = """
-CREATE TABLE slot (slot INTEGER PRIMARY KEY, entry BLOB NOT NULL, crc INTEGER NOT NULL) STRICT;
+SLOT_COLUMNS = "(slot INTEGER PRIMARY KEY, entry BLOB NOT NULL, crc INTEGER NOT NULL) STRICT"
+
+SCHEMA = f"""
+CREATE TABLE slot {SLOT_COLUMNS};
 CREATE TABLE cell (name TEXT PRIMARY KEY, value BLOB NOT NULL, crc INTEGER NOT NULL) STRICT;
 CREATE TABLE boundary (below INTEGER NOT NULL, crc INTEGER NOT NULL) STRICT;
 """

@@ -35,6 +35,7 @@ from tidings.ports import (
     LoadableOrderStore,
     Occupied,
     Room,
+    ScrubbedOrderStore,
     Trimmed,
     Unsettled,
 )
@@ -59,7 +60,8 @@ from tidings.stores.sqlite.rows import (
     read_cell,
     read_entries,
 )
-from tidings.stores.threads import Threads
+from tidings.stores.sqlite.scrubbing import PHASES, Phase
+from tidings.stores.threads import Threads, in_background
 from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
@@ -145,6 +147,8 @@ class SqliteOrderStore:
         self._wal_bytes = self._wal_room_bytes = 0
         self._commits_since_checkpoint = 0
         self._is_checkpoint_due = False
+        # Whether slots may have been trimmed since the last scrub, and whether one is running.
+        self._needs_scrub, self._is_scrubbing = True, False
         self._writer_connection.set_wal_hook(self._note_wal)
         self._append_cursor = self._writer_connection.cursor()
         self._writer = Threads("order writer", afterwards=self._tidy_log)
@@ -204,6 +208,24 @@ class SqliteOrderStore:
                 pass
         except Indeterminate as error:
             raise Unavailable(str(error)) from error
+
+    async def scrub(self) -> None:
+        """See `ScrubbedOrderStore`."""
+        if not self._needs_scrub:
+            return
+        self._needs_scrub, self._is_scrubbing, is_complete = False, True, False
+        try:
+            for phase in PHASES:
+                while not await in_background(self._write(partial(self._scrub_step, phase))):
+                    pass
+            await self._write(self._empty_log)
+            is_complete = True
+        except Indeterminate as error:
+            raise Unavailable(str(error)) from error
+        finally:
+            self._is_scrubbing = False
+            if not is_complete:
+                self._needs_scrub = True
 
     async def load(self, start: Slot, entries: Sequence[bytes]) -> None:
         """See `LoadableOrderStore`."""
@@ -300,6 +322,7 @@ class SqliteOrderStore:
         last = connection.execute("SELECT max(slot) FROM slot").get
         moved = held if last is None else min(below, last + 1)
         if moved > held:
+            self._needs_scrub = True
             row = (moved, boundary_crc(moved))
             connection.execute("UPDATE boundary SET below = ?, crc = ?", row)
 
@@ -322,7 +345,24 @@ class SqliteOrderStore:
                 ),
             )
 
+    def _scrub_step(self, phase: Phase) -> bool:
+        connection = self._writer_connection
+        connection.pragma("secure_delete", 1)
+        with connection:
+            is_complete = phase(connection)
+        return is_complete  # noqa: RET504 -- for mypy, the block may suppress an error
+
+    def _empty_log(self) -> None:
+        """Checkpoint and truncate the WAL, whose old frames hold trimmed slots too."""
+        # An empty log has no header, so it must not be padded with zeros.
+        self._wal_bytes = self._wal_room_bytes = self._commits_since_checkpoint = 0
+        self._is_checkpoint_due = False
+        self._writer_connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
+        wal.sync(self._path, self._vfs)
+
     def _delete_trimmed(self) -> int:
+        # Overwriting doubles the writes, so it is done only while a scrub needs clean free pages.
+        self._writer_connection.pragma("secure_delete", int(self._is_scrubbing))
         self._writer_connection.execute(_TRIM_STEP, (TRIM_STEP_SLOTS,))
         return self._writer_connection.changes()
 
@@ -412,3 +452,4 @@ def _with_rechecks(function: Callable[[], T]) -> T:
 
 
 _order_store: type[LoadableOrderStore] = SqliteOrderStore
+_scrubbed_store: type[ScrubbedOrderStore] = SqliteOrderStore

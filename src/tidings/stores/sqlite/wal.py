@@ -174,6 +174,16 @@ def cut_off(connection: apsw.Connection, path: Path, page_bytes: int, vfs: str |
             file.xSync(apsw.SQLITE_SYNC_FULL)
 
 
+def sync(path: Path, vfs: str | None) -> None:
+    """Sync the log, which SQLite omits after it has truncated the log.
+
+    Raises:
+        apsw.Error: The disk failed.
+    """
+    with _opened(_log_of(path), vfs) as file:
+        file.xSync(apsw.SQLITE_SYNC_FULL)
+
+
 def lengthen(path: Path, size_bytes: int, vfs: str | None) -> None:
     """Pad the log with zeros to `size_bytes`, and sync it.
 
