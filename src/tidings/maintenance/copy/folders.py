@@ -98,13 +98,13 @@ class FolderView:
             raise Unavailable(f"cannot read the data folder: {error}") from error
 
     def _get(self, name: str) -> bytes | None:
-        data = self._files.get(name)
-        if data is None:
-            # The index of packs is cached, and the broker may have appended to them since.
-            self._files.close()
-            self._files = BlobFiles(self._folder, DATA_BLOBS)
-            data = self._files.get(name)
-        return data
+        with contextlib.suppress(FileNotFoundError):
+            if (data := self._files.get(name)) is not None:
+                return data
+        # The index of packs is cached, and the broker may have extended or deleted them since.
+        self._files.close()
+        self._files = BlobFiles(self._folder, DATA_BLOBS)
+        return self._files.get(name)
 
 
 class FolderSource:
