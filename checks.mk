@@ -24,7 +24,7 @@ sim: setup  ## Simulate the designs and clusters with thousands of fresh seeds, 
 	for design in $(SIM_DESIGNS); do \
 	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
-	for kind in cluster delivery zones liveness slowness publishing upkeep groups transactions compaction restored failover resends mistakes clones; do \
+	for kind in cluster delivery zones liveness slowness publishing upkeep erasure groups transactions compaction restored failover resends mistakes clones; do \
 	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
 	$(BIN)/python -m tests.programs.batch_orders
@@ -158,3 +158,4 @@ regressions: setup  ## Fail if a request takes 3 % more instructions than in REL
 scale: setup  ## Compare with Apache Kafka at ten times the usual size, and measure growth; OPTIONS=--quick is shorter.
 	$(BIN)/python benchmarks/scale $(OPTIONS)
 	$(BIN)/python benchmarks/growth.py --batches 1000000
+	$(BIN)/python benchmarks/deletion.py erase

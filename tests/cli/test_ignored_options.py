@@ -107,6 +107,7 @@ BROKER = """
     --config --kafka-environment --data --memory --listen --advertise --ssl-* --sasl-oauthbearer-*
     --users-file --topic --host --port --metrics-port --auto-create --partitions --retention-*
     --topic-defaults --compaction-interval-ms --offsets-* --hold-format-level --super-users
+    --erasure-max-lag-ms
     --journal-linger-ms
     --allow-everyone-if-no-acl-found --transaction* --producer-id-expiration-ms --*-timeout
     --connections-max --connections-per-ip-* --connection-creation-rate-max --stall-bytes-per-s

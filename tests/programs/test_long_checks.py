@@ -45,6 +45,7 @@ SHORT_RUNS = {
     "--setups lz4 --values JSON",
     "churn.py": "benchmarks/churn.py --connections 60 --idle 0",
     "data.py": "benchmarks/data.py --rows 100",
+    "deletion.py": "benchmarks/deletion.py erase {folder} --mib 10 --overdue",
     "designs.py": "benchmarks/designs.py --rounds 1 --time-limit 1 --only 'journal, 2 nodes'",
     "growth.py": "benchmarks/growth.py --batches 1000 --data {folder}/data",
     "kafka_copy.py": "benchmarks/kafka_copy.py --pause --topics 2 --groups 2",

@@ -7,7 +7,7 @@ import pytest
 from tests.support.sweeps import seeds
 from tidings.simulator.batch import run_seeds
 from tidings.simulator.delivery_simulation import DELIVERY
-from tidings.simulator.focused_plans import PUBLISHING, UPKEEP
+from tidings.simulator.focused_plans import ERASURE, PUBLISHING, UPKEEP
 from tidings.simulator.liveness_simulation import LIVENESS
 from tidings.simulator.slowness_simulation import SLOWNESS, SLOWNESS_EXPECTED
 
@@ -18,12 +18,13 @@ EVENTS = {
         "produce error kafka_storage_error",
         "transaction committed",
     ),
+    ERASURE: ("erasure judged", "section purged", "disk filled"),
     LIVENESS: ("call-rejected", "connection vanished", "garbage deleted", "requests compared"),
     PUBLISHING: ("append-rejected", "append unsettled", "send fail", "submission dropped"),
     SLOWNESS: SLOWNESS_EXPECTED,
     UPKEEP: ("backup resumed", "orphan deleted", "page rewritten", "read beside a delete"),
 }
-SEEDS = {DELIVERY: 10, LIVENESS: 1, PUBLISHING: 5, SLOWNESS: 8, UPKEEP: 4}
+SEEDS = {DELIVERY: 10, ERASURE: 4, LIVENESS: 1, PUBLISHING: 5, SLOWNESS: 8, UPKEEP: 4}
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ SECTIONS = {
         "Listeners": "listen* advertise",
         "TLS": "ssl-*",
         "Authentication and ACLs": "sasl-* *-reauth-ms users-file super-users allow-everyone-*",
-        "Topics": "auto-create topic-defaults retention-* compaction-*",
+        "Topics": "auto-create topic-defaults retention-* compaction-* erasure-*",
         "Cluster": "order blob* journal-* node-id rack client-zones gossip-* cluster-secret-file",
         "HTTP services": "console* schema-registry* rest-proxy* tables* http-*",
         "Operation": "metrics-* log-* ready-file shutdown-timeout hold-* kafka-environment trouble",

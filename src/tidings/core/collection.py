@@ -52,7 +52,7 @@ class PageSize(msgspec.Struct, array_like=True, gc=False):
     """The approximate size of a page's document and record bytes (`pages.stored_size`)."""
 
     live: int
-    """The size of the unreleased sections."""
+    """The size of the unreleased sections, including the batches that a purge has dropped."""
     stored: int
 
 

@@ -84,10 +84,17 @@ def decode(kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T])
     """
     if data[:2] not in kind.known_starts:
         raise _foreign(kind, data)
-    body = memoryview(data)[HEADER_BYTES:]
-    if header(kind, data[1], checksum(body, data[1] - 1)) != data[:HEADER_BYTES]:
+    if not is_intact(kind, data):
         raise Corrupt(f"{kind.name.lower()} fails its checksum: the stored bytes have changed")
     return decode_body(kind, data, decoder)
+
+
+def is_intact(kind: DocumentKind, data: bytes) -> bool:
+    """Whether bytes are a document of this kind that passes its checksum."""
+    if data[:2] not in kind.known_starts:
+        return False
+    body = memoryview(data)[HEADER_BYTES:]
+    return header(kind, data[1], checksum(body, data[1] - 1)) == data[:HEADER_BYTES]
 
 
 def decode_body(kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:

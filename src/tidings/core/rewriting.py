@@ -9,12 +9,18 @@ dead. On a data folder, small blobs are copied too, so that their packs can be d
 A *merge* copies chosen blobs instead, however much of them is live, and sorts the sections. Then
 each partition's batches are adjacent, and so are the partitions of a topic.
 
+A *purge* also drops the deleted batches at the start of each section, and chooses its blobs by
+stricter rules. The fold does not learn of those batches, so `PageSize.live` stays too high by their
+size.
+
 Sections keep their place in the trees: a section is reached only through newer sections of its
 partition, which are released after it.
 
     T2  a rewritten page keeps exactly the sections that are not released, with the same batches.
+        It may lack deleted batches, except for the last of a section.
 """
 
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
@@ -22,7 +28,15 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tidings.core.entry import InBlob
-from tidings.core.pages import ENTRY_BYTES, OWN_BLOB, IndexEntry, Page, PageSection
+from tidings.core.pages import (
+    ENTRY_BYTES,
+    OWN_BLOB,
+    IndexEntry,
+    Page,
+    PageSection,
+    last_offset_of,
+    stored_size,
+)
 from tidings.core.state import State
 from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.types import Offset, TopicPartition
@@ -40,6 +54,8 @@ class Rewriting(NamedTuple):
     """The new document."""
     stored_bytes: int
     """The approximate size of the rewritten page."""
+    blob_bytes: int
+    """The approximate size of the new blob."""
 
 
 def unreleased_sections(state: State, page: Page) -> list[PageSection]:
@@ -76,6 +92,55 @@ def _released_end(state: State, name: TopicPartition, page: int) -> Offset | Non
     return None
 
 
+def trim(
+    state: State,
+    page: int,
+    sections: Iterable[PageSection],
+    dead_offsets: Mapping[TopicPartition, Offset],
+) -> Steps[tuple[list[PageSection], bool]]:
+    """Drop the deleted batches from a page's unreleased sections, except for the last of each.
+
+    Also return whether a section awaits its release: its topic is deleted, or it ends below its
+    partition's offset in `dead_offsets`.
+
+    Compacted batches are dropped only below that offset, which must be from some time ago. A lookup
+    that began before their compaction would miss them both in the extents and here.
+    """
+    trimmed: list[PageSection] = []
+    awaits_release = False
+    for part in sections:
+        name, entries = part.partition, part.section.entries
+        topic, partition = state.topics.get(name.topic), state.partitions.get(name)
+        if topic is None or partition is None or topic.created_page > page:
+            count, awaits_release = len(entries), True
+        else:
+            dead_offset = min(dead_offsets.get(name, 0), partition.dead_offset)
+            start = max(partition.log_start_offset, dead_offset)
+            count = bisect_left(entries, start, key=last_offset_of)
+            awaits_release |= entries[-1].last_offset < dead_offset
+        kept = entries[min(count, len(entries) - 1) :]
+        trimmed.append(PageSection(name, replace(part.section, entries=kept)))
+        if len(trimmed) % ENTRIES_PER_STEP == 0:
+            yield
+    return trimmed, awaits_release
+
+
+def live_shares(page: Page, kept: Iterable[PageSection]) -> Steps[dict[str, float]]:
+    """Return the live fraction of each blob that has dead bytes, oldest first."""
+    held = yield from held_bytes(page)
+    needed = yield from bytes_by_blob(kept)
+    return {
+        name: needed[name] / size if name in needed else 0.0
+        for name, size in held.items()
+        if name not in needed or needed[name] < size
+    }
+
+
+def sections_size(sections: Iterable[PageSection]) -> int:
+    """Return the size of sections, as `PageSize` counts it."""
+    return sum(stored_size(part.section.entries) for part in sections)
+
+
 def is_merged(blob: str) -> bool:
     """Whether a merge wrote a blob."""
     return blob.rpartition("/")[0].endswith(MERGED)
@@ -89,10 +154,10 @@ def mergeable_blobs(
     `ages_ms` has those topics, each with the age from which its batches may be merged.
     """
     sections = [part for part in page.sections if part.partition.topic in ages_ms]
-    held = yield from _held_bytes(page)
+    held = yield from held_bytes(page)
     blobs = {
         name: None
-        for name in (yield from _bytes_by_blob(sections))
+        for name in (yield from bytes_by_blob(sections))
         if held[name] <= blob_bytes_max and name.startswith("data/") and not is_merged(name)
     }
     times_ms = (
@@ -110,6 +175,7 @@ def rewrite(
     copied_bytes_max: int,
     small_blob_bytes: int = 0,
     merged: Collection[str] = (),
+    purged: Iterable[str] | None = None,
 ) -> Steps[Rewriting]:
     """Return the new version of a page.
 
@@ -121,14 +187,17 @@ def rewrite(
         copied_bytes_max: The limit on copied bytes. The first blob to be copied may exceed it.
         small_blob_bytes: Also copy from blobs of at most this size.
         merged: The blobs to copy, if this is a merge.
+        purged: The blobs to copy, in order, if this is a purge.
     """
-    held = yield from _held_bytes(page)
-    needed = yield from _bytes_by_blob(kept)
+    held = yield from held_bytes(page)
+    needed = yield from bytes_by_blob(kept)
     copied: dict[str, None] = {}
     copied_bytes = 0
     if merged:
         # The page lists its blobs by age. A merge that cannot copy them all takes consecutive ones.
         candidates = [name for name in held if name in needed and name in merged]
+    elif purged is not None:
+        candidates = [name for name in purged if name in needed]
     else:
         # Sparse blobs come first, so that every rewrite frees space.
         candidates = [
@@ -150,6 +219,7 @@ def rewrite(
     if copied_bytes:
         left[OWN_BLOB] = copied_bytes
     former = [name for name in (*held, document_blob) if name not in left]
+    index_bytes = ENTRY_BYTES * sum(len(part.section.entries) for part in kept)
     return Rewriting(
         moved,
         Page(
@@ -160,18 +230,20 @@ def rewrite(
             blob_bytes=list(left.values()),
             former=list(dict.fromkeys(former)),
         ),
-        stored_bytes + ENTRY_BYTES * sum(len(part.section.entries) for part in kept),
+        stored_bytes + index_bytes,
+        copied_bytes + index_bytes,
     )
 
 
-def _held_bytes(page: Page) -> Steps[dict[str, int]]:
+def held_bytes(page: Page) -> Steps[dict[str, int]]:
     """Return the number of the page's record bytes, live or dead, in each of its blobs."""
     if page.blob_bytes:
         return dict(zip(page.blobs, page.blob_bytes, strict=True))
-    return dict.fromkeys(page.blobs, 0) | (yield from _bytes_by_blob(page.sections))
+    return dict.fromkeys(page.blobs, 0) | (yield from bytes_by_blob(page.sections))
 
 
-def _bytes_by_blob(sections: Iterable[PageSection]) -> Steps[dict[str, int]]:
+def bytes_by_blob(sections: Iterable[PageSection]) -> Steps[dict[str, int]]:
+    """Return the size of the batches that some sections have in each blob."""
     sizes: dict[str, int] = {}
     entries = (entry for part in sections for entry in part.section.entries)
     for count, entry in enumerate(entries, start=1):

@@ -10,7 +10,13 @@ from pathlib import Path
 from tidings.clock import SystemClock
 from tidings.deployment.memory_budget import memory_scale, scaled_engine
 from tidings.deployment.standalone import ENGINE, NoPeers, Storage, in_folder, in_memory
-from tidings.deployment.stored_configs import CONFIGS_CELL, decode_configs, topic_defaults_of
+from tidings.deployment.stored_configs import (
+    CONFIGS_CELL,
+    ERASURE_LAG,
+    ERASURE_LAG_MS,
+    decode_configs,
+    topic_defaults_of,
+)
 from tidings.deployment.stored_retention import (
     BUILT_IN,
     RETENTION_CELL,
@@ -22,6 +28,7 @@ from tidings.deployment.stored_retention import (
 )
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
+from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
 from tidings.errors import TidingsError
 from tidings.inputs.file_permissions import make_private
@@ -96,6 +103,7 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
         batch_format=KeyedBatches(),
     )
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
+    eraser_of(log).set_max_lag(int(configs.effective.get(ERASURE_LAG, ERASURE_LAG_MS)))
     defaults = topic_defaults_of(configs.effective)
     stored = decode_retention(await storage.order.read_cell(RETENTION_CELL)).values
     for name in _PROTECTING_CONFIGS:

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 
 from tidings.core.extents import GATHERED
 from tidings.core.pages import PageFormat
@@ -18,14 +18,19 @@ from tidings.engine.upkeep.collector import Collector
 from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.engine.upkeep.compactor import Compactor
 from tidings.engine.upkeep.delete_delay import DeleteDelay
+from tidings.engine.upkeep.eraser import Eraser
+from tidings.engine.upkeep.erasure import Tools
+from tidings.engine.upkeep.extent_purger import ExtentPurger
 from tidings.engine.upkeep.gatherer import Gatherer
 from tidings.engine.upkeep.merger import Merger
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry
+from tidings.engine.upkeep.reclaimer import Reclaimer
 from tidings.engine.upkeep.retention import Retention
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.trimming import Upkeep
+from tidings.engine.upkeep.workspace import Workspace
 from tidings.engine.write.blob_gossip import BlobGossip
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, incarnation_of
@@ -162,29 +167,54 @@ class Parts:
             preference=preference,
             settings=settings,
         )
+        workspace = Workspace(reserve, blobs, delay)
         self.merger = Merger(
             journal,
             reader,
-            Rewriter(journal, reader, blobs, lane(MERGED), settings, delay=delay),
+            Rewriter(
+                journal, reader, blobs, lane(MERGED), settings, delay=delay, workspace=workspace
+            ),
             clock,
             topic_defaults,
             preference=preference,
             settings=settings,
         )
+        rewriter = Rewriter(
+            journal, reader, blobs, rewriting_lane, settings, delay=delay, workspace=workspace
+        )
+        extents = ExtentPurger(
+            journal,
+            reader,
+            blobs,
+            workspace,
+            compacted_lane=rewriting_lane,
+            gathered_lane=cache(partial(lane, f".purged{GATHERED}")),
+            batch_format=batch_format,
+        )
+        padding = Padding(journal, reserve, submitter, settings, self.trimming.request_checkpoint)
         self.collector = Collector(
             journal,
             reader,
             blobs,
             orphans,
-            Rewriter(journal, reader, blobs, rewriting_lane, settings, delay=delay),
+            rewriter,
             delay=delay,
-            padding=Padding(
-                journal, reserve, submitter, settings, self.trimming.request_checkpoint
+            padding=padding,
+            reclaimer=Reclaimer(
+                journal,
+                reader,
+                rewriter,
+                extents,
+                reserve=reserve,
+                workspace=workspace,
+                settings=settings,
             ),
             submitter=submitter,
             preference=preference,
             settings=settings,
         )
+        tools = Tools(journal, blobs, padding, rewriter, extents, self.collector, delay, settings)
+        self.eraser = Eraser(tools, clock, submitter, preference)
 
     @property
     def tasks(self) -> dict[str, Callable[[], Coroutine[None, None, None]]]:
@@ -208,6 +238,7 @@ class Parts:
             "compactor": partial(self._restart_at_jumps, self.compactor.run),
             "gatherer": partial(self._restart_at_jumps, self.gatherer.run),
             "merger": partial(self._restart_at_jumps, self.merger.run),
+            "eraser": partial(self._restart_at_jumps, self.eraser.run),
         }
 
     async def _restart_at_jumps(self, run: Callable[[], Coroutine[None, None, None]]) -> None:

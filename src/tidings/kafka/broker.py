@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tidings.core.membership.classic_group import GroupLimits
+from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
 from tidings.engine.write.request import Sender
 from tidings.errors import Unavailable
@@ -234,6 +235,7 @@ class Broker:
         self.log.set_producer_expiration(configs.producer_expiration_ms)
         self.log.set_compaction_interval(configs.compaction_interval_s)
         self.log.set_delete_delay(configs.delete_delay_s)
+        eraser_of(self.log).set_max_lag(configs.erasure_lag_ms)
         self.fast_paths.update(configs.overridden)
 
     @property

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from tidings.core.levels import NEWEST_LEVEL, VERIFIED_LEVEL
+from tidings.deployment.stored_configs import ERASURE_LAG, ERASURE_LAG_MS
 from tidings.inputs.addresses import read_host
 from tidings.inputs.container_network import ContainerNetwork
 from tidings.inputs.zones import ZoneSubnet, read_zone_subnets
@@ -26,8 +27,10 @@ from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSet
 PARTITION_COUNT_MAX = 10_000
 """The maximum number of partitions per topic. It also limits how many one request may create."""
 
-CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024}
-"""Remote stores respond later, so a producer needs more in flight for the same throughput."""
+CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024, "erasure_max_lag_ms": -1}
+"""Remote stores respond later, so a producer needs more in flight for the same throughput. Their
+rewrites cost requests, and outdate backups of the order store.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +185,16 @@ class BrokerSettings:
         "writes to the order store, and adds about as much latency.",
         limits=(0, 50),
         shown_default="2 on PostgreSQL, 3 on etcd, otherwise 0",
+        fast=True,
+    )
+
+    erasure_max_lag_ms: int = setting(
+        ERASURE_LAG_MS,
+        "The longest time that the bytes of deleted records stay in the stores. -1: no limit.",
+        config=ERASURE_LAG,
+        is_changeable=True,
+        limits=(-1, LONG_MAX),
+        shown_default="{}, or -1 in a cluster",
         fast=True,
     )
 

@@ -11,6 +11,9 @@ from tidings.simulator.plan import HARDSHIPS, Plan
 UPKEEP: Final = "upkeep"
 """Runs in which pages, checkpoints and orphans are rewritten and deleted as early as possible."""
 
+ERASURE: Final = "erasure"
+"""Runs in which only erasure passes remove most of the deleted records."""
+
 PUBLISHING: Final = "publishing"
 """Runs in which many appends are rejected, delayed or left without a response."""
 
@@ -71,6 +74,34 @@ def draw_upkeep(seed: int) -> Plan:
         inline_bytes_max=2 if hardship == "small-beside-large" else rng.choice((-1, 2)),
         trims=True,
         page_slots=8,
+    )
+
+
+def draw_erasure(seed: int) -> Plan:
+    """Return the plan for a seed."""
+    plan, rng = draw_upkeep(seed), Random(f"{seed}/{ERASURE}")
+    settings = replace(
+        plan.settings,
+        gossip=True,
+        collect_interval_s=0.1,
+        retention_interval_s=0.1,
+        compaction_interval_s=rng.choice((0.1, 1.0)),
+        extent_batches_max=rng.choice((3, 1000)),
+        gather_pages_min=rng.choice((3, 1000, 1000)),
+        rewrite_live_share=0.5,
+        rewrite_dead_bytes_min=rng.choice((1, 10**6)),
+        rewrite_copied_bytes_max=rng.choice((1, 10**6)),
+    )
+    return replace(
+        plan,
+        focus=ERASURE,
+        node_count=rng.choice((1, 2, 3)),
+        hardship="thin-garbage",
+        slow_reads=0.02,
+        settings=settings,
+        inline_bytes_max=rng.choice((-1, 4096)),
+        page_slots=rng.choice((16, 16, 64)),
+        erasure_lag_ms=rng.choice((0, 2000)),
     )
 
 

@@ -14,6 +14,7 @@ from tidings.simulator.clients.compaction_churn import (
     read_compacted,
 )
 from tidings.simulator.clients.conditional_churn import churn_conditionally
+from tidings.simulator.clients.erasure_churn import MarkedRecords
 from tidings.simulator.clients.group_churn import churn_groups
 from tidings.simulator.clients.node_clients import NodeClients
 from tidings.simulator.clients.recording import within
@@ -49,11 +50,14 @@ async def run_nodes(plan: Plan, outcome: Outcome) -> None:
             for record in world.fill():
                 clients.note_sent(*record)
             outcome.events_before = len(outcome.history)
+        marks = MarkedRecords(world) if plan.erasure_lag_ms >= 0 else None
         world.start_all()
-        await main_phase(world, clients, lambda tasks: _extra_tasks(world, tasks))
+        await main_phase(world, clients, lambda tasks: _extra_tasks(world, marks, tasks))
         await prove_service(world, clients)
         records = await read_everywhere(world, clients)
         if plan.design == "journal":
+            if marks is not None:
+                await marks.check()
             if plan.collects_at_once:
                 await _collect_under_hardship(world)
                 # Collecting and rewriting must not have deleted any record.
@@ -69,7 +73,9 @@ async def run_nodes(plan: Plan, outcome: Outcome) -> None:
             await world.backups.check_final()
 
 
-def _extra_tasks(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
+def _extra_tasks(
+    world: NodeWorld, marks: MarkedRecords | None, tasks: asyncio.TaskGroup
+) -> list[asyncio.Task[None]]:
     """Start the clients that use the log alongside the workload."""
     clients: list[Coroutine[Any, Any, None]] = []
     if world.plan.trims:
@@ -80,6 +86,8 @@ def _extra_tasks(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Tas
             ]
         for extra in (churn_groups, churn_transactions, churn_conditionally, read_retained):
             clients += [extra(world, node) for node in world.nodes]
+    if marks is not None:
+        clients += map(marks.churn, world.nodes)
     started = [tasks.create_task(client) for client in clients]
     return started + (produce_steadily(world, tasks) if world.plan.steady_producers else [])
 

@@ -133,7 +133,7 @@ class Plan:
     """Set only by `tidings.simulator.faults.sweep`, never by a seed."""
     # Only for `journal`
     hardship: str = ""
-    """One of `HARDSHIPS`. Applies only if nodes trim and pages are short."""
+    """One of `HARDSHIPS`, or "thin-garbage". Applies only if nodes trim and pages are short."""
     slow_reads: float = 0.0
     """The probability of a pause between opening a blob and reading it. In-memory stores only."""
     settings: Settings = field(default_factory=Settings)
@@ -148,6 +148,8 @@ class Plan:
     """Whether pages have segments, which lets nodes trim. In-memory stores only."""
     page_slots: int = PAGE_SLOTS
     """Slots per page. Small, because page boundaries are where bugs occur."""
+    erasure_lag_ms: int = -1
+    """If not negative, nodes run erasure passes, and the stores are searched for marked records."""
     steady_producers: int = 0
     """The number of producers from `tidings.simulator.clients.steady_producers`."""
 

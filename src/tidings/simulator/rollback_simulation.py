@@ -127,6 +127,7 @@ def draw_failover(seed: int) -> Plan:
         inline_bytes_max=rng.choice((-1, 4096, 4096)),
         trims=True,
         page_slots=rng.choice((8, 32, 1024)),
+        erasure_lag_ms=1000 if seed % 5 == 4 else -1,
     )
 
 

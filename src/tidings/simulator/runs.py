@@ -14,7 +14,14 @@ from tidings.simulator.delivery_simulation import (
     draw_delivery,
     run_delivery,
 )
-from tidings.simulator.focused_plans import PUBLISHING, UPKEEP, draw_publishing, draw_upkeep
+from tidings.simulator.focused_plans import (
+    ERASURE,
+    PUBLISHING,
+    UPKEEP,
+    draw_erasure,
+    draw_publishing,
+    draw_upkeep,
+)
 from tidings.simulator.group_simulation import GROUPS, draw_groups, run_groups
 from tidings.simulator.liveness_simulation import LIVENESS, draw_liveness, run_liveness
 from tidings.simulator.mistake_simulation import MISTAKES, draw_mistakes, run_mistakes
@@ -61,6 +68,7 @@ KINDS: Final[dict[str, RunKind]] = {
     TRANSACTIONS: RunKind(draw_transactions, run_nodes),
     COMPACTION: RunKind(draw_compaction, run_nodes),
     UPKEEP: RunKind(draw_upkeep, run_nodes),
+    ERASURE: RunKind(draw_erasure, run_nodes),
     PUBLISHING: RunKind(draw_publishing, run_nodes),
 }
 """All kinds other than the Maelstrom designs."""

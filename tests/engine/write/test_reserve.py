@@ -131,7 +131,8 @@ async def test_nearly_full_disk_and_its_recovery_are_logged_once(
         assert not take_log_lines()
         order.free_bytes = 20_000_000
         await append_for(100)
-        (line,) = take_log_lines()
+        line, reason = take_log_lines()
+        assert "no deleted records are left" in reason
         assert "new records and topics are refused: 20000000 bytes are free" in line
         for free_bytes in (30_000_000, 20_000_000) * 20:
             order.free_bytes = free_bytes

@@ -7,6 +7,7 @@ from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.standalone import new_memory
 from tidings.embedded.opening import running
+from tidings.engine.calls.base import eraser_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.types import TopicPartition
@@ -77,3 +78,14 @@ async def test_library_ignores_default_retention():
     async with running(stores, broker.clock, Random(2)) as log:
         await asyncio.sleep(WAIT_S)
         assert len([record async for record in log.read(PRICES.topic)]) == 3
+
+
+@on_virtual_time
+async def test_lowering_the_erasure_lag_starts_a_pass():
+    async with working_broker(new_memory()) as broker:
+        begun_ms, eraser = broker.clock.now_ms(), eraser_of(broker.log)
+        await asyncio.sleep(100)
+        assert eraser.last_pass.started_ms <= begun_ms
+        await broker.configs.change(lambda _: {"erasure.max.lag.ms": "60000"})
+        await asyncio.sleep(10)
+        assert eraser.last_pass.started_ms >= begun_ms + 100_000

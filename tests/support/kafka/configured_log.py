@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from contextlib import nullcontext
 from functools import cached_property
+from types import SimpleNamespace
 from typing import Any
 
 from tidings.engine.write.places import Places
@@ -11,6 +12,7 @@ from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 
 class ConfiguredLog:
     is_exclusive = True
+    _parts = SimpleNamespace(eraser=SimpleNamespace(set_max_lag=lambda _: None, last_pass=None))
 
     @cached_property
     def _topic_defaults(self) -> TopicDefaults:

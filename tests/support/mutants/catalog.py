@@ -5,6 +5,7 @@ from tests.support.mutants.cluster import CLUSTER_MUTANTS
 from tests.support.mutants.compaction import COMPACTION_MUTANTS
 from tests.support.mutants.damage import DAMAGE_MUTANTS
 from tests.support.mutants.delivery import DELIVERY_MUTANTS
+from tests.support.mutants.erasure import ERASURE_MUTANTS
 from tests.support.mutants.histories import HISTORY_MUTANTS
 from tests.support.mutants.integrity import INTEGRITY_MUTANTS
 from tests.support.mutants.runner import Mutant
@@ -28,6 +29,7 @@ MUTANTS = [
     *DELIVERY_MUTANTS,
     *CLUSTER_MUTANTS,
     *UPKEEP_MUTANTS,
+    *ERASURE_MUTANTS,
     *COMPACTION_MUTANTS,
     *DAMAGE_MUTANTS,
     *HISTORY_MUTANTS,

@@ -11,6 +11,7 @@ from tidings.core.state import State
 from tidings.engine.calls.outcomes import T, taken
 from tidings.engine.parts import Parts
 from tidings.engine.read.reader import Reader
+from tidings.engine.upkeep.eraser import Eraser
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import Unavailable
 from tidings.types import TopicPartition
@@ -82,6 +83,11 @@ class Calls:
     async def _do(self, operation: Operation, kind: type[T]) -> T:
         (result,) = await self._submitter.submit([operation])
         return taken(result, kind)
+
+
+def eraser_of(log: Calls) -> Eraser:
+    """Return a log's eraser, for front ends. See `submitter_of`."""
+    return log._parts.eraser  # noqa: SLF001 -- of this module's class
 
 
 def reader_of(log: Calls) -> Reader:

@@ -10,6 +10,9 @@
 - `collector`, `rewriter` and `orphans` delete garbage. `dead_sections` finds garbage
   even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
   blobs. `delete_delay` keeps garbage long enough for a failover.
+- `reclaimer` frees more space on a disk that needs it. `eraser` schedules the passes of `erasure`,
+  which remove every deleted byte. Both purge (`purging`) through `rewriter` and `extent_purger`.
+  `blob_sizes` finds bytes that no index shows, and `workspace` fits copies on the disk.
 - `padding` completes a page whose garbage would otherwise wait for more records.
 - `schedule` decides when this node runs a round.
 """

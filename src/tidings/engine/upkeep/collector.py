@@ -18,7 +18,7 @@ nodes may collect concurrently, because every step is idempotent.
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from typing import Generic, TypeVar
 
 from tidings.core.entry import ForgetPages, Operation, ReleaseSections
@@ -33,6 +33,7 @@ from tidings.engine.upkeep.delete_delay import DeleteDelay, GarbageAges
 from tidings.engine.upkeep.deletion import Deleter
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.padding import Padding
+from tidings.engine.upkeep.reclaimer import Reclaimer
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.write.preference import Preference
@@ -90,6 +91,7 @@ class Collector:
         *,
         delay: DeleteDelay,
         padding: Padding,
+        reclaimer: Reclaimer,
         submitter: Submitter,
         preference: Preference,
         settings: Settings,
@@ -100,7 +102,9 @@ class Collector:
         self._deleter = Deleter(blobs)
         self._padding = padding
         self._submitter = submitter
+        self._reclaimer = reclaimer
         self._preference = preference
+        self._schedule: Schedule | None = None
         self._settings = settings
         self._rounds: Rounds[TopicPartition] = Rounds(settings.collect_partitions_max)
         self._orphans = orphans
@@ -119,7 +123,7 @@ class Collector:
     async def run(self) -> None:
         """Collect periodically until cancelled, and continuously while garbage remains."""
         await self._journal.recovered.wait()
-        schedule = Schedule(
+        schedule = self._schedule = Schedule(
             self._preference,
             self._settings.collect_interval_s,
             is_alone=self._journal.store.is_exclusive,
@@ -137,6 +141,18 @@ class Collector:
                 logger.warning("could not record deletions yet: %s", error)
             self.has_looked.set()
         self.has_looked.set()
+
+    def request_round(self) -> None:
+        """Begin the next round early, unless one is in progress."""
+        if self._schedule is not None:
+            self._schedule.request_round()
+
+    def garbage(self, end_page: int) -> dict[Hashable, None]:
+        """Return a key for each group of blobs that awaits deletion, except from `end_page` on."""
+        collection = self._journal.state.collection
+        dead = [page for page in collection.dead_pages if page < end_page]
+        unswept = [collection.rewritten[page] for page in collection.unswept if page < end_page]
+        return dict.fromkeys([*dead, *unswept, *self._orphans.pending()])
 
     async def _tick(self) -> bool:
         """Run one collection round for each kind of garbage; return whether more garbage remains.
@@ -161,9 +177,13 @@ class Collector:
         results = await self._submitter.submit_in_parts(done)
         # The delay of the pages that have just died begins now, rather than in the next round.
         self._due_pages()
-        await self._rewriter.rewrite()
         if not done:
             await self._padding.pad_if_due()
+        until_s = asyncio.get_running_loop().time() + RECORDED_WITHIN_S
+        if await self._reclaimer.reclaim(until_s, is_idle=not done):
+            return True
+        await self._rewriter.rewrite()
+        if not done:
             return False
         has_moved = any(
             isinstance(result, Done) and result.changed for result in results[: len(released)]

@@ -12,6 +12,7 @@ of other partitions.
 import msgspec
 
 from tidings.core.pages import Section, SectionRef, Spine, covers, stored_size
+from tidings.core.rewriting import sections_size, unreleased_sections
 from tidings.engine.journal import Journal
 from tidings.engine.read.index_pages import Document
 from tidings.engine.read.reader import Reader
@@ -118,11 +119,26 @@ class DeadSections:
             elif section.entries[-1].last_offset < offset:
                 # All sections in earlier pages also end before the offset.
                 unreadable = ()
-            elif (begin := section.entries[0].base_offset) == offset:
+            elif (begin := section.entries[0].base_offset) == offset or not unreadable:
+                # The gap is from a purge, or from a compaction while the page was open.
                 return _location(page, section)
+            elif await self._was_purged(page):
+                return SectionLocation(None, begin, UNKNOWN_SIZE)
             else:
                 return _missing(unreadable, begin)
         return _missing((*unreadable, damaged.page), end_offset)
+
+    async def _was_purged(self, number: int) -> bool:
+        """Whether sections of a page may lack their first batches, so that a gap proves nothing."""
+        document = self._journal.state.collection.rewritten.get(number)
+        if document is None:
+            return False
+        page = await self._reader.page(number)
+        state = self._journal.state
+        size = state.collection.sizes.get(number)
+        if page is None or size is None or state.collection.rewritten.get(number) != document:
+            raise Corrupt(f"page {number} has moved")
+        return size.live > sections_size(unreleased_sections(state, page))
 
     async def _section(self, page: int, name: TopicPartition) -> Section | None:
         """Return a partition's section in a page, if any, and note whether the page is unreadable.
@@ -151,7 +167,5 @@ def _location(page: int, section: Section) -> SectionLocation:
 
 def _missing(unreadable: tuple[int, ...], end_offset: Offset) -> SectionLocation:
     """Return the location of offsets that are in no readable page."""
-    if not unreadable:
-        raise Corrupt(f"no page has the offsets before {end_offset}")
     page = unreadable[0] if len(unreadable) == 1 else None
     return SectionLocation(page, end_offset, UNKNOWN_SIZE)

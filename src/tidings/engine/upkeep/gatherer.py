@@ -90,7 +90,7 @@ class Gatherer:
         return (
             size is not None
             and tree.page < state.durable_pages
-            and size.live <= self._settings.gather_live_bytes_max
+            and min(size.live, size.stored) <= self._settings.gather_live_bytes_max
         )
 
     async def _gather(self, name: TopicPartition) -> None:

@@ -143,6 +143,15 @@ class Orphans:
             left -= due.end_number - due.first_number
         return ranges
 
+    def pending(self) -> list[BlobRange]:
+        """Return the ranges whose blobs are deleted without waiting for a slow writer."""
+        numbers = self._journal.state.blob_numbers
+        unused = [each.numbers for each in numbers.doomed] + [
+            BlobRange(origin, each.next_number, each.end_number)
+            for origin, each in numbers.reserved.items()
+        ]
+        return numbers.unneeded + [each for each in unused if self._is_left_behind(each.origin)]
+
     def _is_left_behind(self, origin: str) -> bool:
         """Whether an origin belongs to an earlier run of a single-node log."""
         is_alone = self._journal.store.is_exclusive

@@ -8,10 +8,11 @@ per slot of a page, so it must free enough to be worth that.
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from tidings.core.entry import ForgetPages
 from tidings.core.pages import covers, stored_size
+from tidings.core.partition import START
 from tidings.core.state import State
 from tidings.engine.journal import Journal
 from tidings.engine.settings import MIB, Settings
@@ -22,6 +23,9 @@ logger = logging.getLogger(__name__)
 
 FREED_BYTES_MIN = MIB
 """A page is not padded to free less than this."""
+
+RESERVE_SHARE_MIN = 1 / 16
+"""On a tiny disk that is nearly full, this fraction of the reserve is enough."""
 
 GRACE_S = 10.0
 """How long clients get to complete a page that is mostly garbage."""
@@ -54,21 +58,29 @@ class Padding:
         """Complete the open page if it is mostly garbage, or if the disk is nearly full."""
         await self._reserve.look()
         page = self._journal.state.open_page
-        if self._journal.state.open_stored_bytes < FREED_BYTES_MIN:
+        stored_bytes_min = min(FREED_BYTES_MIN, RESERVE_SHARE_MIN * self._reserve.size_bytes)
+        if self._journal.state.open_stored_bytes < stored_bytes_min:
             return
-        is_due = self._is_garbage_due()
-        if is_due:
+        if self._is_garbage_due():
             logger.info("completing page %d early, to free the space of deleted records", page)
-            # Small batches are in the slots, which only a checkpoint lets go.
-            self._request_checkpoint()
-        while (is_due or self._reserve.is_short) and self._journal.state.open_page == page:
-            await self._submitter.submit([ForgetPages([])])
-        if is_due:
+            await self.complete_page()
             self._padded_at_s = asyncio.get_running_loop().time()
+        while self._reserve.is_short and self._journal.state.open_page == page:
+            await self._submitter.submit([ForgetPages([])])
+
+    async def complete_page(self, pause: Callable[[], Awaitable[None]] | None = None) -> None:
+        """Pad the open page, with a `pause` after each entry, and request a checkpoint."""
+        page = self._journal.state.open_page
+        # Small batches are in the slots, which only a checkpoint lets go.
+        self._request_checkpoint()
+        while self._journal.state.open_page == page:
+            await self._submitter.submit([ForgetPages([])])
+            if pause is not None:
+                await pause()
 
     def _is_garbage_due(self) -> bool:
         state, now_s = self._journal.state, asyncio.get_running_loop().time()
-        live_bytes = _live_bytes(state)
+        live_bytes = _live_bytes(state, is_purged=self._reserve.disk is not None)
         dead_bytes = state.open_stored_bytes - live_bytes
         # As in the rewriter, which would keep the page otherwise.
         is_mostly_live = live_bytes > self._settings.rewrite_live_share * state.open_stored_bytes
@@ -81,11 +93,16 @@ class Padding:
         return now_s >= max(self._dead_since_s + GRACE_S, self._padded_at_s + interval_s)
 
 
-def _live_bytes(state: State) -> int:
-    """Return the size of the open page's sections that have a readable record."""
+def _live_bytes(state: State, *, is_purged: bool) -> int:
+    """Return the size that a rewrite, or a purge, would keep of the open page."""
     partitions = (state.partitions[name] for name in state.touched)
     sections = (
-        partition.locate(covers(partition.sealed_offset), len(partition.entries))
+        partition.locate(
+            covers(
+                max(partition.sealed_offset, partition.log_start_offset if is_purged else START)
+            ),
+            len(partition.entries),
+        )
         for partition in partitions
         if partition.log_start_offset < partition.end_offset
     )

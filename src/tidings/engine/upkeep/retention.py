@@ -141,7 +141,12 @@ class Retention:
             partition.end_offset,
             partition.end_bytes,
         )
+        compacted = partition.compacted_offset
         kept = await self._reader.first(name, start, before, due.may_keep, due.keeps)
+        partition = self._journal.state.partitions.get(name)
+        if partition is None or partition.compacted_offset > compacted:
+            # The search may have missed batches that have moved from a purged page to an extent.
+            return None
         if kept is not None:
             before, before_bytes = kept.base_offset, _start_bytes(kept)
         while before > start:

@@ -227,6 +227,11 @@ class Lane:
                 raise Abandoned
 
     @property
+    def last_blob(self) -> str:
+        """The name of the blob that this lane stored last."""
+        return data_blob(self._origin, self._blob_number)
+
+    @property
     def is_waiting(self) -> bool:
         """Whether a submission is in flight."""
         return self._outcome is not None and not self._outcome.done()

@@ -9,7 +9,8 @@ An order store with a quota is treated like a disk. It fills up while the blob s
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from functools import cached_property
 
 import msgspec
@@ -69,7 +70,11 @@ class Reserve:
 
     def __init__(self, store: OrderStore) -> None:
         self._store = store
-        self._reserve_bytes = RESERVE_BYTES
+        self.size_bytes = RESERVE_BYTES
+        self.disk: Room | None = None
+        """The latest measurement, if the blobs share the order store's disk."""
+        # The size of the copy in progress, and the free space before it.
+        self._lent_bytes = self._free_before_bytes = 0
         self._shortfall = _DISK
         # An index into `_REFUSED`.
         self._shortage = 0
@@ -93,7 +98,7 @@ class Reserve:
         """
         self._taken_bytes += size_bytes
         is_soon = self._loop.time() - self._looked_s < self._interval_s
-        is_little = self._taken_bytes < CHECK_SHARE * self._reserve_bytes
+        is_little = self._taken_bytes < CHECK_SHARE * self.size_bytes
         return is_soon and is_little and not self._shortage
 
     async def look(self) -> None:
@@ -103,13 +108,18 @@ class Reserve:
             Unavailable: The store did not report its free space.
         """
         if not self.has_room_for(0):
-            await self._measure()
+            await self.measure()
 
     @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
-    async def _measure(self) -> Room | None:
+    async def measure(self) -> Room | None:
+        """Measure the free disk space now.
+
+        Raises:
+            Unavailable: The store did not report its free space.
+        """
         now = self._loop.time()
         # Also if the store fails, or every submission would wait for its timeout once more.
         self._looked_s, self._taken_bytes = now, 0
@@ -118,13 +128,29 @@ class Reserve:
         self._interval_s = max(CHECK_INTERVAL_S, slow_s)
         if room is not None:
             self._shortfall = _QUOTA if room.is_quota else _DISK
-            self._reserve_bytes = min(RESERVE_BYTES, int(RESERVE_SHARE * room.total_bytes))
-            if room.free_bytes < self._reserve_bytes // 2:
+            self.size_bytes = min(RESERVE_BYTES, int(RESERVE_SHARE * room.total_bytes))
+            self.disk = None if room.is_quota else room
+            returned_bytes = min(room.free_bytes + self._lent_bytes, self._free_before_bytes)
+            free_bytes = max(room.free_bytes, returned_bytes)
+            if free_bytes < self.size_bytes // 2:
                 self._shortage = 2
             else:
-                self._shortage = 1 if room.free_bytes < self._reserve_bytes else 0
+                self._shortage = 1 if free_bytes < self.size_bytes else 0
             self._log_change(room, now)
         return room
+
+    @contextmanager
+    def lending(self, size_bytes: int) -> Iterator[None]:
+        """Count the space of a copy as free, because its original is deleted within the block.
+
+        Otherwise each copy on a disk that has just recovered would make it refuse writes again.
+        """
+        self._lent_bytes = size_bytes
+        self._free_before_bytes = self.disk.free_bytes if self.disk else 0
+        try:
+            yield
+        finally:
+            self._lent_bytes = 0
 
     async def check(self, size_bytes: int) -> None:
         """Check that there is disk space for permanent blobs written outside of any operation.
@@ -132,8 +158,8 @@ class Reserve:
         Raises:
             Unavailable: The blobs would use up reserved space, or the store did not respond.
         """
-        room = await self._measure()
-        if room and not room.is_quota and room.free_bytes - size_bytes < self._reserve_bytes:
+        room = await self.measure()
+        if room and not room.is_quota and room.free_bytes - size_bytes < self.size_bytes:
             raise self._refusal()
 
     def _log_change(self, room: Room, now: float) -> None:
@@ -149,7 +175,7 @@ class Reserve:
                 if self._shortage == 1
                 else "all writes but deletions are refused",
                 room.free_bytes,
-                self._reserve_bytes,
+                self.size_bytes,
                 self._shortfall.remedy,
             )
         elif self._logged_shortage and now - self._short_s >= RECOVERY_LOG_DELAY_S:
@@ -167,6 +193,6 @@ class Reserve:
 
     def _refusal(self) -> Unavailable:
         return Unavailable(
-            f"the {self._shortfall.place} is nearly full, and its last {self._reserve_bytes} bytes "
+            f"the {self._shortfall.place} is nearly full, and its last {self.size_bytes} bytes "
             f"are reserved for deletions: {self._shortfall.remedy}"
         )

@@ -20,6 +20,7 @@ from tidings.deployment.cells import update_cell
 from tidings.deployment.stored_configs import (
     ALL_BROKERS,
     CONFIGS_CELL,
+    ERASURE_LAG,
     ScopedValue,
     StoredConfigs,
     decode_configs,
@@ -145,6 +146,11 @@ class ClusterConfigs:
     def delete_delay_s(self) -> float:
         """How long a blob is kept after it has become garbage."""
         return int(self.changed.get(BLOB_DELETE_DELAY, self.settings.blob_delete_delay_ms)) / 1000
+
+    @property
+    def erasure_lag_ms(self) -> int:
+        """How long the bytes of deleted records may stay in the stores; -1 for no limit."""
+        return int(self.changed.get(ERASURE_LAG, self.settings.erasure_max_lag_ms))
 
     def _check(self, configs: Mapping[str, str]) -> None:
         """Check a complete set of effective values.

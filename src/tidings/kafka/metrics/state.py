@@ -10,6 +10,7 @@ import tidings
 from tidings.core.extents import compacted_part, end_of
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.state import State
+from tidings.engine.calls.base import eraser_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connections import Connections, Guests
 from tidings.system.open_files import open_files_max
@@ -125,6 +126,12 @@ def _journal(broker: Broker) -> Iterator[Family]:
         "tidings_unwritten_pages",
         "Complete index pages that are not in the blob store yet.",
         len(state.unwritten),
+    )
+    last_pass = eraser_of(broker.log).last_pass
+    yield _gauge(
+        "tidings_erasure_timestamp_seconds",
+        "Records that were deleted before this Unix time have left the stores; 0 if unknown.",
+        last_pass.started_ms / 1000 if last_pass else 0,
     )
     yield _gauge("tidings_index_entries", "Index entries in memory.", state.index_size)
     yield _gauge(

@@ -7,8 +7,10 @@ live for two seconds, lasts until the nodes have made progress.
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
+from random import Random
 from typing import Final
 
+from tidings.engine.log import NewBatch
 from tidings.engine.write.blob_writer import NotStored
 from tidings.engine.write.reserve import CHECK_INTERVAL_S, RESERVE_SHARE
 from tidings.errors import TidingsError
@@ -59,6 +61,10 @@ AFTERWARDS: Final = b"y"
 SMALL: Final = b"x"
 
 NAME: Final = TopicPartition("hardship", 0)
+NEIGHBOR: Final = TopicPartition("hardship-neighbor", 0)
+
+THIN_APPENDS: Final = 40
+THIN_RECORD_BYTES: Final = 3000
 
 
 async def endure(world: NodeWorld) -> None:
@@ -74,6 +80,8 @@ async def endure(world: NodeWorld) -> None:
         await _reconnect_late(world)
     if hardship == "small-disk":
         await _fill_the_disk(world)
+    if hardship == "thin-garbage":
+        await _free_thin_garbage(world)
     if hardship not in ("blobs-away", "order-away") or len(world.nodes) == 1:
         return
     world.trace.count(hardship)
@@ -145,6 +153,40 @@ async def _fill_the_disk(world: NodeWorld) -> None:
         while not await _append(node, bytes(RECORD_BYTES)):
             with contextlib.suppress(TidingsError):
                 await log.delete_records(NAME, log.state.end_offset(NAME))
+    disk.total_bytes = UNBOUNDED
+
+
+async def _free_thin_garbage(world: NodeWorld) -> None:
+    """Check that a full disk recovers, despite a crash, after a fifth of each blob is deleted."""
+    assert world.memory is not None, "services have no disk"
+    world.trace.count("thin-garbage")
+    node, disk = world.nodes[0], world.memory.disk
+    names, data = [NAME, *[NEIGHBOR] * 4], SMALL * THIN_RECORD_BYTES
+    async with within(ENDURE_S, "pages with two topics are written"):
+        for _ in range(THIN_APPENDS):
+            with contextlib.suppress(TidingsError):
+                for name in dict.fromkeys(names):
+                    await node.running_log.create_topic(name.topic)
+                await node.running_log.append_all([NewBatch(name, data) for name in names])
+        # The records must have left the slots, or trimming alone would free enough.
+        end_slot = node.running_log.state.next_slot
+        while world.storage.entries(end_slot) is not None:
+            await _append(node)
+    used_bytes = sum(used() for used in disk.users)
+    disk.total_bytes = int((used_bytes - THIN_APPENDS * len(data) // 3) / (1 - RESERVE_SHARE))
+    await asyncio.sleep(2 * CHECK_INTERVAL_S)
+    if not await _append(node):
+        world.trace.count("disk filled")
+    async with within(ENDURE_S, "a topic is deleted, and new records are accepted"):
+        while NAME.topic in node.running_log.state.topics:
+            with contextlib.suppress(TidingsError):
+                await node.running_log.delete_topic(NAME.topic)
+        await asyncio.sleep(Random(f"{world.plan.seed}/thin-garbage").uniform(0, 0.5))
+        world.crash(_preferred(world)[0] if len(world.nodes) > 1 else node)
+        world.start_all()
+        await asyncio.sleep(LIFE_S)
+        while not await _append(node, data):
+            pass
     disk.total_bytes = UNBOUNDED
 
 

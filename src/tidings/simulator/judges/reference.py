@@ -294,7 +294,10 @@ class Reference:
             assert (rewritten.newer, rewritten.older) == (section.newer, section.older), (
                 f"S1: {name}"
             )
-            for new, old in zip(rewritten.entries, section.entries, strict=True):
+            dropped = len(section.entries) - len(rewritten.entries)
+            if dropped:
+                self._check_dropped(name, number, section.entries[dropped - 1])
+            for new, old in zip(rewritten.entries, section.entries[dropped:], strict=True):
                 assert replace(new, where=old.where) == old, f"T2: {new} was {old}"
                 assert new.where.checksum == old.where.checksum, f"T2: {new} was {old}"
                 assert self._batch(new) == self._batch(old), f"T2: {name} {old} has different bytes"
@@ -306,6 +309,14 @@ class Reference:
         self._rewritten[number] = page
         self._owners[document.name] = number
         self._former |= dict.fromkeys(page.former, number)
+
+    def _check_dropped(self, name: TopicPartition, page: int, last: IndexEntry) -> None:
+        """Check that a purge has dropped only deleted batches (T2)."""
+        self._trace.count("section purged")
+        topic = self.state.topics.get(name.topic)
+        if topic is not None and topic.created_page <= page:
+            dead_offset = self.state.partitions[name].dead_offset
+            assert last.last_offset < dead_offset, f"T2: {last} of {name} was dropped, but is live"
 
     def _batch(self, entry: IndexEntry) -> bytes:
         where = entry.where

@@ -30,6 +30,7 @@ from tidings.core.entry import (
 )
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.limits import TOPIC_ID_BYTES
+from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
 from tidings.errors import Corrupt
 from tidings.ports import BlobStore, OrderStore
@@ -137,6 +138,7 @@ class NodeWorld(World[EngineNode]):
         self.services = ServiceStorage(plan, trace)
         self.storage = self.memory or self.services
         self.network: SimNetwork = SimNetwork(self.services.services, self.fault_model, trace)
+        self._erasure_lag_ms = plan.erasure_lag_ms
         self._create = load(plan.design)
         # The sender of `init`, which ignores the reply.
         self._operator = self.network.attach_client(lambda _: None)
@@ -194,11 +196,18 @@ class NodeWorld(World[EngineNode]):
             known_level=self._known_level,
             batch_format=SimulatedBatches(),
         )
+        eraser_of(log).set_max_lag(self._erasure_lag_ms)
         node.equip(log, peers)
         self.auditor.watch(node.node_id, log)
         if memory is not None:
             log.journal.jump_observers.append(lambda: memory.disown(life))
         return _AuditedJournal(log, self.auditor)
+
+    def end_erasure(self) -> None:
+        """Let no node start a further erasure pass, so that the journal comes to rest."""
+        self._erasure_lag_ms = -1
+        for node in self.nodes:
+            eraser_of(node.running_log).set_max_lag(-1)
 
     def _known_level(self) -> int:
         is_upgraded = asyncio.get_running_loop().time() >= self.plan.upgraded_after_s

@@ -8,6 +8,7 @@ from typing import Final, TypeVar
 from tidings.core.entry import Entry, mark_of
 from tidings.core.pages import PageFormat
 from tidings.core.state import Applied
+from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
 from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.errors import Corrupt
@@ -160,6 +161,7 @@ class RestartingNode:
             )
             self.life, life.is_cut_off = life, world.is_away
             self.log.set_delete_delay(world.delete_delay_s)
+            eraser_of(self.log).set_max_lag(world.plan.erasure_lag_ms)
             self.log.set_topic_defaults({BLOB_MERGE_AGE: "0"})
             self.folded.clear()
             self.slots_stall_until_s = self.blobs_stall_until_s = 0.0

@@ -1,0 +1,85 @@
+"""The disk space that a copy of live records takes until the originals are deleted."""
+
+import asyncio
+import sys
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from tidings.engine.upkeep.delete_delay import DeleteDelay
+from tidings.engine.write.reserve import Reserve
+from tidings.ports import BlobStore, PackedBlobStore
+
+T = TypeVar("T")
+
+YIELD_MIN = 1 / 20
+"""Even on a full disk, a copy must free this fraction of its size."""
+
+AMPLE_RESERVES = 2
+"""Space is tight while less than this multiple of the reserve is free."""
+
+JOURNAL_SHARE = 1 / 8
+"""The part of the reserve that copies leave to the journal, which must record them."""
+
+SHRINK_STEPS_MAX = 64
+"""The maximum number of steps in one call to `shrink_packs`, enough for a pack of small blobs."""
+
+
+class Workspace:
+    """Admits one copy at a time. Stores without a disk always have room."""
+
+    def __init__(self, reserve: Reserve, blobs: BlobStore, delay: DeleteDelay) -> None:
+        self._reserve = reserve
+        self._packs = blobs if isinstance(blobs, PackedBlobStore) else None
+        self._delay = delay
+        self.lock = asyncio.Lock()
+        """Held from the planning of a copy to its end."""
+
+    @property
+    def is_disk(self) -> bool:
+        """Whether the blobs are on a disk whose free space is known, as in a data folder."""
+        return self._reserve.disk is not None
+
+    async def spare_bytes(self) -> int:
+        """Measure the disk, and return the size of the largest copy that fits.
+
+        Raises:
+            Unavailable: The store did not report its free space.
+        """
+        if self.is_disk:
+            await self._reserve.measure()
+        if (disk := self._reserve.disk) is None:
+            return sys.maxsize
+        journal_bytes = int(JOURNAL_SHARE * self._reserve.size_bytes)
+        return max(disk.free_bytes - journal_bytes, disk.free_bytes // 2)
+
+    def is_tight(self, size_bytes: int = 0) -> bool:
+        """Whether space is tight once `size_bytes` are added to the last measurement."""
+        disk, ample_bytes = self._reserve.disk, AMPLE_RESERVES * self._reserve.size_bytes
+        return disk is not None and disk.free_bytes - size_bytes < ample_bytes
+
+    async def copy(
+        self,
+        size_bytes: int,
+        store: Callable[[], Awaitable[T]],
+        delete_originals: Callable[[], Awaitable[None]],
+    ) -> T:
+        """Return the result of `store`, which is true if its copy has taken effect.
+
+        If space is tight, the originals are deleted at once, and not in the collector's next round.
+        """
+        if not self.is_tight(size_bytes) or self._delay.current_s:
+            return await store()
+        with self._reserve.lending(size_bytes):
+            if result := await store():
+                await delete_originals()
+                await self.shrink_packs(1 / (1 + YIELD_MIN))
+        return result
+
+    async def shrink_packs(self, live_share: float) -> bool:
+        """Free the space that deleted blobs still take; return whether there was any progress."""
+        steps = 0
+        while self._packs is not None and steps < SHRINK_STEPS_MAX:
+            if not await self._packs.shrink(live_share, await self.spare_bytes()):
+                break
+            steps += 1
+        return steps > 0

@@ -1,0 +1,140 @@
+"""Writes marked records, deletes them in every way, and then searches all stored bytes for them.
+
+A28  once two erasure passes have followed its deletion, no slot or blob has a batch's bytes,
+     except a blob that a late put has stored again (A7). Every other record stays readable.
+"""
+
+import asyncio
+import re
+from contextlib import suppress
+from random import Random
+from typing import Final
+
+from tidings.engine.calls.base import eraser_of
+from tidings.engine.log import Log, NewBatch
+from tidings.errors import TidingsError
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.simulator.clients.recording import within
+from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
+from tidings.types import Offset, Slot, TopicPartition
+
+KEPT: Final = TopicPartition("marks-kept", 0)
+TRUNCATED: Final = TopicPartition("marks-truncated", 0)
+KEYED: Final = TopicPartition("marks-keyed", 0)
+DROPPED: Final = TopicPartition("marks-dropped", 0)
+NAMES: Final = (KEPT, TRUNCATED, KEYED, DROPPED)
+
+COMPACTS: Final = {
+    "cleanup.policy": "compact",
+    "min.cleanable.dirty.ratio": "0",
+    "segment.bytes": "200",
+}
+
+MARK: Final = re.compile(rb"<mark \d+>")
+
+OPERATIONS_PER_S: Final = 20.0
+CALL_S: Final = 3.0
+
+LAST_OPERATIONS: Final = 12
+"""The number of operations after the faults, so that the last passes have work to do."""
+
+KILLS: Final = 3
+ERASE_S: Final = 300.0
+POLL_S: Final = 0.1
+
+
+class MarkedRecords:
+    """The marked records of one run."""
+
+    def __init__(self, world: NodeWorld) -> None:
+        self._world = world
+        self._count = 0
+        # The offsets of acknowledged marks that only a new log start offset deletes.
+        self._offsets: dict[bytes, tuple[TopicPartition, Offset]] = {}
+
+    async def churn(self, node: EngineNode) -> None:
+        """Write and delete through one node, until cancelled."""
+        rng = Random(f"{self._world.plan.seed}/marks/{node.node_id}")
+        while True:
+            await self._operate(await node.turn(rng, OPERATIONS_PER_S), rng)
+
+    async def _operate(self, log: Log, rng: Random) -> None:
+        with suppress(TidingsError, TimeoutError):
+            async with asyncio.timeout(CALL_S):
+                await self._append(log, rng)
+                if rng.random() < 0.1:
+                    await log.delete_topic(DROPPED.topic)
+                if rng.random() < 0.3:
+                    name = rng.choice((TRUNCATED, KEYED))
+                    start, end = log.state.log_start_offset(name), log.state.end_offset(name)
+                    await log.delete_records(name, Offset(rng.randint(start, end)))
+
+    async def _append(self, log: Log, rng: Random) -> None:
+        """Append to all topics at once, so that they share blobs."""
+        for name in NAMES:
+            if name.topic not in log.state.topics:
+                await log.create_topic(name.topic, configs=COMPACTS if name == KEYED else {})
+        marks: dict[bytes, NewBatch] = {}
+        for name in rng.choices(NAMES, k=8):
+            self._count += 1
+            mark = b"<mark %d>" % self._count
+            record = RecordFields(0, b"%d" % rng.randrange(20), mark, ())
+            marks[mark] = NewBatch(name, encode_batch([record], Compression.NONE))
+        results = await log.append_all(list(marks.values()))
+        for (mark, batch), result in zip(marks.items(), results, strict=True):
+            if batch.partition in (KEPT, TRUNCATED) and not isinstance(result, Exception):
+                self._offsets[mark] = batch.partition, result
+
+    async def check(self) -> None:
+        """Kill nodes during passes, check A28, and then disable the passes."""
+        world, rng = self._world, Random(f"{self._world.plan.seed}/marks")
+        node = world.nodes[0]
+        async with within(ERASE_S, "deleted records are erased"):
+            for _ in range(LAST_OPERATIONS):
+                await self._operate(node.running_log, rng)
+            for _ in range(KILLS):
+                await asyncio.sleep(rng.uniform(0, 2))
+                world.crash(rng.choice(world.nodes))
+                world.start_all()
+            await self._await_pass(node)
+            # Compaction may go on deleting, so this must precede the two passes.
+            readable = await self._read(node.running_log)
+            await self._await_pass(node)
+            await self._await_pass(node)
+        for mark, (name, offset) in self._offsets.items():
+            is_live = offset >= node.running_log.state.log_start_offset(name)
+            assert (mark in readable) == is_live, f"A28: {mark!r} at {offset} of {name} is lost"
+        for place, data in self._stored().items():
+            left = [mark for mark in MARK.findall(data) if mark not in readable]
+            assert not left, f"A28: {place} still has {left}"
+        world.trace.count("erasure judged")
+        world.end_erasure()
+
+    async def _await_pass(self, node: EngineNode) -> None:
+        """Wait until a pass that starts after this call is complete."""
+        now_ms = max(other.clock.now_ms() for other in self._world.nodes)
+        while True:
+            await asyncio.sleep(POLL_S)
+            last = eraser_of(node.log).last_pass if node.log else None
+            if last is not None and last.started_ms > now_ms:
+                return
+
+    async def _read(self, log: Log) -> set[bytes]:
+        marks: set[bytes] = set()
+        for name in NAMES:
+            offset = log.state.log_start_offset(name)
+            while offset < log.state.end_offset(name):
+                for batch in await log.fetch(name, offset, 10_000):
+                    marks.update(MARK.findall(batch.data))
+                    offset = Offset(batch.last_offset + 1)
+        return marks
+
+    def _stored(self) -> dict[str, bytes]:
+        storage, first = self._world.storage, 0
+        while (entries := storage.entries(Slot(first))) is None:
+            first += 1
+        names = [name for name in storage.blob_names() if not storage.has_come_back(name)]
+        return {"the journal": b"".join(entries)} | {
+            name: storage.blob_ever(name) for name in names
+        }

@@ -1,0 +1,158 @@
+"""A full disk recovers after deletions, and an idle one holds at most twice its records."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+
+from tests.support.engine.compacted_topic import SETTINGS, Stores, batch_of, read
+from tests.support.engine.single_node import A, running
+from tests.support.virtual_time import on_virtual_time
+from tidings.engine.log import NewBatch
+from tidings.engine.write import reserve
+from tidings.errors import Unavailable
+from tidings.ports import Room
+from tidings.topics.compaction_keys import KeyedBatches
+from tidings.types import TopicPartition
+
+KEPT = TopicPartition("kept", 0)
+BLOB_BYTES = 100_000
+RESERVE_BYTES = 1_000_000
+
+
+@pytest.fixture(autouse=True)
+def small_reserve(monkeypatch):
+    monkeypatch.setattr(reserve, "RESERVE_BYTES", RESERVE_BYTES)
+
+
+class Disk(Stores):
+    """Stores whose blobs fill a disk."""
+
+    def __init__(self):
+        super().__init__(replace(SETTINGS, collect_interval_s=5, rewrite_copied_bytes_max=400_000))
+        self.order.is_exclusive = True
+        self.order.room = self._room
+        self.capacity_bytes = self.lowest_free_bytes = 10**9
+        self.blobs.after("put", self._note_put)
+
+    async def _room(self):
+        return Room(self.free_bytes, 10**9)
+
+    def _note_put(self, *_):
+        self.lowest_free_bytes = min(self.lowest_free_bytes, self.free_bytes)
+
+    @property
+    def free_bytes(self):
+        return self.capacity_bytes - self.stored_bytes
+
+    def leave_free(self, size_bytes=RESERVE_BYTES - 50_000):
+        self.capacity_bytes = self.stored_bytes + size_bytes
+
+
+async def fill(log, count, percent):
+    """Write blobs of which topic "a" has some percent."""
+    shares = {KEPT: 100 - percent, A: percent}
+    batches = [
+        NewBatch(name, batch_of([(None, bytes(BLOB_BYTES * share // 100))]))
+        for name, share in shares.items()
+        if share
+    ]
+    for _ in range(count):
+        await log.append_all(batches, create_topics=True)
+    await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize("count", [15, 100], ids=["open page", "complete pages"])
+@pytest.mark.parametrize("deletes_topic", [True, False])
+@on_virtual_time
+async def test_writes_resume_after_a_tenth_is_deleted(count, deletes_topic):
+    disk = Disk()
+    async with running(log := disk.log()):
+        await fill(log, count, 10)
+        disk.leave_free()
+        with pytest.raises(Unavailable, match="nearly full"):
+            await fill(log, 1, 10)
+        await (log.delete_topic("a") if deletes_topic else log.delete_records(A, count - 1))
+        await asyncio.sleep(30)
+        await fill(log, 1, 10)
+        assert len(await read(log, KEPT)) == count + 1
+        assert disk.lowest_free_bytes > RESERVE_BYTES / 2, "each copy must free its space first"
+
+
+@on_virtual_time
+async def test_best_yield_comes_first_until_twice_the_reserve_is_free():
+    disk = Disk()
+    async with running(log := disk.log()):
+        await fill(log, 60, 10)
+        first_rich_page = log.state.open_page
+        await fill(log, 100, 40)
+        await log.delete_topic("a")
+        await asyncio.sleep(30)
+        assert not log.state.collection.rewritten
+        disk.leave_free()
+        await asyncio.sleep(30)
+        assert 2 * RESERVE_BYTES <= disk.free_bytes < 2.3 * RESERVE_BYTES
+        assert min(log.state.collection.rewritten) >= first_rich_page
+
+
+@on_virtual_time
+async def test_copies_do_not_interrupt_writes_once_they_have_resumed():
+    disk = Disk()
+    async with running(log := disk.log()):
+        await fill(log, 100, 10)
+        disk.blobs.delay("delete", 2)
+        disk.leave_free()
+        await log.delete_topic("a")
+        accepted = []
+        for attempt in range(100):
+            await asyncio.sleep(0.5)
+            with suppress(Unavailable):
+                await log.append(KEPT, b"x")
+                accepted.append(attempt)
+        assert accepted[0] > 0
+        assert accepted == list(range(accepted[0], 100))
+
+
+@pytest.mark.parametrize(
+    ("percent", "free_bytes", "reason"),
+    [(3, 900_000, "less than a twentieth"), (30, 100_000, "does not fit. Free 2 MiB")],
+)
+@on_virtual_time
+async def test_useless_copy_is_not_started_and_the_log_says_why(
+    percent, free_bytes, reason, caplog
+):
+    disk = Disk()
+    async with running(log := disk.log()):
+        await fill(log, 50, percent)
+        await log.delete_topic("a")
+        disk.leave_free(free_bytes)
+        await asyncio.sleep(60)
+        assert not log.state.collection.rewritten
+        assert caplog.text.count("cannot free space") == caplog.text.count(reason) == 1
+        read_count = disk.blobs.count("get get_range")
+        await asyncio.sleep(60)
+        assert disk.blobs.count("get get_range") == read_count
+        await log.delete_records(KEPT, 12)
+        await asyncio.sleep(30)
+        assert not log.is_short_of_space
+
+
+@pytest.mark.parametrize("place", ["open page", "complete page", "extent"])
+@on_virtual_time
+async def test_idle_disk_holds_at_most_twice_the_retained_records(place):
+    disk = Disk()
+    async with running(log := disk.log()):
+        batch = NewBatch(A, batch_of([(None, bytes(BLOB_BYTES))]))
+        await log.append_all([batch] * 50, create_topics=True)
+        while place != "open page" and not log.state.open_page:
+            await log.create_topic("a")
+        if place == "extent":
+            await log.remove_empty_batches(A, 49, KeyedBatches())
+        await log.delete_records(A, 20)
+        await asyncio.sleep(60)
+        assert disk.stored_bytes > 50 * BLOB_BYTES, "a copy is not worth it yet"
+        await log.delete_records(A, 40)
+        await asyncio.sleep(60)
+        assert disk.stored_bytes < 11 * BLOB_BYTES
+        assert len(await read(log, A, 40)) == 10
