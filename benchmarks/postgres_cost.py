@@ -31,7 +31,10 @@ DAY_S = 86_400
 SEGMENT_BYTES_MIN = 200_000
 
 COMPRESS = "ALTER TABLE tidings.{0} ALTER {1} SET STORAGE EXTENDED, ALTER {1} SET COMPRESSION lz4"
-SETUPS = ("default", "lz4", "linger", "lz4+linger")
+SETUPS = ("default", "linger", "linger+slot", "linger+slot+blob")
+"""Each names what it changes: the linger, and the tables that are compressed."""
+
+COLUMNS = {"slot": "entry", "blob": "data"}
 
 BURSTS = {"segments": 90, "blobs": 6000}
 """How many records a backlog's producer sends at once, by where the brokers then store them."""
@@ -105,12 +108,11 @@ def _steady(
     )
 
 
-def _new_database(stack: Stack, name: str, *, is_compressed: bool) -> tuple[str, str]:
+def _new_database(stack: Stack, name: str, setup: str) -> tuple[str, str]:
     urls = stack.new_namespace(name)
     with brokers_on(urls, 1):
-        if is_compressed:
-            _sql(urls[0], COMPRESS.format("slot", "entry"))
-            _sql(urls[0], COMPRESS.format("blob", "data"))
+        for table in COLUMNS.keys() & setup.split("+"):
+            _sql(urls[0], COMPRESS.format(table, COLUMNS[table]))
     return urls
 
 
@@ -142,8 +144,8 @@ def _replay_mb_per_s(urls: tuple[str, str], topic: str, count: int) -> float:
 def _replays(value: Callable[[], bytes], count: int, burst: int, round_count: int) -> str:
     with postgres() as stack:
         backlogs = []
-        for name in ("plain", "lz4"):
-            urls = _new_database(stack, name, is_compressed=name == "lz4")
+        for name, setup in (("plain", ""), ("lz4", "slot+blob")):
+            urls = _new_database(stack, name, setup)
             with brokers_on(urls, 1) as brokers:
                 backlogs.append((urls, _write_backlog(brokers, value, count, burst)))
         rounds = [[_replay_mb_per_s(*one, count) for one in backlogs] for _ in range(round_count)]
@@ -162,7 +164,7 @@ def main() -> None:
     print("| | writes/s | WAL, GB a day | tables, GB a day | cores | p50, ms |")
     for kind, setup in product(arguments.values, arguments.setups):
         with postgres() as stack:
-            urls = _new_database(stack, "cost", is_compressed="lz4" in setup)
+            urls = _new_database(stack, "cost", setup)
             options = ["--journal-linger-ms", "20"] if "linger" in setup else []
             with brokers_on(urls, 3, options) as brokers:
                 figures = _steady(stack, urls[0], brokers, VALUES[kind], arguments.segments)

@@ -308,7 +308,7 @@ def store() -> Iterator[str]:
 @pytest.mark.real
 def test_documented_postgres_role_and_database_are_sufficient(store: str) -> None:
     page = (EXAMPLES.parent / "docs" / "guides" / "cluster.md").read_text()
-    (sql,) = re.findall(r"^```sql\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
+    sql, compression = re.findall(r"^```sql\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
 
     async def main() -> None:
         connection = await asyncpg.connect(store)
@@ -319,6 +319,12 @@ def test_documented_postgres_role_and_database_are_sufficient(store: str) -> Non
         url = store.replace("tidings@", "newcomer:secret@").replace("/postgres?", "/newcomer?")
         async with open_postgres(url, Random(1)) as stores:
             assert await stores.order.read_cell("checkpoint") is None
+            owner = await asyncpg.connect(url)
+            await owner.execute(compression)
+            await stores.blobs.put("blob", b"abc" * 10_000)
+            method = await owner.fetchval("SELECT pg_column_compression(data) FROM tidings.blob")
+            await owner.close()
+            assert (method, await stores.blobs.get_range("blob", 3001, 3)) == ("lz4", b"bca")
 
     asyncio.run(main())
 

@@ -42,7 +42,7 @@ SHORT_RUNS = {
     "one-by-one --grid produce-16k --clients librdkafka",
     "checker.py": "benchmarks/checker.py --sizes 100",
     "postgres_cost.py": "benchmarks/postgres_cost.py --segments 1 --backlog 60 --rounds 1 "
-    "--setups lz4 --values JSON",
+    "--setups linger+slot+blob --values JSON",
     "churn.py": "benchmarks/churn.py --connections 60 --idle 0",
     "data.py": "benchmarks/data.py --rows 100",
     "deletion.py": "benchmarks/deletion.py erase {folder} --mib 10 --overdue",

@@ -56,8 +56,8 @@ MIGRATIONS = (
 )
 """The low fill factor of `journal` lets each append update its row within the same page.
 
-Values are stored uncompressed, which makes range reads faster. Clients that want compression
-compress their batches.
+Values are stored uncompressed, which makes range reads faster. An operator may turn on
+compression for either column.
 """
 
 MIGRATION_LOCK = 0x5449_4449_4E47_53
