@@ -109,6 +109,22 @@ async def test_small_batches_are_read_as_few(index_entries_max):
 
 
 @on_virtual_time
+async def test_search_that_a_compaction_overtakes_finds_its_match_in_the_extent(monkeypatch):
+    async with broker_with_backlog() as (broker, _):
+        reader = broker.log._reader
+        search = reader.sections.search
+
+        async def miss_purged_entries(*_, **__):
+            monkeypatch.setattr(reader.sections, "search", search)
+            await broker.log.alter_topic("a", EAGER_COMPACTION)
+            await asyncio.sleep(2 * ROUND_S)
+
+        monkeypatch.setattr(reader.sections, "search", miss_purged_entries)
+        overtaken = await reader.find(A, lambda part: part.last_offset >= 200)
+        assert overtaken == await reader.find(A, lambda part: part.last_offset >= 200)
+
+
+@on_virtual_time
 async def test_read_joins_only_the_entries_that_fit():
     async with broker_with_backlog(index_entries_max=10_000) as (broker, _):
         index = await broker.log._reader._locate(A, 0, 1000, joins=True)

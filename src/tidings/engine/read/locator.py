@@ -153,6 +153,11 @@ class Locator:
 
         # An earlier match may exist among the entries that were pruned from memory.
         found = await self.sections.search(name, partition.spine, reaches_left, joins=joins)
+        if self._partition(name).compacted_offset > compacted:
+            # The match may have moved to an extent, and a purge may have dropped it from its page.
+            moved = await self._find_in_extents(name, reaches, count_max, joins=joins)
+            if moved:
+                return moved
         if found is None:
             return in_memory
         entries = found.section.entries
