@@ -466,7 +466,7 @@ def test_busy_database_is_copied_by_a_newer_client_only(shop, version, tmp_path,
         connect(shop, stack)
         if version == 9:
             stack.enter_context(
-                pytest.raises(InvalidRequest, match=r"version 9\. Version .* is required")
+                pytest.raises(InvalidRequest, match=r"version 9\. Install version \d+ or later")
             )
         address = copy_of(shop, stack, tmp_path).variables["URL"]
         assert sql(address, "select sum(balance) from accounts") == [(30,)]
