@@ -53,6 +53,18 @@ def test_records_survive_restart_but_not_reset(tmp_path: Path, *, on_disk: bool)
         assert kafka.bootstrap_servers == address
 
 
+def test_reset_deletes_blobs_but_not_the_files_of_git_and_file_managers(tmp_path: Path) -> None:
+    blobs = tmp_path / "blobs"
+    kept = {blobs / ".gitkeep", blobs / "packs" / ".DS_Store"}
+    with broker(data=tmp_path) as kafka:
+        produce(kafka, "news", bytes(500_000))
+        for path in kept:
+            path.touch()
+        (pack,) = set((blobs / "packs").iterdir()) - kept
+        kafka.reset()
+    assert set(filter(Path.exists, {pack, *kept})) == kept
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot fork")
 def test_stopped_broker_refuses_connections_despite_forked_child() -> None:
     with broker() as kafka:

@@ -5,7 +5,6 @@ The time from one start to the next is called an incarnation.
 
 import asyncio
 import logging
-import shutil
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from concurrent.futures import Future
@@ -37,6 +36,7 @@ from tidings.kafka.server.socket_shutdown import shut_down
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
+from tidings.stores.files.ignored_files import remove_folder
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
 from tidings.system.event_loop import loop_factory
 from tidings.system.loopback import ServerSocket, sockets_of
@@ -380,6 +380,7 @@ class BrokerThread(HostedBroker):
         if self._data is None:
             self._memory = new_memory(self._memory.cluster_id)
             return
-        shutil.rmtree(self._data / BLOBS_FOLDER, ignore_errors=True)
+        with suppress(FileNotFoundError):
+            remove_folder(self._data / BLOBS_FOLDER)
         for name in (IDENTITY_FILE, *(f"{JOURNAL_FILE}{end}" for end in ("", "-wal", "-shm"))):
             (self._data / name).unlink(missing_ok=True)
