@@ -406,7 +406,6 @@ BlobSpan = tuple[str, int, int]
 """The name of a blob, a position in it, and a size."""
 
 
-@runtime_checkable
 class ScatteredBlobStore(BlobStore, Protocol):
     """A blob store that reads many small ranges at once, so cheaply that they need no cache."""
 

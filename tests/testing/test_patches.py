@@ -18,7 +18,7 @@ LIBRARIES = "freezegun time-machine gevent eventlet pytest-socket pyfakefs moto 
 
 SUITE = """
 {prologue}
-import asyncio, contextlib, http.client, time
+import asyncio, contextlib, http.client, json, time
 from unittest import mock
 import kafka, pytest, tidings.testing
 from confluent_kafka import Consumer, Producer
@@ -179,6 +179,19 @@ def test_folder(tmp_path, fs):
     fs.pause()
     with tidings.testing.broker(data=str(tmp_path)) as broker:
         send(broker)
+
+def test_registry(fresh_kafka, fs):
+    def register(kind, text):
+        connection = http.client.HTTPConnection(fresh_kafka.schema_registry_url.split("/")[-1])
+        body = json.dumps({"schemaType": kind, "schema": text})
+        connection.request("POST", f"/subjects/{kind}/versions", body)
+        return json.load(connection.getresponse())
+
+    schemas = [("JSON", "{}"), ("PROTOBUF", "message Order {}")]
+    assert register("AVRO", '"string"')["id"] == 1
+    assert all("fs.pause()" in register(*schema)["message"] for schema in schemas)
+    fs.pause()
+    assert [register(*schema)["id"] for schema in schemas] == [2, 3]
 """
         run_suite(more=more)
 

@@ -16,6 +16,11 @@ from tidings.system.open_files import OPEN_MAX, allow_open_files
 
 THREAD_NAME = "tidings broker"
 
+FAKE_FILES_REMEDY = (
+    "pyfakefs is active, but the test broker needs real files for a data folder, certificates, "
+    "SQL, JSON Schema and Protobuf. Call fs.pause() first."
+)
+
 _ORIGINALS = {
     name: vars(module)[name]
     for part in ("events", "futures", "locks", "queues", "taskgroups", "tasks", "timeouts")
@@ -25,7 +30,21 @@ _ORIGINALS = {
 """The public names of asyncio. A patch replaces a name in the package, not in these modules."""
 
 
-class _ShieldedAsyncio(ModuleType):
+class _WatchedAsyncio(ModuleType):
+    """The `asyncio` package, which notices when a name is patched or restored."""
+
+    def __setattr__(self, name: str, value: object) -> None:
+        # The shield comes first, so that the broker's thread cannot see the patch in between.
+        super().__setattr__("__class__", _ShieldedAsyncio)
+        super().__setattr__(name, value)
+        _shield_if_patched()
+
+    def __reduce__(self) -> tuple[object, tuple[str]]:
+        # cloudpickle recognizes only plain modules.
+        return import_module, (self.__name__,)
+
+
+class _ShieldedAsyncio(_WatchedAsyncio):
     """The `asyncio` package, whose patched names keep their originals in the broker's thread.
 
     `patch("shop.asyncio.sleep")` replaces the function for the whole process, so the periodic tasks
@@ -39,9 +58,14 @@ class _ShieldedAsyncio(ModuleType):
             return original
         return value
 
-    def __reduce__(self) -> tuple[object, tuple[str]]:
-        # cloudpickle recognizes only plain modules.
-        return import_module, (self.__name__,)
+
+def _shield_if_patched() -> None:
+    """Shield `asyncio` only while it is patched, because the shield slows down every lookup."""
+    names = vars(asyncio)
+    is_patched = any(names.get(name) is not original for name, original in _ORIGINALS.items())
+    ModuleType.__setattr__(
+        asyncio, "__class__", _ShieldedAsyncio if is_patched else _WatchedAsyncio
+    )
 
 
 def prepare_process() -> None:
@@ -53,7 +77,7 @@ def prepare_process() -> None:
     _require_real_threads()
     _require_sockets()
     _import_datetime_subclasses()
-    asyncio.__class__ = _ShieldedAsyncio
+    _shield_if_patched()
     # Both ends of each connection count against the limit of this process.
     allow_open_files(OPEN_MAX)
 
@@ -93,15 +117,17 @@ def _require_real_threads() -> None:
             )
 
 
+def has_fake_files() -> bool:
+    """Return whether pyfakefs has replaced the file system."""
+    return type(os).__module__.startswith("pyfakefs")
+
+
 @contextmanager
 def explaining_fake_files() -> Iterator[None]:
     """Add a remedy to the error of a block that may need real files, if pyfakefs is active."""
     try:
         yield
     except Exception as error:
-        if type(os).__module__.startswith("pyfakefs"):
-            error.add_note(
-                "pyfakefs is active, but the test broker needs real files for a data folder, "
-                "certificates and SQL. Call fs.pause() first."
-            )
+        if has_fake_files():
+            error.add_note(FAKE_FILES_REMEDY)
         raise

@@ -5,15 +5,18 @@ from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from typing import TYPE_CHECKING, NamedTuple
 
+from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import listen_or_explain
 from tidings.services.registry.web_part import BODY_BYTES_MAX
 from tidings.system import extras
+from tidings.testing.patches import FAKE_FILES_REMEDY, has_fake_files
 from tidings.web.lazy_server import serving
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
 
+    from tidings.services.registry.requests import Reply, Request
     from tidings.services.registry.service import RegistryService
 
 
@@ -70,7 +73,7 @@ class SchemaRegistry:
 
         from tidings.services.registry.application import registry_application  # noqa: PLC0415
 
-        registry = registry_application(self._current_service)
+        registry = registry_application(lambda: self)
         status = HTTPStatus.SERVICE_UNAVAILABLE
         unavailable = PlainTextResponse(status.phrase, status)
 
@@ -79,6 +82,15 @@ class SchemaRegistry:
             await (unavailable if is_down else registry)(scope, receive, send)
 
         return with_trouble
+
+    async def handle(self, request: "Request", *, may_change: bool = True) -> "Reply":
+        """See `RegistryService`."""
+        try:
+            return await self._current_service().handle(request, may_change=may_change)
+        except (OSError, Unavailable) as error:
+            if has_fake_files():
+                raise Unavailable(FAKE_FILES_REMEDY) from error
+            raise
 
     def _current_service(self) -> "RegistryService":
         from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above

@@ -6,6 +6,7 @@ The newest index entries are in memory, and the rest are in index pages and exte
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable
+from typing import cast
 
 from tidings.core.extents import Extent, find_in_extent
 from tidings.core.pages import (
@@ -46,7 +47,9 @@ class Locator:
         self._settings = settings
         self._index_pages = IndexPages(blobs)
         page_reads = asyncio.Semaphore(settings.concurrent_reads_max)
-        self._scattered = blobs if isinstance(blobs, ScatteredBlobStore) else None
+        # `isinstance` with a protocol is slow enough to show in each reset of a test broker.
+        has_ranges = hasattr(blobs, "get_ranges")
+        self._scattered = cast("ScatteredBlobStore", blobs) if has_ranges else None
         # Such a store leaves the blob cache empty, and a backlog's index needs the memory more.
         index_bytes = settings.page_cache_bytes * (2 if self._scattered else 1)
         self.sections = SectionFinder(journal, self._index_pages, page_reads, index_bytes)

@@ -29,7 +29,7 @@ class Workspace:
 
     def __init__(self, reserve: Reserve, blobs: BlobStore, delay: DeleteDelay) -> None:
         self._reserve = reserve
-        self._packs = blobs if isinstance(blobs, PackedBlobStore) else None
+        self._blobs = blobs
         self._delay = delay
         self.lock = asyncio.Lock()
         """Held from the planning of a copy to its end."""
@@ -78,8 +78,8 @@ class Workspace:
     async def shrink_packs(self, live_share: float) -> bool:
         """Free the space that deleted blobs still take; return whether there was any progress."""
         steps = 0
-        while self._packs is not None and steps < SHRINK_STEPS_MAX:
-            if not await self._packs.shrink(live_share, await self.spare_bytes()):
+        while isinstance(self._blobs, PackedBlobStore) and steps < SHRINK_STEPS_MAX:
+            if not await self._blobs.shrink(live_share, await self.spare_bytes()):
                 break
             steps += 1
         return steps > 0
