@@ -30,7 +30,8 @@ SECTIONS = {
     },
     "trouble": {
         COMMON: "input database compose runs strict ignore seed help",
-        "The application": "procfile role no-build instances relay setup no-fence *-timeout",
+        "The application": "procfile role no-build instances relay setup allow-path no-fence "
+        "*-timeout",
         "Input": "input-* key-separator",
         "Requirements": "once check no-restart",
         "A stated promise": "source* *sink* key group any-* duplicate-inputs listed-in-order",

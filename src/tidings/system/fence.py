@@ -101,6 +101,8 @@ class Overwrite(NamedTuple):
     """A file that a process is about to truncate, delete or rename. Its `Path` target follows."""
 
     path: Path
+    is_header: bool = False
+    """Whether it only writes a block at one of `HEADER_OFFSETS`. No `Path` target follows then."""
 
 
 class Binding(NamedTuple):
@@ -135,6 +137,9 @@ KERNEL_MIN = (5, 8)
 
 PATH_BYTES_MAX = 4096
 
+HEADER_OFFSETS = (4096, 8192)
+"""Where DuckDB commits a checkpoint. Writes at all other offsets pass without a delay."""
+
 
 class _Call(NamedTuple):
     """The positions of a system call's arguments."""
@@ -144,12 +149,14 @@ class _Call(NamedTuple):
     """Whether each path follows the descriptor of a directory."""
     flags: int | None = None
     command: int | None = None
+    offset: int | None = None
 
 
 _CONNECT, _BIND, _FCNTL = _Call(), _Call(), _Call(command=1)
 _OPEN, _OPEN_AT = _Call((0,), flags=1), _Call((1,), has_directories=True, flags=2)
 _UNLINK, _UNLINK_AT = _Call((0,)), _Call((1,), has_directories=True)
 _TRUNCATE, _FLOCK = _Call((0,)), _Call(flags=1)
+_PWRITE = _Call(offset=3)
 _RENAME, _RENAME_AT = _Call((0, 1)), _Call((1, 3), has_directories=True)
 
 
@@ -165,13 +172,13 @@ _ARCHITECTURES = {
         317,
         {42: _CONNECT, 257: _OPEN_AT, 263: _UNLINK_AT, 264: _RENAME_AT, 316: _RENAME_AT}
         | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME, 76: _TRUNCATE, 85: _TRUNCATE}
-        | {49: _BIND, 73: _FLOCK, 84: _UNLINK},
+        | {49: _BIND, 73: _FLOCK, 84: _UNLINK, 18: _PWRITE},
     ),
     "aarch64": _Architecture(
         0xC00000B7,
         277,
         {203: _CONNECT, 25: _FCNTL, 56: _OPEN_AT, 35: _UNLINK_AT, 38: _RENAME_AT, 276: _RENAME_AT}
-        | {45: _TRUNCATE, 200: _BIND, 32: _FLOCK},
+        | {45: _TRUNCATE, 200: _BIND, 32: _FLOCK, 68: _PWRITE},
     ),
 }
 
@@ -255,6 +262,10 @@ def _install(architecture: _Architecture) -> int:
         if call.command is not None:
             load = _LOAD, 0, 0, _ARGUMENTS_OFFSET + 8 * call.command
             branch = [load, (_IF_EQUAL, 0, 1, _SET_LOCK), _NOTIFY, _ALLOW]
+        if call.offset is not None:
+            load = _LOAD, 0, 0, _ARGUMENTS_OFFSET + 8 * call.offset
+            first, second = HEADER_OFFSETS
+            branch = [load, (_IF_EQUAL, 1, 0, first), (_IF_EQUAL, 0, 1, second), _NOTIFY, _ALLOW]
         program += [(_IF_EQUAL, 0, len(branch), number), *branch]
     program.append(_ALLOW)
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in program))
@@ -348,12 +359,17 @@ def _protocol(pid: int, descriptor: int) -> str:
 
 
 def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target]:
+    yield from _socket_targets(pid, call, arguments)
     for index in call.paths:
         directory = ctypes.c_int(arguments[index - 1]).value if call.has_directories else -1
         path = _resolved(pid, _read(pid, arguments[index], PATH_BYTES_MAX), directory)
+        if (call is _UNLINK or call is _UNLINK_AT) and not os.path.lexists(path):
+            continue  # Even a reader of DuckDB tries to remove the write-ahead log.
         if call.flags is None or arguments[call.flags] & os.O_TRUNC:
             yield Overwrite(path)
         yield path
+    if call is _PWRITE:
+        yield Overwrite(Path(f"/proc/{pid}/fd/{arguments[0]}").readlink(), is_header=True)
     if sys.platform == "linux" and (call is _FCNTL or call is _FLOCK):
         kind, offset = _WRITE_LOCK, 0
         if call is _FCNTL:
@@ -362,6 +378,9 @@ def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target
             yield WriteLock(
                 Path(f"/proc/{pid}/fd/{arguments[0]}").readlink(), offset, os.getpgid(pid)
             )
+
+
+def _socket_targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target]:
     # A resolver connects datagram sockets, only to sort its results.
     if call is _BIND or (call is _CONNECT and not _protocol(pid, arguments[0]).startswith("UDP")):
         address = _read(pid, arguments[1], min(arguments[2], PATH_BYTES_MAX))

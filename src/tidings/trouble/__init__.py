@@ -8,6 +8,7 @@
   the `wire`, in the simulated `cluster`, or in the `relays` to other servers. `server_types`
   lists the servers that trouble recognizes, and `sql` reads the statements sent to them.
 - **Results.** `history` records what clients did, `promises` judges it, and `report` renders it.
+  `passwords` keeps logins out of all output.
 
 docs/glossary.md defines the terms. The life of a search:
 

@@ -1,6 +1,7 @@
-"""Checks that a search accepts the options that it recommends."""
+"""Takes the options that a search recommends from its output, as a user would."""
 
 import re
+import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
 from unittest.mock import patch
@@ -16,6 +17,7 @@ _VALUES = {
     "--role": "db=off",
     "--database": "URL=a.db",
     "--relay": "URL=1",
+    "--allow-path": "cache",
     "--variable": "URL",
 }
 """For the options that do not take a number, or any word."""
@@ -23,6 +25,24 @@ _VALUES = {
 
 class _Accepted(BaseException):
     pass
+
+
+def shell_words(line: str) -> list[str]:
+    """Return the words that a shell passes on when a user pastes a line."""
+    output = subprocess.check_output(["/bin/sh", "-c", rf"printf '%s\0' {line}"], text=True)
+    return output.split("\0")[:-1]
+
+
+def printed_option(output: str, option: str, **placeholders: str) -> list[str]:
+    """Return the words of the first advice to add an option, with its placeholders filled in."""
+    is_flag = any(option in p.opts and getattr(p, "is_flag", False) for p in trouble.params)
+    one = option if is_flag else rf"""{option} (?:'[^']*'|"[^"]*"|[^\s'"])+"""
+    match = re.search(rf"(?:[Aa]dd:?|use|or|as in) ({one}(?: {one})*)", output)
+    assert match, output
+    line = match[1].rstrip(".,")
+    for placeholder, value in placeholders.items():
+        line = line.replace(placeholder, value)
+    return shell_words(line)
 
 
 def refused_remedies(words: Sequence[str], output: str) -> dict[str, str]:

@@ -212,7 +212,7 @@ def audit(mongodb_server, mongodb_url):
 def test_write_to_another_database_of_mongodb_stops_the_search(mongodb_url, statement, tmp_path):
     output = search(mongodb_url, f"{PYMONGO}; own = client.get_database(); {statement}", tmp_path)
     assert "That was denied" in output
-    assert "--database AUDIT_URL=mongodb://app:PASSWORD@127.0.0.1:" in output
+    assert '--database AUDIT_URL=mongodb://app:"${TROUBLE_PASSWORD:?}"' in output
     assert "/audit?authSource=shop" in output
 
 

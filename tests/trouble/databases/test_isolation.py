@@ -20,6 +20,7 @@ from click.testing import CliRunner
 from tests.support.servers.skipping import start_or_skip
 from tests.support.sweeps import combinations
 from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server, shell
+from tests.support.trouble.remedies import printed_option
 from tidings.cli import main
 from tidings.system import fence
 from tidings.trouble.databases.mysql import server as mysql_server_module
@@ -247,7 +248,18 @@ def test_write_to_another_database_stops_the_search(server, user, setup, databas
     options = "--input=orders=orders", f"--database=URL={server.url(user=user)}"
     output = trouble(*options, "--setup=sh setup $URL", "sh", "-c", piped(script, client, database))
     assert "--database REPORTS_URL=" in output, output
-    assert f"://{user}:PASSWORD@127.0.0.1:{server.port}/reports" in output
+    assert f'://{user}:"$' in output
+    assert f'"@127.0.0.1:{server.port}/reports' in output
+
+
+@BOTH
+def test_printed_option_copies_another_database_with_the_same_login(server, monkeypatch) -> None:
+    monkeypatch.setenv("URL", server.url())
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    line = piped("delete from t", client_of(server, "tidings"), "$name")
+    command = "sh", "-c", f"name=$(basename ${{REPORTS_URL:-reports}}); {line} && exit 7"
+    added = printed_option(trouble(*options, *command), "--database")
+    assert "exit status 7" in trouble(*options, *added, *command)
 
 
 @BOTH

@@ -12,6 +12,7 @@ from tidings.trouble.kinds.dependencies import FailedRequest
 from tidings.trouble.kinds.inputs import MorePartitions
 from tidings.trouble.kinds.kind import KindRole
 from tidings.trouble.planning.directed_runs import BACKLOG_POSITION_MIN
+from tidings.trouble.planning.last_input import last_input_plans
 from tidings.trouble.planning.moment_classes import MomentClasses, class_of, foreseen_write
 from tidings.trouble.planning.pairs import STARTUP_CLASSES_MAX, pairs_of
 from tidings.trouble.planning.plan import Plan, read_plan
@@ -113,6 +114,18 @@ def test_faults_that_share_a_run_spare_the_last_request(*, has_request_file: boo
         all(events_of(plan, shortened) == events_of(plan, run) for plan in plans)
         == has_request_file
     )
+
+
+@pytest.mark.parametrize("input_count", [1, 20, 100, 255, 256, 3000])
+def test_last_write_gets_faults_of_its_own_whatever_the_length(input_count: int) -> None:
+    run = []
+    for n in range(1, input_count + 1):
+        run.append(Moment(At.DEPENDENCY, "DB", n, n, shape=RequestShape("insert")))
+        run.append(Moment(At.PRODUCE, "invoices", n, n))
+    plans = last_input_plans(pairs_of(*baseline(run)), plan_runs(*baseline(run), 19))
+    runs = [events_of(plan, run) for plan in plans]
+    assert [(run[-1], kind_named("failed delivery"))] in runs
+    assert [(run[-1], kind_named("killed application", "before", At.PRODUCE))] in runs
 
 
 def test_no_run_has_two_pauses() -> None:

@@ -11,12 +11,12 @@ from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.report import render_report
 from tidings.trouble.report.sentences import sentence_of
-from tidings.trouble.report.stories import bystanders, describe_loss, loss_period, suspected_faults
+from tidings.trouble.report.stories import describe_loss, loss_period
 
 
 def test_story_of_a_lost_record_begins_with_that_record() -> None:
     batch = tuple(Content(value=f"order {number}") for number in range(9))
-    history = History().add(What.TROUBLE, words="a layout").add(What.JOINED, group="billing")
+    history = History().add(What.TROUBLE, kind="more partitions").add(What.JOINED, group="billing")
     history.add(What.PRODUCED, topic=SOURCE, first=0, last=8, records=batch)
     history.fetch(0, 8).add(What.TROUBLE, words="a failed request").commit(9)
     verdict = Verdict(source=SOURCE, sink="invoices")
@@ -69,29 +69,13 @@ def loss_among_faults(*kinds: str) -> tuple[list[Verdict], list]:
     return [verdict], history.events
 
 
-def test_faults_that_did_not_touch_the_lost_record_are_folded_away() -> None:
-    verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
-    assert bystanders(verdicts, events) == [0, 1, 2, 3, 5, 6]
-    steps = describe_loss(verdicts, events).splitlines()
-    assert [step for step in steps if "trouble" in step] == ["  trouble: failed delivery"]
+def test_story_leaves_the_choice_among_faults_to_shrinking() -> None:
+    kinds = ["killed application", "failed delivery", "deadlock"]
+    verdicts, events = loss_among_faults(*kinds)
+    faults = re.findall(r"trouble: (.*)", describe_loss(verdicts, events))
+    assert faults == ["slow answer", *kinds]
     page = render_report(events, verdicts, "the summary")
     assert page.index('class="steps"') < page.index("the summary")
-
-
-def test_earlier_fault_that_lasts_stays_in_the_story() -> None:
-    verdicts, events = loss_among_faults("failed delivery", "slow answer", "deadlock")
-    assert bystanders(verdicts, events) == [0, 1, 3, 4, 5, 6]
-
-
-def test_all_faults_are_shown_for_violations_besides_losses() -> None:
-    verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
-    verdicts[0].add(Violation(kind=Breach.DIFFERENT, sentence="", locations=(), events=(1,)))
-    assert not bystanders(verdicts, events)
-
-
-def test_failed_write_after_the_commit_stays_in_the_story() -> None:
-    verdicts, events = loss_among_faults("slow answer", "deadlock", "failed delivery")
-    assert bystanders(verdicts, events) == [0, 1, 2, 3, 5]
 
 
 def test_faults_before_a_row_was_first_listed_stay_in_its_story() -> None:
@@ -99,7 +83,7 @@ def test_faults_before_a_row_was_first_listed_stay_in_its_story() -> None:
     history.add(What.APPEARED, topic="the outbox", first=0, last=0, records=(Content("7"),))
     verdict, location = Verdict(source="the outbox", sink="invoices"), ("the outbox", 0, 0)
     verdict.add(Violation(kind=Breach.LOST, sentence="", locations=(location,), events=(2,)))
-    assert not bystanders([verdict], history.events)
+    assert describe_loss([verdict], history.events).count("trouble: ") == 2
 
 
 def story_with_rows(*rows: tuple[str, int, dict]) -> list[str]:
@@ -129,9 +113,8 @@ def test_story_has_no_rows_of_other_records_that_share_a_value() -> None:
     assert not story_with_rows(other, ("totals", 1, {"customer": "ann"}))
 
 
-def test_suspects_are_the_faults_in_the_story() -> None:
-    verdicts, events = loss_among_faults("killed application", "failed delivery", "deadlock")
-    assert suspected_faults(verdicts, events) == [4]
+def test_loss_period_lasts_from_the_first_fault_to_the_commit() -> None:
+    verdicts, events = loss_among_faults("killed application", "failed delivery")
     begin_s, end_s = loss_period(verdicts, events)
     by_time = {event.at: event for event in events}
-    assert (by_time[begin_s].kind, by_time[end_s].first) == ("failed delivery", 2)
+    assert (by_time[begin_s].kind, by_time[end_s].first) == ("slow answer", 2)

@@ -34,6 +34,14 @@ _KAFKA_GO_API_VERSIONS_AND_FETCH = (0, 10)
 _AIOKAFKA_API_VERSIONS = 0
 _AIOKAFKA_API_VERSIONS_AND_OFFSET_FETCH = (_AIOKAFKA_API_VERSIONS, 3)
 
+_OLD_KAFKA_PYTHON_VERSIONS = (
+    {"fetch": 4, "find_coordinator": 0, "join_group": 2},
+    {"fetch": 4, "api_versions": 0, "list_offsets": 1},
+)
+"""The requests of kafka-python before 2.1, with a group and without one."""
+
+_KINDS_WITH_MARKERS = ("transactional input", "aborted input")
+
 LIBRDKAFKA_HANGS = (
     "librdkafka never starts to fetch after NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE on "
     "OffsetFetch: https://github.com/confluentinc/librdkafka/issues/5586"
@@ -50,6 +58,9 @@ STUCK_AT_EMPTY_BATCH = (
     "KafkaJS and kafka-go cannot read past an empty batch: "
     "https://github.com/segmentio/kafka-go/issues/1416"
 )
+DELIVERS_MARKERS = (
+    "kafka-go and kafka-python 2.0.2 hand transaction markers to the application as records"
+)
 KAFKAJS_REUSES_SEQUENCE = (
     "after a lost response, an idempotent KafkaJS producer with concurrent sends reuses a sequence "
     "number, and the broker drops the record"
@@ -63,7 +74,8 @@ class Libraries:
         self._triggers_known_bugs = triggers_known_bugs
         # The ApiVersions request of each client id.
         self._handshakes: dict[str, ClientRequest] = {}
-        self._hangs_at_empty_batches = False
+        self._versions: dict[str, dict[str, int]] = {}
+        self._hangs_at_empty_batches = self._delivers_markers = False
         self._triggered_bugs: dict[str, None] = {}
 
     @property
@@ -71,14 +83,26 @@ class Libraries:
         """Whether empty batches must be avoided, because a client library would hang at them."""
         return self._hangs_at_empty_batches and not self._triggers_known_bugs
 
+    @property
+    def avoids_markers(self) -> bool:
+        """Whether transaction markers must be avoided, because a library would deliver them."""
+        return self._delivers_markers and not self._triggers_known_bugs
+
     def note_request(self, request: ClientRequest) -> None:
         """Note the client's library, if the request reveals it."""
+        versions = self._versions.get(request.client_id, {})
+        versions[request.module] = request.version
+        if len(self._versions) < CLIENTS_MAX:
+            self._versions[request.client_id] = versions
         if request.module == "api_versions" and len(self._handshakes) < CLIENTS_MAX:
             self._handshakes[request.client_id] = request
         elif request.module == "fetch":
             version = self._handshake_version(request.client_id)
             is_kafka_go = (version, request.version) == _KAFKA_GO_API_VERSIONS_AND_FETCH
             self._hangs_at_empty_batches |= is_kafka_go or version == _KAFKAJS_API_VERSIONS
+            self._delivers_markers |= is_kafka_go or any(
+                signature.items() <= versions.items() for signature in _OLD_KAFKA_PYTHON_VERSIONS
+            )
 
     def avoids_error(self, request: ClientRequest, code: ErrorCode) -> bool:
         """Whether a client must be spared an error, which would trigger a bug of its library."""
@@ -95,6 +119,8 @@ class Libraries:
         for event in history:
             if event.kind == "empty batches" and self._hangs_at_empty_batches:
                 bugs[STUCK_AT_EMPTY_BATCH] = None
+            if event.kind in _KINDS_WITH_MARKERS and self._delivers_markers:
+                bugs[DELIVERS_MARKERS] = None
             is_kafkajs = self._handshake_version(event.client) == _KAFKAJS_API_VERSIONS
             if is_kafkajs and event.words == OTHER_RECORDS:
                 bugs[KAFKAJS_REUSES_SEQUENCE] = None

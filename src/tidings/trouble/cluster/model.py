@@ -26,6 +26,7 @@ from tidings.trouble.cluster.redeliveries import Redeliveries
 from tidings.trouble.cluster.rejoins import Rejoins
 from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.cluster.second_member import CLIENT_ID, SecondMember
+from tidings.trouble.cluster.topic_requests import TopicRequests
 from tidings.trouble.history import Event, Recorder, What
 from tidings.types import TopicPartition
 
@@ -62,6 +63,7 @@ class Cluster:
         self.nodes = ThreeNodes()
         self.epochs = LeaderEpochs()
         self.libraries = Libraries(triggers_known_bugs=scope.triggers_known_bugs)
+        self.topic_requests = TopicRequests()
         self.members = Members()
         self.rejoins = Rejoins()
         self.moments = Moments()

@@ -2,7 +2,8 @@
 
 `database` has what a search needs, whichever way it starts the application. `engine` describes what
 `postgres`, `mysql`, `sqlite`, `mongodb` and `redis` each provide for it, and `variables` lead to a
-copy. `existing_files` recognizes writes to the user's other SQLite files.
+copy. `existing_files` recognizes writes to the user's other database files, and `suggestions`
+builds the options for a database that the command line lacks.
 
 The original is only read, and none of its sessions is ended. A database is dropped only by the
 search that has created it, or if it is marked as a scratch copy and its search has ended.

@@ -29,8 +29,10 @@ from tidings.trouble.databases.engine import (
     check_size,
 )
 from tidings.trouble.databases.sqlite import begins_transaction
+from tidings.trouble.databases.suggestions import own_value, variables_at
 from tidings.trouble.databases.variables import Variables, login_variables
 from tidings.trouble.history.events import Content
+from tidings.trouble.passwords import shell_line
 from tidings.trouble.relays.addresses import HOST, Dependency
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.server_types import COPYABLE, MONGODB, REDIS
@@ -241,21 +243,34 @@ class RunDatabase:
             return f"{name} belongs to the server, so move that step to --setup."
         if COPY_NAME.fullmatch(name):
             return f"That is not this run's copy, whose name is in {self.variable}."
-        login = quote(server.user) + (":PASSWORD" if server.password else "")
-        address = f"{server.protocol}://{login and login + '@'}"
-        address += f"{write_address(server.host, server.port)}/{quote(name)}"
-        if source := re.search(r"(?i)authSource=[^&]*", self._location.address):
-            address += f"?{source[0]}"
-        variable = re.sub(r"^(?=\d)|\W", "_", name.upper(), flags=re.ASCII) + "_URL"
-        if any(variable in spelling.names for spelling in self._spellings):
-            variable = f"OTHER_{variable}"
-        option = f"To copy that database too, add --database {variable}={address}"
+        option = f"To copy that database too, add --database {self._argument_for(name, server)}"
         if server.protocol == MONGODB:
             return f"{option} (its name can stay in the service's code)."
         return (
             f"{option} and let the service take the name from that variable. If the service may "
             "write the database itself, give that address to --relay instead."
         )
+
+    def _argument_for(self, name: str, server: Dependency) -> str:
+        """Return the argument of `--database` for another database, quoted for a shell."""
+        neighbors = variables_at(server.host, server.port)
+        for other in neighbors:
+            if other.database == name:
+                return own_value(other.variable)
+        variable = re.sub(r"^(?=\d)|\W", "_", name.upper(), flags=re.ASCII) + "_URL"
+        if any(variable in spelling.names for spelling in self._spellings):
+            variable = f"OTHER_{variable}"
+        login = quote(server.user) + (f":{quote(server.password, '')}" if server.password else "")
+        path = f"/{quote(name, '')}"
+        if source := re.search(r"(?i)authSource=[^&]*", self._location.address):
+            path += f"?{source[0]}"
+        for other in neighbors:
+            if re.fullmatch(
+                rf"[\w+]+://{re.escape(login)}@[^/]+/[^/]+", os.environ[other.variable]
+            ):
+                return f'{variable}="${{{other.variable}%/*}}"{shell_line([path])}'
+        address = f"{login and login + '@'}{write_address(server.host, server.port)}{path}"
+        return shell_line([f"{variable}={server.protocol}://{address}"])
 
     def relayed_variables(self, port: int, gate: Gate | None) -> dict[str, str]:
         """Return the `variables` that have other values behind a relay at `port`."""

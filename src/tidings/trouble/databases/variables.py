@@ -39,7 +39,7 @@ class Variables:
             return
         self.engine = engine_of(_with_login(read_dependency(self.names[0], address)))
         if len(self.names) > 1:
-            self._parts = {name: _part_of(name) for name in self.names}
+            self._parts = {name: _required_part(name) for name in self.names}
             if not {"address", "port", "both"}.intersection(self._parts.values()):
                 raise InvalidRequest(f"{names} needs a variable for the port, such as DB_PORT")
 
@@ -83,9 +83,14 @@ class Variables:
         return {name: parts[part] for name, part in (aliases | self._parts).items()}
 
 
-def _part_of(name: str) -> str:
-    if match := _PART.fullmatch(name):
-        return str(match.lastgroup)
+def part_of(name: str) -> str:
+    """Return the part of an address that a variable in a list gets; empty if that is unknown."""
+    return str(match.lastgroup) if (match := _PART.fullmatch(name)) else ""
+
+
+def _required_part(name: str) -> str:
+    if part := part_of(name):
+        return part
     raise InvalidRequest(
         f"Cannot tell which part of the address belongs in {name}. In a list, each variable must "
         "end in HOST, PORT, NAME, USER, PASSWORD or URL."

@@ -46,7 +46,12 @@ from tidings.trouble.injection.consequences import Consequences
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.kinds import INPUT_KINDS, KINDS, Kind
 from tidings.trouble.kinds.dependencies import KilledBeforeTransaction, RegistryOutage
-from tidings.trouble.kinds.inputs import EmptyBatches, MorePartitions
+from tidings.trouble.kinds.inputs import (
+    AbortedInput,
+    EmptyBatches,
+    MorePartitions,
+    TransactionalInput,
+)
 from tidings.trouble.kinds.kind import DependencyKind, RequestKind
 from tidings.trouble.kinds.rebalances import SecondMemberJoinsIdleGroup
 from tidings.trouble.planning.moment_classes import (
@@ -203,6 +208,13 @@ class _Run:
             await cluster.instances.start_together(exchange.instance, request)
             if self.creates_topics:
                 await self._create_topics(request)
+            if cluster.recorder is not None and not self.plan.seed:
+                cluster.topic_requests.note(
+                    request,
+                    cluster.broker.log.state.topics,
+                    cluster.recorder.now(),
+                    is_working=exchange.instance in cluster.instances.working,
+                )
             if request.module == "offset_fetch":
                 await self._position(request)
         else:
@@ -359,6 +371,8 @@ class Trouble:
         if not self._run.cluster.members.subscribers:
             # An application that assigns partitions itself may know of only one.
             opportunities = avoid(opportunities, MorePartitions)
+        if self._run.cluster.libraries.avoids_markers:
+            opportunities = avoid(avoid(opportunities, TransactionalInput), AbortedInput)
         if self._run.cluster.libraries.avoids_empty_batches:
             return avoid(opportunities, EmptyBatches)
         return opportunities

@@ -2,6 +2,6 @@
 
 A `plan` has a seed, from which the `schedule` draws events. From a baseline run, `seeds` chooses
 random seeds, and `targeting` plans runs that cover the `pairs` of faults and `moment_classes`.
-`directed_runs` adds the faults that need a particular state, and
-`retries` plans faults again that have not fired.
+`directed_runs` adds the faults that need a particular state, `last_input` those at the very end,
+and `retries` plans faults again that have not fired.
 """

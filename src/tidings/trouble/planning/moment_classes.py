@@ -19,7 +19,12 @@ from tidings.trouble.planning.plan import TARGET_NAME_CHARS
 from tidings.trouble.planning.schedule import DrawnEvent, without_random_parts
 
 POSITION_MAX = 0xFF
+"""The last position at which a baseline records an occurrence."""
+
+FINAL_POSITION_MAX = 0xFFFFFF
 """The last position that a target can have."""
+
+_PREFIX_CHARS = 6
 
 CLASSES_MAX = 2000
 """The most classes that a baseline records."""
@@ -59,6 +64,10 @@ class ObservedClass(NamedTuple):
     occurrences: list[Occurrence]
     is_foreseen: bool = False
     """Whether the baseline lacked the class, but a failed request may lead to the class."""
+    final_position: int = 0
+    """The position of the step's last moment, which may lie beyond the recorded occurrences."""
+    recency: int = 0
+    """The number of that moment among all moments of the baseline."""
 
 
 def class_of(moment: Moment) -> MomentClass:
@@ -89,7 +98,23 @@ def foreseen_write(topic: str, kinds: Sequence[Kind]) -> ObservedClass:
 
 def target_name(identity: MomentClass, kind: Kind, position: int) -> str:
     """Return the name by which a plan targets one occurrence of a step with a kind of trouble."""
-    return f"{_prefix(identity, kind)}{min(position, POSITION_MAX):02x}"
+    return moved_target(_prefix(identity, kind), position)
+
+
+def target_prefix(name: str) -> str:
+    """Return the part of a target's name that identifies its step and its kind."""
+    return name[:_PREFIX_CHARS]
+
+
+def target_position(name: str) -> int:
+    """Return the position in a target's name."""
+    return int(name[_PREFIX_CHARS:], 16)
+
+
+def moved_target(name: str, position: int) -> str:
+    """Return the name of the target with the same step and kind, at another position."""
+    digits = 2 if position <= POSITION_MAX else 6
+    return f"{target_prefix(name)}{min(position, FINAL_POSITION_MAX):0{digits}x}"
 
 
 def _prefix(identity: MomentClass, kind: Kind) -> str:
@@ -102,9 +127,10 @@ class MomentClasses:
 
     def __init__(self, names: Iterable[str], kinds: Sequence[Kind]) -> None:
         """`names` are the names of a plan's events. Names that are not targets are ignored."""
-        self._targets = sorted(name for name in names if len(name) == TARGET_NAME_CHARS)
+        self._targets = sorted(name for name in names if len(name) >= TARGET_NAME_CHARS)
         self._kinds = kinds
         self._positions: dict[MomentClass, int] = {}
+        self._moment_count = 0
         self.observed: dict[MomentClass, ObservedClass] = {}
         """The recorded classes, in the order of their first moments."""
 
@@ -113,8 +139,10 @@ class MomentClasses:
         identity, first, last = self._advance(moment)
         if identity not in self.observed and len(self.observed) >= CLASSES_MAX:
             return
-        new = ObservedClass(identity, moment.shape.text, [])
-        occurrences = self.observed.setdefault(identity, new).occurrences
+        self._moment_count += 1
+        observed = self.observed.get(identity) or ObservedClass(identity, moment.shape.text, [])
+        self.observed[identity] = observed._replace(final_position=last, recency=self._moment_count)
+        occurrences = observed.occurrences
         if first <= POSITION_MAX and len(occurrences) < OCCURRENCES_MAX:
             kinds = [kind for kind in self._kinds if kind.at is moment.at and fits(kind)]
             occurrences.append(Occurrence(first, min(last, POSITION_MAX), kinds))
@@ -129,7 +157,7 @@ class MomentClasses:
         identity, _, last = self._advance(moment)
         kinds = {_prefix(identity, kind): kind for kind in self._kinds if kind.at is moment.at}
         for name in self._targets:
-            kind, position = kinds.get(name[:-2]), int(name[-2:], 16)
+            kind, position = kinds.get(target_prefix(name)), target_position(name)
             if kind is not None and position <= last and fits(kind):
                 self._targets.remove(name)
                 return DrawnEvent(name, kind, position)

@@ -90,4 +90,9 @@ def spread_over_steps(pairs: Sequence[Pair]) -> Iterator[Pair]:
 
 def _is_incidental(observed: ObservedClass) -> bool:
     """Whether a step occurs once and has no known effect, such as a driver's own query."""
-    return observed.occurrences[-1].last == 1 and not _EFFECT.search(observed.identity.shape)
+    return observed.occurrences[-1].last == 1 and not has_effect(observed)
+
+
+def has_effect(observed: ObservedClass) -> bool:
+    """Whether a step is a request that is known to change a dependency."""
+    return bool(_EFFECT.search(observed.identity.shape))

@@ -14,8 +14,9 @@ from tidings.errors import InvalidRequest
 SEED_MAX = 2**32 - 1
 
 TARGET_NAME_CHARS = 8
+"""The length of a target's name. A position above 255 takes four more characters."""
 
-_NAME = "(?:[0-9a-f]{4}){1,2}"
+_NAME = "(?:[0-9a-f]{4}){1,3}"
 _SYNTAX = re.compile(rf"(?P<seed>[0-9]{{1,10}})(?P<only>:(?:{_NAME}(?:,{_NAME})*)?)?")
 
 

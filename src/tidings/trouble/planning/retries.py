@@ -10,7 +10,12 @@ from collections.abc import Collection, Iterable, Sequence
 from tidings.trouble.cluster.moments import LAYOUT_MOMENTS
 from tidings.trouble.kinds.inputs import LateBacklog
 from tidings.trouble.kinds.kind import KindRole
-from tidings.trouble.planning.moment_classes import target_name
+from tidings.trouble.planning.moment_classes import (
+    moved_target,
+    target_name,
+    target_position,
+    target_prefix,
+)
 from tidings.trouble.planning.pairs import Pair
 from tidings.trouble.planning.plan import Plan
 
@@ -31,7 +36,7 @@ class Retries:
 
     def __init__(self, pairs: Sequence[Pair]) -> None:
         self._pairs = {
-            _prefix(target_name(pair.observed.identity, kind, 1)): pair
+            target_prefix(target_name(pair.observed.identity, kind, 1)): pair
             for pair in pairs
             for kind in pair.variants
         }
@@ -75,8 +80,8 @@ class Retries:
         faults.remove(culprit)
         last = self._pair(culprit).observed.occurrences[-1].first
         # The final moment may follow the last request, so one shortly before it is safer.
-        if (later := last - last // 4) > _position(culprit):
-            faults.append(_moved(culprit, later))
+        if (later := last - last // 4) > target_position(culprit):
+            faults.append(moved_target(culprit, later))
         return plan.with_only((*faults, *layouts)) if faults else None
 
     def _split(self, plan: Plan) -> tuple[list[str], list[str]]:
@@ -84,25 +89,13 @@ class Retries:
 
         Faults at steps that did not occur in the baseline are left out.
         """
-        known = [name for name in sorted(plan.only or ()) if _prefix(name) in self._pairs]
+        known = [name for name in sorted(plan.only or ()) if target_prefix(name) in self._pairs]
         layouts = [name for name in known if self._pair(name).kind.at in LAYOUT_MOMENTS]
         return [name for name in known if name not in layouts], layouts
 
     def _pair(self, name: str) -> Pair:
-        return self._pairs[_prefix(name)]
-
-
-def _prefix(name: str) -> str:
-    return name[:-2]
-
-
-def _position(name: str) -> int:
-    return int(name[-2:], 16)
+        return self._pairs[target_prefix(name)]
 
 
 def _earlier(name: str) -> str:
-    return _moved(name, 1 + _position(name) // 3)
-
-
-def _moved(name: str, position: int) -> str:
-    return f"{_prefix(name)}{position:02x}"
+    return moved_target(name, 1 + target_position(name) // 3)

@@ -17,6 +17,8 @@ _DELIVERY = re.compile(
     r"|^(delivery_count|version|revision|lock_version|row_version)$"
 )
 
+_LEASE = re.compile(r"(^|_)(locked|claimed|lease|instance|worker)($|_)")
+
 _DEAD_LETTERS = re.compile(
     r"(^|[^a-z])(dl[qt]|dead.?letters?|dead|errors?|fail(ed|ures?)|poison|park(ed|ing)|quarantine)"
     r"($|[^a-z])"
@@ -35,6 +37,11 @@ def is_position(column: str) -> bool:
 def describes_delivery(column: str) -> bool:
     """Whether a column seems to tell how a record was processed, rather than the result."""
     return is_position(column) or bool(_DELIVERY.search(leaf_of(column)))
+
+
+def is_lease(column: str) -> bool:
+    """Whether a column seems to tell who has claimed a row, or until when."""
+    return bool(_LEASE.search(leaf_of(column)))
 
 
 def is_for_dead_letters(output: str) -> bool:

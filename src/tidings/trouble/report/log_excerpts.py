@@ -107,6 +107,21 @@ def read_warnings(
     return lines
 
 
+def has_logged(
+    path: Path, pattern: re.Pattern[str], sizes: Sequence[tuple[float, int]], since_s: float | None
+) -> bool:
+    """Whether the log has a match at all, or after `since_s`. See `read_warnings` for `sizes`."""
+    start, end = 0, path.stat().st_size
+    if since_s is not None:  # The next growth that was seen may have happened before.
+        start = next((size for at_s, size in sizes if at_s > since_s), end)
+    with path.open("rb") as file:
+        file.seek(max(start, end - WARNING_BYTES_MAX))
+        data = file.read(WARNING_BYTES_MAX)
+    if since_s is not None:  # The shutdown flushes buffered lines of any age.
+        data = data.partition(_END_MARK)[0]
+    return bool(pattern.search(data.decode(errors="replace")))
+
+
 def _before(log: mmap.mmap, position: int, line_count: int) -> int:
     for _ in range(line_count):
         limit = max(0, position - LINE_BYTES_MAX)

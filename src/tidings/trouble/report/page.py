@@ -7,6 +7,7 @@ from pathlib import Path
 from tidings.errors import InvalidRequest
 from tidings.inputs.urls import without_password
 from tidings.trouble.history.events import Event, What
+from tidings.trouble.passwords import masked
 from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.verdict import SHOWN_MAX
 from tidings.trouble.report.packing import pack
@@ -56,7 +57,7 @@ def render_report(
 
     `summary` has the seed and the replay command, and `log` some of the application's output.
     """
-    log_text = without_password("\n".join(log))
+    log_text = without_password(masked("\n".join(log)))
     log_section = tag("section", tag("h2", "From the log"), tag("pre", log_text, id="log"))
     featured = _featured(verdicts)
     stories = {id(violation): story_of(violation, events) for violation in featured}
@@ -66,7 +67,11 @@ def render_report(
         _title(verdicts),
         _head(events, verdicts),
         *([tag("section", *sections)] if featured else []),
-        *([tag("section", tag("pre", without_password(summary), id="summary"))] if summary else []),
+        *(
+            [tag("section", tag("pre", without_password(masked(summary)), id="summary"))]
+            if summary
+            else []
+        ),
         *([log_section] if log else []),
         tag("section", tag("h2", "Timeline"), _timeline(len(events), count)),
         tag("style", Markup(_asset("lanes.css"))),

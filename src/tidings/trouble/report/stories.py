@@ -2,10 +2,11 @@
 
 A story consists of the events that prove the violation, the fetches and commits of the affected
 records, their rows in the database, and the membership changes and trouble around them. The story
-of a lost record begins with that record, and has only the faults that touched it.
+of a lost record begins with that record, and has the run's faults. Only shrinking can tell which of
+them is the cause.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -13,8 +14,6 @@ from tidings.trouble.cluster.moments import LAYOUT_MOMENTS
 from tidings.trouble.history.events import Event, What
 from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.kinds import KINDS
-from tidings.trouble.kinds.inputs import MorePartitions
-from tidings.trouble.kinds.kind import Effect, KindRole
 from tidings.trouble.promises import Verdict, Violation
 from tidings.trouble.promises.records import Topics
 from tidings.trouble.promises.rows import Fact, facts_of
@@ -33,25 +32,18 @@ _MARGIN_S = 1.0
 FAULTS_MAX = 8
 """The maximum number of faults in the story of a lost record."""
 
-_LASTING_S = 15.0
-"""How long after its start a fault such as an outage may still touch a record."""
-
 _NO_KEY = (None, "{}")
 
 _CONTEXT = (What.TROUBLE, What.RESTARTED, What.JOINED, What.LEFT, What.REFUSED, What.RESUMED)
 """The first two have priority if a story is too long."""
 
-_MAJOR = [kind for kind in KINDS if kind.role is not KindRole.MINOR]
-_MAJOR_KINDS = {kind.name for kind in _MAJOR if kind.at not in LAYOUT_MOMENTS}
-_FAILED_WRITES = {kind.name for kind in _MAJOR if kind.effect is Effect.WRITE_DROPPED}
 _LAYOUTS = {kind.name for kind in KINDS if kind.at in LAYOUT_MOMENTS}
-_MAJOR_LAYOUTS = {kind.name for kind in _MAJOR} - _MAJOR_KINDS - {MorePartitions.name}
 
 
 def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     """Return the indexes of the events to show, in order."""
     related, origin = _related(violation, events), origin_of(violation, events)
-    faults = [] if origin is None else faults_of(violation, events)
+    faults = [] if origin is None else _faults(events)
     # A record is written long before it is lost, which is around its last fetch or its commit.
     middle = violation.events[len(violation.events) // 2] if origin is None else max(related)
     times_s = [events[index].at for index in (*related, *faults)]
@@ -72,30 +64,10 @@ def story_of(violation: Violation, events: Sequence[Event]) -> list[int]:
     return sorted(list(dict.fromkeys(kept + context))[:EVENTS_MAX])
 
 
-def faults_of(violation: Violation, events: Sequence[Event]) -> list[int]:
-    """Return the indexes of the faults that may have affected a record that has no output.
-
-    These are the faults between the commit before the record and the commit after it. An earlier or
-    later fault is included too, unless the history rules it out. Faults that the client library
-    usually handles are included only if there is no other fault.
-    """
+def _faults(events: Sequence[Event]) -> list[int]:
+    """Return the indexes of a run's faults; without any, those of the layouts of its input."""
     troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
-    begin, last = _turn_of(violation, events), max(_related(violation, events))
-    is_final = events[last].what is What.COMMITTED
-    end = last if is_final else len(events)
-    major = [index for index in troubles if events[index].kind in _MAJOR_KINDS]
-    faults = [index for index in major if begin < index < end]
-    earlier, later = [i for i in major if i < begin], [i for i in major if i > end]
-    is_refused = any(event.what is What.REFUSED for event in events[begin:end])
-    if is_refused or not (faults and is_final):
-        faults += [i for i in earlier if events[i].at > events[begin].at - _LASTING_S] or earlier[
-            -1:
-        ]
-    # A send that nobody waits for can fail after the commit.
-    faults += [index for index in later if events[index].kind in _FAILED_WRITES]
-    faults = faults or later or [index for index in troubles if begin < index < end]
-    layouts = [index for index in troubles if events[index].kind in _MAJOR_LAYOUTS]
-    return sorted({*faults, *layouts}) or troubles
+    return [index for index in troubles if events[index].kind not in _LAYOUTS] or troubles
 
 
 def _turn_of(violation: Violation, events: Sequence[Event]) -> int:
@@ -207,43 +179,13 @@ def describe_loss(verdicts: Sequence[Verdict], events: Sequence[Event]) -> str:
     return ""
 
 
-def bystanders(verdicts: Sequence[Verdict], events: Sequence[Event]) -> Collection[int]:
-    """Return the positions, in a run's list of faults, of the faults that affected no lost record.
-
-    If the run has any violation besides missing outputs, every fault may matter, and the result is
-    empty.
-    """
-    losses = _losses(verdicts, events)
-    if not losses or len(losses) < sum(len(verdict.violations) for verdict in verdicts):
-        return ()
-    touching = {index for violation in losses for index in faults_of(violation, events)}
-    troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
-    return [position for position, index in enumerate(troubles) if index not in touching]
-
-
-def suspected_faults(verdicts: Sequence[Verdict], events: Sequence[Event]) -> list[int]:
-    """Return the positions, in a run's list of faults, of the likely causes of its failure.
-
-    These are the faults in the story of the first lost record. For any other failure, they are the
-    earlier faults that the client library does not usually handle. The likeliest one comes first.
-    """
-    troubles = [index for index, event in enumerate(events) if event.what is What.TROUBLE]
-    violations = [violation for verdict in verdicts for violation in verdict.violations]
-    if losses := _losses(verdicts, events):
-        faults = [i for i in faults_of(losses[0], events) if events[i].kind not in _LAYOUTS]
-    else:
-        end = max(violations[0].events, default=0) if violations else len(events)
-        faults = [i for i in reversed(troubles) if events[i].kind in _MAJOR_KINDS and i <= end]
-    return list(map(troubles.index, faults))
-
-
 def loss_period(verdicts: Sequence[Verdict], events: Sequence[Event]) -> tuple[float, float] | None:
-    """Return the times of the first fault and of the commit that have lost the first record.
+    """Return the times of the first fault, and of the commit that has lost the first record.
 
     Without such a commit, the period lasts until the end of the history.
     """
     for violation in _losses(verdicts, events)[:1]:
-        if faults := faults_of(violation, events):
+        if faults := _faults(events):
             last = max(_related(violation, events))
             is_final = events[last].what is What.COMMITTED and last > faults[-1]
             return events[faults[0]].at, events[last if is_final else -1].at

@@ -8,6 +8,7 @@ from xml.etree.ElementTree import Element, ElementTree, SubElement, indent
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.urls import without_password
+from tidings.trouble.passwords import masked
 
 _SUITE = "tidings trouble"
 
@@ -63,4 +64,4 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
 
 def _publishable(text: str) -> str:
     """Remove characters that XML cannot hold, and URL credentials, because CI keeps the file."""
-    return _INVALID_IN_XML.sub("\ufffd", without_password(text))
+    return _INVALID_IN_XML.sub("\ufffd", without_password(masked(text)))

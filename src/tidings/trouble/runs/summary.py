@@ -1,7 +1,6 @@
 """Report texts: the events behind a failure, and the kinds of trouble that occurred."""
 
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from tidings.trouble.injection.consequences import (
@@ -23,22 +22,14 @@ _GIVING_UP = (
 )
 
 
-def describe_run(
-    run: Run[Any], command: Callable[[Plan], str], bystanders: Collection[int] = ()
-) -> str:
-    """Return the report of a failure that has not been shrunk.
-
-    `bystanders` are the indexes of the events that did not touch the failure's records.
-    """
+def describe_run(run: Run[Any], command: Callable[[Plan], str]) -> str:
+    """Return the report of a failure that has not been shrunk."""
     heading = (
         f"It failed with seed {run.plan.seed}, {'after:' if run.events else 'without trouble.'}"
     )
-    events = [event for index, event in enumerate(run.events) if index not in bystanders]
-    lines = [heading, *_numbered(events)]
-    if others := Counter(e.kind for index, e in enumerate(run.events) if index in bystanders):
-        lines.append(
-            f"  Other trouble, which did not touch these records: {describe_kinds(others)}"
-        )
+    lines = [heading, *_numbered(run.events)]
+    if len(run.events) > 1:
+        lines.append("Any of these may be the cause. Only shrinking shows which.")
     return "\n".join((*lines, "Repeat it with:", f"  {command(run.plan)}"))
 
 

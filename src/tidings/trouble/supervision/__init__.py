@@ -9,5 +9,6 @@ around it, and `in_test` runs an application for a test. `scheduling` decides wh
 The `supervisor` leads one run through its `phases` to its `result`. The `wiring` has the run's
 relays and `guards`. The `deployment` starts one of the `services` for each instance, and `restarts`
 replaces the processes that exit or report `fatal_errors`. The `feeder` writes records to topics,
-and `work` and `readiness` track the application's progress.
+and `work` and `readiness` track the application's progress. `missing_topics` notices a baseline
+that could not write.
 """

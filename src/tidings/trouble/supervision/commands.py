@@ -43,6 +43,7 @@ from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.learning.learned import Learned
 from tidings.trouble.supervision.learning.short_form import ShortFormBaselines
 from tidings.trouble.supervision.learning.variations import Role
+from tidings.trouble.supervision.missing_topics import with_missing_topics
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import End, Result
 from tidings.trouble.supervision.run_context import RunContext
@@ -200,6 +201,8 @@ class CommandRunner:
                 is_cancelled=lambda: turn.is_void or self.neighbors.is_cancelled(turn.ticket),
             )
             result = supervisor.run(task.folder / f"{name}.log")
+            if plan == BASELINE:
+                result = with_missing_topics(result, context)
             turn.has_overlapped |= bool(context.footprint and context.footprint.ports)
             events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
             result = _checked(

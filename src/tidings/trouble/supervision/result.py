@@ -95,6 +95,12 @@ class Result(NamedTuple):
     """The size of `output` at each time of the history at which it was seen to grow."""
     has_overlapped: bool = False
     """Whether the search has let another run overlap this one, or has moved its ports for that."""
+    waited_s: float = 0.0
+    """The idle timeout that has ended the run, if any."""
+    missing_topics: Sequence[str] = ()
+    """The topics that a baseline has asked for, and that never existed."""
+    has_idle_producer: bool = False
+    """Whether the application seems to have a producer, but has stored no record in a baseline."""
 
     @property
     def doubts(self) -> Doubts:

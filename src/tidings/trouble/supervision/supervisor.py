@@ -241,9 +241,11 @@ class Supervisor:
                 earlier.remarks.append(_WRITTEN_AT_STOP)
                 verdicts[index] = earlier
                 result = result._replace(judged_history=self._history_at_timeout)
+        if phases.timed_out is not None:
+            result = result._replace(waited_s=phases.timed_out.timed_out_after_s or 0.0)
         for verdict in verdicts:
-            if phases.timed_out is not None and phases.timed_out.timed_out_after_s is not None:
-                verdict.note_timeout(phases.timed_out.timed_out_after_s, self._idle_option)
+            if result.waited_s:
+                verdict.note_timeout(result.waited_s, self._idle_option)
             if result.end is End.STALLED:
                 verdict.remarks.append(_STALLED)
             if result.end is End.NOT_RESTARTED and (

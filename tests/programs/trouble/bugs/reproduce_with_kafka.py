@@ -16,7 +16,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import InvalidTimestampError, OutOfOrderSequenceNumber
 
 from tests.programs.comparisons import trouble as compare_with_kafka
-from tests.programs.trouble.bugs.catalog import faststream, faust, kafka_python, kafkajs
+from tests.programs.trouble.bugs.catalog import faststream, faust, kafka_go, kafka_python, kafkajs
 from tests.programs.trouble.bugs.releases import Release
 from tests.support.trouble.causes import Cause, Proxy, RemovesMember
 from tests.support.trouble.scenarios import KafkaCluster, read_invoices, start_process
@@ -214,6 +214,23 @@ async def aiokafka_stops_writing(cluster: KafkaCluster) -> tuple[int, str]:
     return rejected_count, f"aiokafka 0.14.0: {rejected_count} of 3 later writes were rejected"
 
 
+async def clients_deliver_markers(cluster: KafkaCluster) -> tuple[int, str]:
+    """Write one order in a transaction and one after it, and count the records that are copied."""
+    counts = {}
+    for release in (kafka_python("2.0.2"), kafka_go("0.4.48")):
+        async with running(cluster, release, "unparsed", order_count=0) as traffic:
+            producer = AIOKafkaProducer(bootstrap_servers=cluster.address, transactional_id="shop")
+            async with producer, producer.transaction():
+                await producer.send("orders", b"{}", b"key")
+            await write_orders(cluster.address, [1])
+            await traffic.wait_until(lambda traffic=traffic: traffic.committed == 3)
+        async with AIOKafkaConsumer(bootstrap_servers=cluster.address) as consumer:
+            (end,) = (await consumer.end_offsets([TopicPartition("invoices", 0)])).values()
+        counts[f"{release.name} {release.version}"] = end
+    lines = (f"{name}: {count} records for 2 orders" for name, count in counts.items())
+    return min(counts.values()) - 2, "\n".join(lines)
+
+
 BUGS = (
     kafkajs_loses_records,
     faststream_commits_early,
@@ -221,6 +238,7 @@ BUGS = (
     faust_skips_records,
     kafka_python_hangs,
     aiokafka_stops_writing,
+    clients_deliver_markers,
 )
 
 

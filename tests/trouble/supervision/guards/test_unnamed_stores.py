@@ -15,6 +15,7 @@ from click.testing import CliRunner
 from tests.support.servers import document_stores
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
+from tests.support.trouble.remedies import printed_option
 from tidings.cli import main
 from tidings.system.fence import why_unavailable
 from tidings.testing import broker
@@ -71,7 +72,7 @@ def test_users_own_kafka_is_denied_with_the_variable_that_names_it(monkeypatch) 
         output = search(PRODUCE)
         assert f"connect to Kafka at {own.bootstrap_servers}" in output, output
         assert "add --variable OWN_KAFKA" in output
-        assert "exit status 7" in search(PRODUCE, "--variable=OWN_KAFKA")
+        assert "exit status 7" in search(PRODUCE, *printed_option(output, "--variable"))
         assert not own.thread.with_log(lambda log: log.topics())
         assert "exit status 7" in search(PRODUCE, "--no-fence")
         assert "events" in own.thread.with_log(lambda log: log.topics())
@@ -83,8 +84,8 @@ def test_users_own_kafka_is_denied_with_the_variable_that_names_it(monkeypatch) 
 @pytest.mark.parametrize(
     ("options", "words", "is_written"),
     [
-        ((), "add --database REDIS_URL=redis://127.0.0.1:", False),
-        (("--jobs=2",), "add --relay REDIS_URL=127.0.0.1:", False),
+        ((), 'add --database REDIS_URL="$REDIS_URL"', False),
+        (("--jobs=2",), 'add --relay REDIS_URL="$REDIS_URL"', False),
         (("--relay=OTHER={url}",), "exit status 7", True),
         (("--setup=true",), "Not protected: the application can connect to Redis", True),
         (("--sink-command=true",), "Not protected: the application can connect to Redis", True),
@@ -223,5 +224,73 @@ open("service.log", "w").close()
 for path in ("new.db", os.environ["TROUBLE_FOLDER"] + "/state.db") * 2:
     db = sqlite3.connect(path)
     db.executescript("create table if not exists t (id); insert into t values (1)")"""
-    assert "exit status 7" in search(script)
+    output = search(script)
+    assert "exit status 7" in output
+    assert f"also writes {Path.cwd()}/new.db, {Path.cwd()}/service.log. " in output
     assert Path("own.db").read_bytes() == before
+
+
+WAREHOUSE = "import duckdb; db = duckdb.connect('own.duckdb')"
+
+
+@pytest.fixture
+def warehouse_rows():
+    """Create a DuckDB file, and return a function that reads it."""
+    duckdb = pytest.importorskip("duckdb")
+
+    def execute(statement: str = "select * from t") -> list:
+        with duckdb.connect("own.duckdb") as database:
+            return database.execute(statement).fetchall()
+
+    execute("create table t as select 1 id")
+    return execute
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@needs_fence
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"{WAREHOUSE}; db.execute('update t set id = 2')",
+        f"{WAREHOUSE}; db.execute('insert into t select * from range(5000000)')",
+        f"""{WAREHOUSE}; db.execute("set checkpoint_threshold = '1b'; delete from t")""",
+        "os.remove('own.duckdb')",
+    ],
+    ids=["log", "bulk load", "checkpoint", "removal"],
+)
+def test_write_to_an_existing_duckdb_file_needs_an_option(warehouse_rows, script: str) -> None:
+    output = search(script)
+    assert "tried to write the DuckDB database" in output, output
+    assert warehouse_rows() == [(1,)]
+    assert "exit status 7" in search(script, *printed_option(output, "--allow-path"))
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@needs_fence
+def test_duckdb_file_may_be_read_and_a_setup_only_gets_a_warning(warehouse_rows) -> None:
+    output = search(f"{WAREHOUSE}; db.execute('select * from t').fetchall(); db.close()")
+    assert ("exit status 7" in output, "own.duckdb" in output) == (True, False), output
+    output = search(f"{WAREHOUSE}; db.execute('delete from t')", "--setup=true")
+    assert "Not protected: the application can write the DuckDB database" in output
+    assert warehouse_rows() == []
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@needs_fence
+@pytest.mark.parametrize("name", [".coverage", "measured.db"])
+def test_coverage_data_of_an_earlier_search_is_allowed(name: str) -> None:
+    script = f"import coverage; coverage.CoverageData('{name}').add_lines({{'a.py': [1]}})"
+    for _ in range(2):
+        output = search(script)
+        assert ("exit status 7" in output, name in output) == (True, False), output
+
+
+@pytest.mark.real
+@needs_fence
+def test_allowed_folder_does_not_expose_the_original_of_a_database() -> None:
+    before = own_file("delete")
+    output = search("os.remove('own.db')", "--allow-path=.", "--database=SHOP=own.db")
+    assert ("That was denied" in output, Path("own.db").read_bytes()) == (True, before)

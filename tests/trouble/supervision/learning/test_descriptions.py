@@ -244,7 +244,7 @@ def test_failure_is_saved_before_it_is_shrunk(monkeypatch) -> None:
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(PlanQueue, "run_suspect", interrupt)
+    monkeypatch.setattr(PlanQueue, "run_suspects", interrupt)
     options = "--once", "--runs=2", "--junit=ci.xml"
     with forced(KILL_BEFORE_COMMIT):
         result = run_trouble(*TABLE_OPTIONS, *options, step=f"print('<last>'); {CORRECT_STEP}")

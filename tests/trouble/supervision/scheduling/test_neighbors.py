@@ -26,6 +26,7 @@ from tidings.errors import InvalidRequest
 from tidings.system.fence import Binding, OtherPort, Server, why_unavailable
 from tidings.system.headroom import Headroom
 from tidings.trouble.databases import Database
+from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision import commands, feeder, phases
@@ -256,8 +257,18 @@ def test_one_run_both_confirms_and_shrinks_a_failure(monkeypatch, suspects, has_
     neighbors = Neighbors(["a", "b"], 1, is_automatic=True)
     queue = plan_queue.PlanQueue(Mock(run=run), Scheduler(neighbors, Mock()), neighbors)
     (failure,) = queue.run_all([Plan(1).with_only("abc")])
-    assert queue.run_suspect(failure).has_failed
+    assert next(queue.run_suspects(failure)).has_failed
     assert runs == [({"a", "b", "c"}, False), ({"a"}, has_short_waits)]
+
+
+def test_shrinking_tries_the_latest_fault_first() -> None:
+    kinds = "killed application", "deadlock", "slow answer"
+    events = [TroubleEvent(kind, kind, "", step="a step") for kind in kinds]
+    examiner = Mock(run=lambda plan, _: Run(plan, False, [], None))
+    runs = plan_queue.PlanQueue(examiner, Mock(), Mock()).run_suspects(
+        Run(Plan(1), True, events, None)
+    )
+    assert [run.plan.only for run in runs] == [{"deadlock"}, {"killed application"}]
 
 
 class Details(NamedTuple):

@@ -2,5 +2,5 @@
 
 `command` has the options, with those of `short_form` and `fault_options`, and `input_files` reads
 the input. `tasks` turns the options into a task. `session` drives the runs and writes their
-`transcript`, in which `learned`, `diagnosis` and `coverage` explain the results.
+`transcript`, in which `learned`, `doubts`, `diagnosis` and `coverage` explain the results.
 """

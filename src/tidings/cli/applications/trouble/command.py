@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from tidings.cli.applications.command_options import (
     registry_variable_option,
@@ -40,6 +41,7 @@ from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system.headroom import cpu_count
 from tidings.system.process import STOP_TIMEOUT_S
+from tidings.trouble.passwords import masked
 from tidings.trouble.planning.plan import Plan, read_plan
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.trouble.supervision.commands import CommandRunner
@@ -54,6 +56,9 @@ _ARGUMENTS = "tidings.trouble.arguments"
 
 _NOT_REPLAYED = ("--runs", "--seed", "--jobs", "--junit")
 """The options with a value that a replay does not need."""
+
+IDLE_TIMEOUTS_PER_RUN = 4
+"""The default time limit leaves room for this many waits of --idle-timeout."""
 
 JOBS_MAX = 64
 
@@ -97,7 +102,8 @@ class _Replayable(TakesBrokerSettings):
     "--time-limit",
     type=SECONDS_ABOVE_ZERO,
     default=TIME_LIMIT_S,
-    help="Time limit for each run. A run that exceeds it is stopped and fails.",
+    help="Time limit for each run. A run that exceeds it is stopped and fails. The default "
+    f"is at least {IDLE_TIMEOUTS_PER_RUN} times --idle-timeout.",
 )
 @click.option(
     "--jobs",
@@ -232,6 +238,9 @@ def trouble(
     """  # noqa: D301 -- click's \b keeps the lines of a paragraph
     if port and max(jobs or 1, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
+    if click.get_current_context().get_parameter_source("time_limit") is ParameterSource.DEFAULT:
+        waits_s = IDLE_TIMEOUTS_PER_RUN * (options["idle_timeout"] or 0)
+        options["time_limit"] = max(options["time_limit"], waits_s)
     try:
         task, resources = task_of(TaskOptions(**options))
         arguments = click.get_current_context().meta[_ARGUMENTS]
@@ -259,13 +268,13 @@ def trouble(
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
     except SetUpFailed as error:
-        raise _SetUpError(str(error)) from error
+        raise _SetUpError(masked(str(error))) from error
     except InvalidRequest as error:
-        raise click.UsageError(str(error)) from error
+        raise click.UsageError(masked(str(error))) from error
     except BrokenPipeError:
         raise  # Click exits quietly on a broken pipe.
     except (TidingsError, OSError) as error:
-        raise click.ClickException(str(error)) from error
+        raise click.ClickException(masked(str(error))) from error
 
 
 def _automatic_count(task: Task, port: int) -> int:

@@ -3,12 +3,19 @@
 from collections.abc import Iterator, Sequence
 
 from tidings.cli.output import counted
+from tidings.trouble.cluster.libraries import DELIVERS_MARKERS
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.history import What
 from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds import OPTIONAL_KINDS
 from tidings.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
-from tidings.trouble.kinds.inputs import BAD_RECORD_KINDS, DuplicateInput, MalformedInput
+from tidings.trouble.kinds.inputs import (
+    BAD_RECORD_KINDS,
+    AbortedInput,
+    DuplicateInput,
+    MalformedInput,
+    TransactionalInput,
+)
 from tidings.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
 from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
@@ -56,6 +63,12 @@ def describe_coverage(
             # --only refuses the options that add kinds.
             is_excluded |= has_only and kind in task.scope.excluded_kinds
             yield f"{omission}, because {'that is excluded' if is_excluded else reason}."
+    avoided = (kind for entry in baseline.opportunities if entry.is_avoided for kind in entry.kinds)
+    if any(isinstance(kind, TransactionalInput | AbortedInput) for kind in avoided):
+        yield (
+            f"No transactional input, because {DELIVERS_MARKERS}. If your source is written in "
+            "transactions, add --known-bugs."
+        )
     # Other listeners' topics are foreseen too, but would only confuse here.
     sinks = task.promise.sinks if task.promise else ()
     foreseen = [observed.identity.subject for observed in baseline.classes if observed.is_foreseen]

@@ -4,28 +4,79 @@ A service that fails without trouble is more often described incompletely than b
 shows what it read and wrote, and each kind of mismatch has an option that describes it.
 """
 
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from math import ceil
+from pathlib import Path
 
 from tidings.cli.output import counted
 from tidings.trouble.history.events import Event, What, has_client, is_empty_fetch
 from tidings.trouble.history.keys import fields_of, is_missing
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.matching import key_of_output
-from tidings.trouble.promises.verdict import Breach
+from tidings.trouble.promises.names import describes_delivery, is_lease
+from tidings.trouble.promises.verdict import Breach, Doubts
+from tidings.trouble.supervision.guards.written_files import describe_files
+from tidings.trouble.supervision.missing_topics import UNKNOWN_NAME, UNKNOWN_TOPIC
 from tidings.trouble.supervision.result import Result
+from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
 TOPICS_MAX = 10
 """The most topics or fields that a sentence names."""
 
-_UNKNOWN_TOPIC = re.compile(r"unknown.?topic.?or.?part", re.IGNORECASE)
+LONGER_WAIT_FACTOR = 10
+"""The suggested idle timeout, as a multiple of the one that has expired."""
+
+IDLE_PRODUCER = (
+    "Without trouble, the application stored no record in Kafka. If it should have, see its log. "
+    f"If it needs a topic that does not exist, add --topic {UNKNOWN_NAME}."
+)
+
+
+def diagnose_topics(baseline: Result) -> Doubts:
+    """Return a doubt for each topic that a baseline has missed."""
+    names = baseline.missing_topics[:TOPICS_MAX]
+    stored = "stored no record in Kafka, and " if baseline.has_idle_producer else ""
+    wanted = "a topic" if UNKNOWN_NAME in names else ", ".join(names) + ","
+    doubt = f"the application {stored}asked for {wanted} which never existed: see {baseline.output}"
+    return {("--topic", name): doubt for name in names}
+
+
+def diagnose_files(inherited: Sequence[Path]) -> str:
+    """Name the files that may explain why runs without trouble disagree; empty without any."""
+    if not inherited:
+        return ""
+    return (
+        f"The cause may be state that one run left for the next, in {describe_files(inherited)}. "
+        f"Let the application keep its state in ${FOLDER_VARIABLE}, or name an SQLite file with "
+        "--database. Remove what the runs have written there first, since Tidings never does."
+    )
+
+
+def diagnose_wait(result: Result) -> str:
+    """Offer a longer wait if a run's differences may be unfinished work; otherwise return ""."""
+    has_stages = any(p.baseline and p.baseline.has_stages for p in result.promises)
+    subjects = [option[-1] for option in result.doubts if option[:1] == ("--ignore",)]
+    may_catch_up = (
+        Breach.DIFFERENT in result.breaches
+        or (Breach.LOST in result.breaches and (has_stages or subjects))
+        # No wait takes back a count of attempts.
+        or any(is_lease(name) or not describes_delivery(name) for name in subjects)
+    )
+    is_settled = any(v.has_given_up or "--idle-timeout" in str(v.remarks) for v in result.verdicts)
+    if is_settled or not (result.waited_s and may_catch_up):
+        return ""
+    return (
+        f"The search waited {result.waited_s:g} s without progress. If the application catches up "
+        "later, as when its claim on a row expires, shorten that delay for the test, or add "
+        f"--idle-timeout {ceil(LONGER_WAIT_FACTOR * result.waited_s)}."
+    )
 
 
 def diagnose_baseline(result: Result) -> list[str]:
     """Return lines that show what the application did, and the options that would describe it."""
     # kafka-go looks for its topic among all that exist, so no request has the name.
-    if result.status and _UNKNOWN_TOPIC.search(result.describe()):
+    if result.status and UNKNOWN_TOPIC.search(result.describe()):
         return ["If it needs a topic that does not exist, add --topic NAME."]
     if not result.breaches:
         return []
@@ -42,9 +93,10 @@ def diagnose_baseline(result: Result) -> list[str]:
 
 
 def diagnose_trouble(result: Result) -> list[str]:
-    """Return advice on topics that the application writes only after trouble."""
+    """Return the options that would explain a failure under trouble, the least lenient first."""
     flows = [flow for flow in _flows(result) if flow.promise.sinks]
     advice = [line for flow in flows for line in (*_unnamed_sinks(flow), *_unmatched_sinks(flow))]
+    advice += filter(None, [diagnose_wait(result)])
     if Breach.DIFFERENT in result.breaches:
         advice.append("If a column or an output may differ, add --ignore NAME or NAME.COLUMN.")
     return list(dict.fromkeys(advice))

@@ -110,7 +110,7 @@ def fault_options(command: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--known-bugs",
             is_flag=True,
-            help="Also inject faults that trigger known bugs in librdkafka, KafkaJS and kafka-go.",
+            help="Also inject faults that trigger known bugs of client libraries.",
         ),
         click.option(
             "--failed-deliveries",

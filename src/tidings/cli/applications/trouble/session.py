@@ -1,6 +1,5 @@
 """Drives the runs of `tidings trouble`, and prints their results."""
 
-import shlex
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -10,7 +9,12 @@ from itertools import chain
 from pathlib import Path
 
 from tidings.cli.applications.trouble.coverage import describe_coverage
-from tidings.cli.applications.trouble.diagnosis import diagnose_baseline, diagnose_trouble
+from tidings.cli.applications.trouble.diagnosis import (
+    diagnose_baseline,
+    diagnose_files,
+    diagnose_trouble,
+)
+from tidings.cli.applications.trouble.doubts import DoubtPrinter
 from tidings.cli.applications.trouble.learned import describe_learned
 from tidings.cli.applications.trouble.transcript import Forecast, Transcript
 from tidings.cli.output import counted
@@ -19,6 +23,8 @@ from tidings.trouble.environment import BROKER_VARIABLES
 from tidings.trouble.history import What
 from tidings.trouble.history.events import has_client
 from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.passwords import shell_line
+from tidings.trouble.planning.last_input import last_input_plans
 from tidings.trouble.planning.pairs import pairs_of
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.planning.retries import RETRIES_MAX, Retries, retry_budget
@@ -26,9 +32,7 @@ from tidings.trouble.promises.judge import topics_with
 from tidings.trouble.promises.losses import SHARED_ROWS
 from tidings.trouble.promises.order import UNSORTED_LISTING
 from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
-from tidings.trouble.promises.verdict import Doubts
 from tidings.trouble.report import write_report
-from tidings.trouble.report.stories import bystanders
 from tidings.trouble.runs.causes import Cause, group_by_cause
 from tidings.trouble.runs.junit import Case, write_junit
 from tidings.trouble.runs.search import (
@@ -41,15 +45,13 @@ from tidings.trouble.runs.search import (
 from tidings.trouble.runs.summary import describe_finding, describe_kinds, describe_run
 from tidings.trouble.supervision.commands import CommandRunner
 from tidings.trouble.supervision.learning.second_opinion import second_opinion
-from tidings.trouble.supervision.result import ONE_JOB, TESTED_NOTHING, End, Result
+from tidings.trouble.supervision.result import TESTED_NOTHING, End, Result, amended
 from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.task import Task
 
 PASSED = 0
 FAILED = 1
 INCONCLUSIVE = 3
-
-DOUBTS_SHOWN_MAX = 10
 
 KEPT_RUNS_MAX = 200
 """The most runs whose histories are kept for a second opinion."""
@@ -94,6 +96,9 @@ class Session:
         self._learns_sinks = runner.task.learns_sinks
         self._out = Transcript(runner.task.folder)
         runner.scheduler.announce, runner.scheduler.warn = self._out.save, self._out.warn
+        self._protection = runner.resources.protection
+        self._protection.say, self._protection.save = self._out.warn, self._out.save
+        self._doubts = DoubtPrinter(runner, self._out)
         self._junit = junit
         self._forecast = Forecast()
         runner.neighbors.on_change = self._show_progress
@@ -108,8 +113,9 @@ class Session:
         # The result of each seed, not counting repeats.
         self._cases: dict[int, Case] = {}
         self._failures: list[Run[Result]] = []
-        self._shown_doubts: set[tuple[str, ...]] = set()
         self._kept_runs: dict[int, list[Run[Result]]] = defaultdict(list)
+        # The runs for the last input, which count only if they fail.
+        self._additional: list[Plan] = []
         # Whether any attempt at a seed has had one of its faults.
         self._is_tested: dict[int, bool] = defaultdict(bool)
 
@@ -139,12 +145,18 @@ class Session:
                 is_targeted=self._task.promise is not None,
                 has_request_file=bool(self._task.input.endpoints),
             )
+            if self._task.promise is not None:
+                pairs = pairs_of(baseline.classes, baseline.opportunities)
+                self._additional = last_input_plans(pairs, plans)
+                early = len(plans) // 4 + 1  # Only the most promising runs come first.
+                plans[early:early] = self._additional
             budget = retry_budget(run_count)
             for retries_left in reversed(range(1 + RETRIES_MAX)):
                 plans = self._run_round(
                     plans, baseline, budget if retries_left else 0, keep_going=keep_going
                 )
                 budget -= len(plans)
+        self._protection.list_files()
         if self._failures:
             return self._report_failures(self._failures)
         if run_count > 1 and not self._events:
@@ -169,7 +181,8 @@ class Session:
                 if run.has_failed and not keep_going:
                     self._forecast.begin(0, 0)
                     return []
-                if self._task.replans_missed_faults and not run.has_failed:
+                may_retry = self._task.replans_missed_faults and run.plan not in self._additional
+                if may_retry and not run.has_failed:
                     has_fired = not retries.has_missed_all(run.plan, run.names)
                     self._is_tested[run.plan.seed] |= has_fired
                     if _is_starved(run.details, baseline.details):
@@ -190,6 +203,7 @@ class Session:
         """Run one plan."""
         run = self._count(self._run(plan))
         self._events += run.events
+        self._protection.list_files()
         if missed := sorted((plan.only or frozenset()) - set(run.names)):
             self._out.warn(f"These events of the seed did not occur: {', '.join(missed)}.")
         return self._report_failures([run]) if run.has_failed else self._report_success(run)
@@ -200,6 +214,7 @@ class Session:
     def _print(self, run: Run[Result]) -> Run[Result]:
         result = run.details
         learned = self._runner.baselines.learned
+        self._doubts.print_missing_writes(result)
         if learned.starts_at_end:
             self._warn_once(_AWAITED if learned.awaits_reader else _POSITIONED)
         if self._learns_sinks and result.promises and result.promises[0].required_sinks:
@@ -222,7 +237,7 @@ class Session:
         is_shown = result.failure and not self._has_saved_failure
         (self._out.say if is_shown else self._out.save)(f"{', '.join(facts)}: {outcome}")
         if not (result.failure or self._has_saved_failure):
-            self._print_new_doubts()
+            self._doubts.print_new(result)
         if obstacle := self._runner.neighbors.obstacle:
             self._warn_once(describe_obstacle(obstacle))
         self._show_progress()
@@ -234,13 +249,6 @@ class Session:
             timeout = f"{self._task.application.stop_timeout_s:g} s"
             self._warn_once(f"The command was killed {timeout} after SIGTERM: see --stop-timeout.")
         return run
-
-    def _print_new_doubts(self) -> None:
-        """Name each doubt at once, since the rest of the search may take long."""
-        for option, sentence in self._runner.examiner.doubts.items():
-            if option not in self._shown_doubts and len(self._shown_doubts) < DOUBTS_SHOWN_MAX:
-                self._shown_doubts.add(option)
-                self._out.say(f"In doubt: {sentence}. {_remedy_for([option])}".strip())
 
     def _show_progress(self) -> None:
         running, finished_count = self._runner.neighbors.running, self._runner.queue.finished_count
@@ -254,6 +262,10 @@ class Session:
     def _count(self, run: Run[Result]) -> Run[Result]:
         """Add a run to the totals. Report the first failure at once, in case we are stopped."""
         result, details = run.details, ""
+        if run.plan in self._additional and not run.has_failed:
+            self._kept_runs[BASELINE.seed].append(run)
+            self._save(BASELINE.seed, self._cases[BASELINE.seed])  # It may have added a doubt.
+            return run
         if len(self._kept_runs) < KEPT_RUNS_MAX:
             self._kept_runs[run.plan.seed].append(run)
         if run.has_failed:
@@ -262,21 +274,20 @@ class Session:
         self._save(run.plan.seed, Case(_case_name(run), result.seconds, result.symptom, details))
         if run.has_failed and run.plan.seed and not self._has_saved_failure:
             self._has_saved_failure = True
-            folded = bystanders(result.verdicts, result.judged_history or result.history)
-            self._report(run, describe_run(run, self._replay_command, folded))
+            self._report(run, describe_run(run, self._replay_command))
         return run
 
     def _save(self, seed: int, case: Case) -> None:
         self._cases[seed] = case
         if self._junit is not None:
-            doubts = _describe_doubts(self._runner.examiner.doubts)
+            doubts = self._doubts.describe(self._doubts.current)
             write_junit(self._junit, [c._replace(doubts=doubts) for c in self._cases.values()])
 
     def _report_success(self, run: Run[Result]) -> int:
         for note in dict.fromkeys(chain(*(verdict.notes for verdict in run.details.verdicts))):
             self._out.say(f"Not judged: {note}. {self._remedy(note)}".strip())
         for warning in self._differences.values():
-            self._out.say(f"Warning: {warning}")
+            self._out.say_briefly(f"Warning: {warning}")
         for hint in run.details.hints:
             self._out.say(hint)
         if self._logs_with_exits:
@@ -293,11 +304,13 @@ class Session:
         if untested_count := list(self._is_tested.values()).count(False):
             self._out.say(f"{untested_count} of {runs} had none of the planned faults.")
         details = f"What was tried, and what was not: {self._out.path}"
-        if not self._runner.examiner.doubts:
+        if not self._doubts.current:
             self._out.say(f"{runs} passed. {details}")
             return PASSED
-        doubts, opinion = second_opinion(self._runner.examiner, self._kept_runs.values())
-        self._out.say(_describe_doubts(doubts))
+        doubts, opinion = self._doubts.missing_topics, ""
+        if not doubts:
+            doubts, opinion = second_opinion(self._runner.examiner, self._kept_runs.values())
+        self._out.say_briefly(self._doubts.describe(doubts))
         self._out.say(f"The search is inconclusive after {runs}. {details}")
         if opinion and len(self._kept_runs) < len(self._cases):
             opinion += " The later runs were not judged again."
@@ -313,9 +326,9 @@ class Session:
         except (KeyboardInterrupt, TidingsError, OSError):
             self._out.progress("")
             if self._cases and not self._failures:
-                doubts = _describe_doubts(self._runner.examiner.doubts)
+                doubts = self._doubts.describe(self._doubts.current)
                 ending = f"The search ended early, after {counted(len(self._cases), 'run')}"
-                self._out.say(f"{doubts}\n{ending} without a failure.".strip())
+                self._out.say_briefly(f"{doubts}\n{ending} without a failure.".strip())
             raise
 
     def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
@@ -352,6 +365,9 @@ class Session:
         causes = group_by_cause(failures, self._run, self._shrink)
         for number, cause in enumerate(causes, 1):
             run = cause.finding.smallest
+            if run.details.waited_s:  # A repeat may have had short waits.
+                waited_s = max(run.details.waited_s, cause.finding.first.details.waited_s)
+                run = amended(run, waited_s=waited_s)
             summary = describe_finding(cause.finding, self._replay_command, run.details.verdicts)
             if len(failures) > 1:
                 self._out.say(f"\nCause {number} of {len(causes)}")
@@ -365,7 +381,7 @@ class Session:
         return FAILED
 
     def _shrink(self, failure: Run[Result]) -> Finding[Result]:
-        if (suspect := self._runner.queue.run_suspect(failure)) is not None:
+        for suspect in self._runner.queue.run_suspects(failure):
             run_control = self._run if self._task.needs_control_run else None
             if finding := finding_by_suspect(failure, self._print(suspect), run_control):
                 return finding
@@ -398,9 +414,15 @@ class Session:
 
     def _report(self, run: Run[Result], summary: str, number: int = 1) -> None:
         result = run.details
-        diagnosis = diagnose_trouble(result) if run.events else diagnose_baseline(result)
+        if self._doubts.missing_topics:
+            diagnosis = [self._doubts.describe_missing_topics()]
+        elif run.events:
+            diagnosis = diagnose_trouble(result)
+        else:
+            inherited = self._protection.files.inherited
+            diagnosis = [diagnose_files(inherited), *diagnose_baseline(result)]
         explanation = "\n".join(filter(None, (summary, *diagnosis, self._hint(result))))
-        self._out.say("\n".join(filter(None, (result.describe(), explanation))))
+        self._out.say_briefly("\n".join(filter(None, (result.describe(), explanation))))
         if self._task.promise is None or result.failure == TESTED_NOTHING:
             return
         if "Repeat it with" not in summary:
@@ -448,7 +470,7 @@ class Session:
         arguments = [f"--seed={plan}", *self._options]
         if command := self._task.application.command:
             arguments += ("--", *command)
-        return shlex.join(["tidings", "trouble", *arguments])
+        return shell_line(["tidings", "trouble", *arguments])
 
 
 def describe_obstacle(obstacle: str, *, allows_jobs: bool = True) -> str:
@@ -464,21 +486,6 @@ def _is_starved(run: Result, baseline: Result) -> bool:
         for result in (run, baseline)
     )
     return 2 * run.taken_count < baseline.taken_count or (had_written and not has_written)
-
-
-def _describe_doubts(doubts: Doubts) -> str:
-    sentences = list(dict.fromkeys(doubts.values()))
-    lines = [f"  {sentence}." for sentence in sentences[:DOUBTS_SHOWN_MAX]]
-    if len(sentences) > DOUBTS_SHOWN_MAX:
-        lines.append(f"  and {len(sentences) - DOUBTS_SHOWN_MAX} more")
-    lines += filter(None, [_remedy_for(list(doubts))])
-    return "\n".join(("Only you can judge this:", *lines)) if doubts else ""
-
-
-def _remedy_for(options: Sequence[tuple[str, ...]]) -> str:
-    words = shlex.join(chain(*(option for option in options if option != ONE_JOB)))
-    remedies = ["To search with one run at a time, add: --jobs 1"] if ONE_JOB in options else []
-    return "\n".join([*remedies, f"If that is intended, add: {words}"] if words else remedies)
 
 
 def _describe_faults(run: Run[Result]) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from functools import wraps
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
@@ -11,6 +12,7 @@ from tidings.cli.applications.trouble.fault_options import repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
+from tidings.cli.settings.values import FilePath
 from tidings.trouble.databases import Database, read_databases
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.promise import Commits
@@ -21,6 +23,7 @@ class ResultOptions(NamedTuple):
 
     database: tuple[str, ...]
     ignore: tuple[str, ...]
+    allow_path: tuple[Path, ...]
     no_fence: bool
 
     def databases(self, relayed: Sequence[str], setup: str | None) -> list[Database]:
@@ -66,6 +69,14 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "--ignore",
             "NAME[.COLUMN]",
             "Do not compare this table or topic, or this column of it. Wildcards are allowed.",
+        ),
+        click.option(
+            "--allow-path",
+            multiple=True,
+            type=FilePath(),
+            metavar="PATH",
+            help="Let the application change this file, or any file in this folder, such as a "
+            "cache. All runs share it. Can be repeated.",
         ),
         click.option(
             "--no-fence",

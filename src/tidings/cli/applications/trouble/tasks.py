@@ -134,7 +134,7 @@ def task_of(options: TaskOptions) -> tuple[Task, Resources]:
     _check_input(options)
     relayed = [server.variable for server in _read_dependencies(options.relay)]
     databases = options.results.databases(relayed, options.setup)
-    resources = Resources(Protection(partial(say, err=True)), databases)
+    resources = Resources(Protection(partial(say, err=True), options.results.allow_path), databases)
     if _is_short_form(options):
         return _short_form_task(options), resources
     if promise := _stated_promise(options, options.stated):
@@ -153,6 +153,8 @@ def _is_short_form(options: TaskOptions) -> bool:
 def _suite_task(options: TaskOptions) -> Task:
     if options.results.ignore:
         raise click.UsageError("--ignore needs --input or --source.")
+    if options.results.allow_path:
+        raise click.UsageError("--allow-path needs --input or --source.")
     if options.results.no_fence and not has_compose_file():
         raise click.UsageError("--no-fence needs --input, --source or --compose.")
     if options.idle_timeout:

@@ -1,5 +1,6 @@
 """The output of a search: a few lines on the terminal, and all details in a file."""
 
+import re
 import shutil
 import threading
 import time
@@ -10,13 +11,20 @@ from pathlib import Path
 
 from tidings.cli.output import counted, say, say_text, show_progress
 from tidings.inputs.escaping import visible
+from tidings.trouble.passwords import masked
 
 SILENCE_MAX_S = 60.0
 """Some CI systems end a job that prints nothing for a few minutes."""
 
+LINE_CHARS_MAX = 300
+"""How much of a line of evidence is printed. The report and `search.log` have all of it."""
+
+_OPTIONS = re.compile(r"^ *tidings trouble |^(?! |In doubt|Warning).* --[a-z]|add: --[a-z]|$")
+"""Finds where shortening must end: a command and a line of advice are printed in full."""
+
 
 class Transcript:
-    """Writes the file `search.log` in a folder. Any thread may use it."""
+    """Writes the file `search.log` in a folder, and masks passwords. Any thread may use it."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "search.log"
@@ -29,17 +37,22 @@ class Transcript:
         self._print(text)
         self.save(text)
 
+    def say_briefly(self, text: str) -> None:
+        """Like `say`, but omit the middle of long lines on the terminal. Options stay whole."""
+        self._print("\n".join(map(_shortened, masked(text).split("\n"))))
+        self.save(text)
+
     def _print(self, text: str) -> None:
         with self._terminal:
             show_progress("")
-            say_text(text)
+            say_text(masked(text))
             self._said_s = time.perf_counter()
 
     def warn(self, line: str) -> None:
         """Print a line to standard error, and save it."""
         with self._terminal:
             show_progress("")
-            say(line, err=True)
+            say(masked(line), err=True)
         self.save(line)
 
     def progress(self, line: str) -> None:
@@ -53,7 +66,15 @@ class Transcript:
     def save(self, text: str) -> None:
         """Add details to the file."""
         with self.path.open("a", encoding="utf-8", errors="replace") as file:
-            file.write(visible(text, keep="\n") + "\n")
+            file.write(visible(masked(text), keep="\n") + "\n")
+
+
+def _shortened(line: str) -> str:
+    end = next(_OPTIONS.finditer(line)).start()
+    if end <= LINE_CHARS_MAX:
+        return line
+    tail_chars = LINE_CHARS_MAX // 3
+    return f"{line[: LINE_CHARS_MAX - tail_chars - 1]}…{line[end - tail_chars :]}"
 
 
 class Forecast:

@@ -103,6 +103,9 @@ class DatabaseGuard:
                 database.watch_original()
             return
         is_baseline = self._run.broker.trouble.setup.plan == BASELINE
+        self._protection.files.begin_run()
+        if is_baseline:
+            stack.callback(self._protection.list_files)
         is_denied = application.unnamed_stores is UnnamedStores.DENIED
         if is_denied or (is_baseline and application.unnamed_stores is UnnamedStores.WARNED):
             self._unnamed = UnnamedStoreGuard(self._run, self._is_own_port)

@@ -7,6 +7,7 @@ copies.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from tidings.errors import InvalidRequest
@@ -14,6 +15,12 @@ from tidings.system.fence import Decision, Target
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.databases.existing_files import ExistingFiles
 from tidings.trouble.relays.gate import Gate
+from tidings.trouble.supervision.guards.written_files import (
+    FILES_SHOWN_MAX,
+    WrittenFiles,
+    describe_files,
+)
+from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
 T = TypeVar("T")
 
@@ -28,9 +35,13 @@ class _Outdated(Exception):
 class Protection:
     """The protective measures that all runs of a search share."""
 
-    def __init__(self, say: Callable[[str], None] = lambda _: None) -> None:
-        """`say` shows a line to the user."""
-        self._say = say
+    def __init__(
+        self, say: Callable[[str], None] = lambda _: None, allowed_paths: Sequence[Path] = ()
+    ) -> None:
+        """`say` shows a line to the user. `allowed_paths` are the values of `--allow-path`."""
+        self.say = say
+        self.save: Callable[[str], None] = lambda _: None
+        """Keeps details that are too long for the terminal."""
         self._said: set[str] = set()
         self._destinations: dict[str, bool] = {}
         self._distrusting: set[tuple[str, str]] = set()
@@ -41,6 +52,7 @@ class Protection:
         self.denial = ""
         """Why the search has to stop, after a service has tried to reach an unnamed store."""
         self.existing_files = ExistingFiles()
+        self.files = WrittenFiles(allowed_paths)
         self.is_fence_dropped = False
         """Whether the application runs without a fence, because it has to gain privileges."""
         self.guard_service: Callable[[Target], Decision] | None = None
@@ -52,7 +64,7 @@ class Protection:
         """Say once what is not protected."""
         if gap not in self._said:
             self._said.add(gap)
-            self._say(f"Not protected: {gap}. {remedy}".strip())
+            self.say(f"Not protected: {gap}. {remedy}".strip())
 
     def note_destination(self, address: str) -> None:
         """Note that the application has connected to a server that is not a known store."""
@@ -63,10 +75,22 @@ class Protection:
         """Name the destinations that have not been named yet."""
         if new := [address for address, is_said in [*self._destinations.items()] if not is_said]:
             self._destinations |= dict.fromkeys(new, True)
-            self._say(
+            self.say(
                 f"The application also connects to {', '.join(new)}. What it sends there is real, "
                 "and is repeated in every run. To add faults and compare the requests, use --relay."
             )
+
+    def list_files(self) -> None:
+        """Name the written files that have not been named yet."""
+        new = [] if self.denial else self.files.take_new()
+        if new:
+            self.say(
+                f"The application also writes {describe_files(new)}. Each run finds what the "
+                f"last one left there, so keep state in ${FOLDER_VARIABLE}. For a log or a cache, "
+                "add --allow-path PATH."
+            )
+        if len(new) > FILES_SHOWN_MAX:
+            self.save("\n  ".join(("All of these files:", *map(str, new))))
 
     def warn_of_no_fence(self, reason: str) -> None:
         """Say once that a direct connection cannot be stopped."""

@@ -1,11 +1,10 @@
 """Keeps a service from writing the stores that the command line has not named.
 
-A *store* is a database server, a Kafka broker, or an SQLite file that existed before the search. A
-server is recognized by its usual port or by its program, and on loopback also by the protocol of
-each connection. Any other destination, such as an HTTP API, is only listed.
+A *store* is a database server, a Kafka broker, or an SQLite or DuckDB file that existed before the
+search. A server is recognized by its usual port or by its program, and on loopback also by the
+protocol of each connection. Any other destination, such as an HTTP API or a log, is only listed.
 """
 
-import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,8 +15,10 @@ from pathlib import Path
 from tidings.inputs.addresses import write_address
 from tidings.system.fence import HIDDEN_PROCESS, Decision, Hidden, OtherPort, Server, Target
 from tidings.system.local_ports import is_local, is_taken, serving_programs
+from tidings.trouble.databases.existing_files import SQLITE
 from tidings.trouble.relays.protocol_check import ProtocolCheck
-from tidings.trouble.server_types import COPYABLE, FENCED, KAFKA, REDIS
+from tidings.trouble.server_types import FENCED
+from tidings.trouble.supervision.guards.remedies import file_remedy, server_remedy
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.footprint import is_stateless
 from tidings.trouble.supervision.task import FOLDER_VARIABLE, UnnamedStores
@@ -28,7 +29,6 @@ CHECKED_SERVERS_MAX = 100
 _PORTS = {port: server.name for server in FENCED for port in server.ports}
 _PROGRAMS = {name: server.name for server in FENCED for name in (*server.programs, *server.proxies)}
 _SOCKETS = {server.socket: server.name for server in FENCED if server.socket}
-_SCHEMES = {server.name: server.schemes[0] for server in COPYABLE.values()}
 
 _DNS_PORT = 53
 
@@ -71,11 +71,14 @@ class UnnamedStoreGuard:
                     store for name, store in _SOCKETS.items() if re.fullmatch(name, target.name)
                 )
                 return self._allows_server(str(target), next(stores, ""))
-        path = self._protection.existing_files.changed_by(target)
-        if path is None or path.is_relative_to(self._folder):
+            self._protection.files.note(target)
+        if (database := self._protection.existing_files.changed_by(target)) is None:
             return True
-        remedy = f"To give each run a copy, add --database {_variable_with(path.name)}={path}."
-        return self._allows(f"write the SQLite database {path}", remedy)
+        path, engine = database
+        if path.is_relative_to(self._folder) or self._protection.files.is_allowed(path):
+            return True
+        remedy = file_remedy(path, can_copy=engine == SQLITE and self._run.resources.stack is None)
+        return self._allows(f"write the {engine} database {path}", remedy)
 
     def _decide_on_server(self, server: Server) -> Decision:
         host, port = _WILDCARDS.get(server.ip_address, server.ip_address), server.port
@@ -105,24 +108,9 @@ class UnnamedStoreGuard:
         if not store:
             self._protection.note_destination(address)
             return True
-        return self._allows(f"connect to {store} at {address}", self._remedy(address, store))
-
-    def _remedy(self, address: str, store: str) -> str:
-        is_socket = address.startswith("/")
-        variable = _variable_with(address if is_socket else f":{address.rpartition(':')[2]}")
-        if store == KAFKA.name:
-            remedy = f"To give it the test's broker instead, add --variable {variable}."
-        elif self._run.resources.stack is not None:
-            remedy = "Add that database in a second --compose file."
-        elif store in _SCHEMES:
-            url = f"{_SCHEMES[store]}://{'localhost' if is_socket else address}"
-            url += "" if store == COPYABLE[REDIS].name else "/DATABASE"
-            remedy = f"To give each run a copy, add --database {variable}={url}."
-        else:
-            remedy = ""
-        if self._run.resources.stack is None and not is_socket:
-            remedy += f" If it may write that server, add --relay {variable}={address}."
-        return remedy.strip()
+        application, has_stack = self._run.application, self._run.resources.stack is not None
+        remedy = server_remedy(address, store, application.shell_variables(""), has_stack=has_stack)
+        return self._allows(f"connect to {store} at {address}", remedy)
 
     def _allows(self, action: str, remedy: str) -> bool:
         """Stop the search at an action, or warn of it. `action` completes "tried to"."""
@@ -140,10 +128,3 @@ def _is_socket(path: Path) -> bool:
     with suppress(OSError):
         return path.is_socket()
     return False
-
-
-def _variable_with(text: str) -> str:
-    """Return the variable that has a part of an address, or a placeholder if that is ambiguous."""
-    pattern = re.compile(rf"{re.escape(text)}(?!\w)")
-    names = [name for name, value in os.environ.items() if pattern.search(value)]
-    return names[0] if len(names) == 1 else "NAME"

@@ -3,12 +3,13 @@
 That order makes a search report the same failure, however its runs have overlapped.
 """
 
-from collections.abc import Generator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from typing import NamedTuple
 
+from tidings.trouble.kinds import KINDS
+from tidings.trouble.kinds.kind import KindRole
 from tidings.trouble.planning.plan import Plan
-from tidings.trouble.report.stories import suspected_faults
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.result import Result
@@ -17,6 +18,11 @@ from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 
 ALONE_RUNS_MAX = 3
 """How often a run that has failed beside others is repeated alone, until it fails again."""
+
+SUSPECTS_MAX = 3
+"""How many faults of a failed run are tried alone, before combinations are."""
+
+_MAJOR_KINDS = {kind.name for kind in KINDS if kind.role is not KindRole.MINOR}
 
 _POLL_S = 0.1
 
@@ -46,18 +52,18 @@ class PlanQueue:
         """Run a plan without neighbors."""
         return self._examiner.run(plan, Ticket(Priority.ALONE, _name_of(plan), has_short_waits))
 
-    def run_suspect(self, failure: Run[Result]) -> Run[Result] | None:
-        """Repeat a failure alone, with only its likeliest fault; None if no fault is suspected.
+    def run_suspects(self, failure: Run[Result]) -> Iterator[Run[Result]]:
+        """Repeat a failure alone, with one of its faults at a time, the latest first.
 
-        A second call for the same failure returns the same run.
+        The most recent of these runs is reused by the next call.
         """
-        if not (suspects := _suspects(failure)):
-            return None
-        plan = failure.plan.with_only(suspects[:1])
-        if self._suspect_run is None or self._suspect_run.plan != plan:
-            # If no other fault was involved, the failure has shown that waiting does not help.
-            self._suspect_run = self.run_alone(plan, has_short_waits=len(suspects) == 1)
-        return self._suspect_run
+        suspects = _suspects(failure)
+        for name in suspects[:SUSPECTS_MAX]:
+            plan = failure.plan.with_only([name])
+            if self._suspect_run is None or self._suspect_run.plan != plan:
+                # If no other fault was involved, the failure has shown that waiting does not help.
+                self._suspect_run = self.run_alone(plan, has_short_waits=len(suspects) == 1)
+            yield self._suspect_run
 
     def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result], None, None]:
         """Yield the run of each plan. Closing the iterator cancels the remaining runs."""
@@ -130,7 +136,7 @@ class PlanQueue:
         """Return `first` if a short run fails in the same way; otherwise the last full run."""
         plan = first.plan
         # Shrinking will need this run anyway.
-        suspect = self.run_suspect(first)
+        suspect = next(self.run_suspects(first), None)
         if suspect is not None and suspect.fails_like(first):
             return first
         # The first run has shown that waiting does not help.
@@ -143,9 +149,8 @@ class PlanQueue:
 
 
 def _suspects(failure: Run[Result]) -> list[str]:
-    result, names = failure.details, failure.names
-    positions = suspected_faults(result.verdicts, result.judged_history or result.history)
-    return [names[position] for position in positions if position < len(names)]
+    """Return the faults of a run that client libraries do not handle, the latest first."""
+    return [e.name for e in reversed(failure.events) if e.step and e.kind in _MAJOR_KINDS]
 
 
 def _name_of(plan: Plan) -> str:

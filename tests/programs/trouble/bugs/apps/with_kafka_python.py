@@ -1,7 +1,8 @@
-"""Copies orders to invoices at least once."""
+"""Copies orders to invoices at least once. With an argument, it does not parse them."""
 
 import json
 import os
+import sys
 
 from kafka import KafkaConsumer, KafkaProducer
 
@@ -18,7 +19,7 @@ consumer = KafkaConsumer(
 while True:
     orders = [order for batch in consumer.poll(timeout_ms=200).values() for order in batch]
     for order in orders:
-        invoice = json.dumps(json.loads(order.value)).encode()
+        invoice = order.value if sys.argv[1:] else json.dumps(json.loads(order.value)).encode()
         producer.send("invoices", invoice, order.key).get()
     if orders:
         consumer.commit()

@@ -61,8 +61,8 @@ func main() {
 	for orders := fetch(running, reader); orders != nil; orders = fetch(running, reader) {
 		var invoices []kafka.Message
 		for _, order := range orders {
-			// kafka-go delivers transaction markers as records.
-			if len(order.Value) > 0 && order.Value[0] == '{' {
+			// kafka-go delivers transaction markers as records. With an argument, they are copied too.
+			if len(os.Args) > 1 || (len(order.Value) > 0 && order.Value[0] == '{') {
 				invoices = append(invoices, kafka.Message{Key: order.Key, Value: order.Value})
 			}
 		}

@@ -1,0 +1,42 @@
+"""Tracks how the application looks for its topics in a baseline."""
+
+from collections.abc import Collection
+
+from tidings.trouble.wire.messages import ClientRequest
+
+LOOKUPS_MAX = 1000
+"""The most distinct Metadata requests for missing topics that are remembered."""
+
+
+class TopicRequests:
+    """The evidence that an application has a producer, or needs a topic that does not exist."""
+
+    def __init__(self) -> None:
+        self.apis: set[str] = set()
+        """The APIs that the application has used."""
+        self.failed_lookups: set[frozenset[str]] = set()
+        """The topics of each Metadata request that has named a missing topic."""
+        self.has_listed_all = False
+        """Whether a request has asked for all topics, which does not show the one it needs."""
+        self.has_listed_at_work = False
+        """Whether that has happened after the start. Many consumers list all topics to start."""
+        self.last_creation_s: float | None = None
+        """When the latest topic appeared; None if all preceded the application's first request."""
+        self._topic_count = 0
+
+    def note(
+        self, request: ClientRequest, topics: Collection[str], now_s: float, *, is_working: bool
+    ) -> None:
+        """Note a request, given the existing topics and whether its process has had records."""
+        if self.apis and len(topics) > self._topic_count:
+            self.last_creation_s = now_s
+        self._topic_count = len(topics)
+        self.apis.add(request.module)
+        if request.module != "metadata":
+            return
+        names = frozenset(topic.name for topic in request.body.topics or () if topic.name)
+        if request.body.topics is None or not (names or request.version):
+            self.has_listed_all = True
+            self.has_listed_at_work |= is_working
+        if len(self.failed_lookups) < LOOKUPS_MAX and any(name not in topics for name in names):
+            self.failed_lookups.add(names)
