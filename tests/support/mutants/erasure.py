@@ -24,6 +24,7 @@ ERASURE_MUTANTS = [
         "covers(min(start, last_offset))",
         "covers(min(start + 1, last_offset))",
         ERASURE,
+        "tests/engine/upkeep/test_eraser.py::test_partly_deleted_extent_is_erased_and_keeps_its_kind",
     ),
     Mutant(
         "a purge overlooks bytes without an index entry",
