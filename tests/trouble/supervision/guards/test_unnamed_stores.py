@@ -256,8 +256,9 @@ def warehouse_rows():
         f"{WAREHOUSE}; db.execute('insert into t select * from range(5000000)')",
         f"""{WAREHOUSE}; db.execute("set checkpoint_threshold = '1b'; delete from t")""",
         "os.remove('own.duckdb')",
+        "os.pwrite(os.open('own.duckdb', os.O_RDWR), bytes(4096), 8192)",
     ],
-    ids=["log", "bulk load", "checkpoint", "removal"],
+    ids=["log", "bulk load", "checkpoint", "removal", "header"],
 )
 def test_write_to_an_existing_duckdb_file_needs_an_option(warehouse_rows, script: str) -> None:
     output = search(script)
