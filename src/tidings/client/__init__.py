@@ -5,7 +5,8 @@ request over a `connection`.
 
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
   groups.
-- `record_lines` converts records to and from JSON, and `loading` sends many records to a topic.
+- `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
+- `loading` sends many records to a topic.
 - `idempotence` lets the producer retry.
 - `record_filter` selects records by conditions and full-text `search`.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.

@@ -226,6 +226,11 @@ class Cluster:
         """Whether all connections are still open, as far as the client knows."""
         return all(connection.is_open for connection in [self.first, *self._connections.values()])
 
+    @property
+    def is_throttled(self) -> bool:
+        """Whether a quota delays the next request on a connection to a partition's leader."""
+        return any(connection.is_throttled for connection in self._connections.values())
+
     def close(self) -> None:
         """Close all connections."""
         for connection in [self.first, *self._connections.values()]:

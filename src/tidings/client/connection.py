@@ -106,6 +106,8 @@ class Connection:
 
     def __init__(self, address: str, wire: Wire, client_id: str = OPEN.client_id) -> None:
         self.address = address
+        self.is_throttled = False
+        """Whether the latest response said that the broker would delay the next request."""
         self._client_id = client_id.encode()
         self._wire = wire
         self._correlation_id = 0
@@ -191,7 +193,9 @@ class Connection:
         except (struct.error, OverflowError) as error:
             raise InvalidRequest(f"a number is too large for a {module} request") from error
         data = await self._wire.exchange(b"".join((head, self._client_id, tags, body)))
-        return self._decode(module, version, data)
+        response = self._decode(module, version, data)
+        self.is_throttled = bool(getattr(response, "throttle_time", None))
+        return response
 
     def _decode(self, module: str, version: int, data: bytes) -> Entity:
         (correlation_id,) = _SIZE.unpack_from(data)

@@ -58,6 +58,8 @@ class SendOutcome(msgspec.Struct, frozen=True):
     """`Indeterminate` if the record may have been stored. Any other error means that the record was
     not stored.
     """
+    is_skipped: bool = False
+    """Whether the record was rejected, and sending went on without it."""
 
 
 class Retries(NamedTuple):
@@ -112,7 +114,7 @@ class Producer:
         records: Sequence[RecordFields],
         partitions: Sequence[int | None] = (),
         *,
-        skips_invalid: bool = False,
+        skipped_max: int = 0,
         isolates_invalid: bool = False,
     ) -> list[SendOutcome]:
         """Send records in as many batches as needed, and return the outcome of each record.
@@ -120,9 +122,9 @@ class Producer:
         A record without an entry in `partitions` is partitioned by key. Records without a key share
         a partition, which changes with each call.
 
-        After a failure, the later records of that partition are not sent. With `skips_invalid`,
-        sending continues if the broker rejected a batch for its content. With `isolates_invalid`,
-        such a batch is split until only the invalid records are rejected.
+        After a failure, the later records of that partition are not sent. But sending continues
+        after up to `skipped_max` records whose batch the broker rejected for its content. With
+        `isolates_invalid`, such a batch is split until only the invalid records are rejected.
 
         Raises:
             UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was sent.
@@ -131,12 +133,12 @@ class Producer:
         held_back = NotSent("not sent, because an earlier record failed")
         placeholders = {number: SendOutcome(number, error=held_back) for number in self._leaders}
         outcomes = [placeholders[number] for number in chosen]
-        delivery = _Delivery(records, outcomes, skips_invalid, isolates_invalid)
+        delivery = _Delivery(records, outcomes, skipped_max, isolates_invalid)
         queues: dict[int, _Queue] = {}
         for index, number in enumerate(chosen):
             size = record_bytes(records[index])
             if (
-                skips_invalid
+                delivery.skips_left
                 and size > CHECKED_FROM_BYTES
                 and (error := await self._refusal(number, size))
             ):
@@ -291,7 +293,7 @@ class Producer:
             is_temporary = True
         if queue.is_in_doubt and not isinstance(error, Indeterminate):
             error = _in_doubt(error)
-        delivery.fail(number, batch, error)
+        is_skipped = delivery.fail(number, batch, error)
         if (
             is_temporary
             and self._sequences
@@ -299,7 +301,7 @@ class Producer:
         ):
             queue.batches.appendleft(batch)
             queue.interruption = error.__cause__ or error
-        elif not (delivery.skips_invalid and is_invalid(error)):
+        elif not is_skipped:
             queue.batches.clear()
 
 
@@ -334,17 +336,22 @@ class _Queue:
         self._last_bytes += size
 
 
-class _Delivery(NamedTuple):
+class _Delivery(msgspec.Struct):
     """The state of one call of `Producer.send`."""
 
     records: Sequence[RecordFields]
     outcomes: list[SendOutcome]
-    skips_invalid: bool
+    skips_left: int
     isolates_invalid: bool
 
-    def fail(self, partition: int, batch: Sequence[int], error: ProduceError) -> None:
+    def fail(self, partition: int, batch: Sequence[int], error: ProduceError) -> bool:
+        """Record the error of a batch, and return whether the batch is skipped."""
+        is_skipped = is_invalid(error) and len(batch) <= self.skips_left
+        if is_skipped:
+            self.skips_left -= len(batch)
         for index in batch:
-            self.outcomes[index] = SendOutcome(partition, error=error)
+            self.outcomes[index] = SendOutcome(partition, error=error, is_skipped=is_skipped)
+        return is_skipped
 
 
 class _Contents(Protocol):

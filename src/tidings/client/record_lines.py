@@ -6,12 +6,13 @@ The lines of `kcat -J` and `rpk topic consume` are accepted as input too.
 import base64
 import re
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Literal
 
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.loading.account import Source
+from tidings.client.kcat_lines import with_base64
+from tidings.client.loading.source_offsets import Source
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX
 from tidings.inputs.text import decode_line
@@ -22,6 +23,7 @@ NULL = b"null"
 
 _ABSENT = msgspec.Raw()
 _NO_TIMESTAMP = -1
+_QUOTE = ord('"')
 _SHOWN_CHARACTERS = 80
 
 _Timestamp = Annotated[int, msgspec.Meta(ge=_NO_TIMESTAMP, le=2**63 - 1)]
@@ -32,31 +34,42 @@ _TELLING_FIELDS = (
     frozenset(("partition", "offset", "key", "value")),
     frozenset(("partition", "offset", "key", "payload")),  # kcat
     frozenset(("partition", "offset", "topic", "value", "timestamp")),  # rpk omits a null key
+    frozenset(("partition", "offset", "topic", "key", "timestamp")),  # and a null value
 )
 """The fields by which a record is told from a document that is only a value."""
 
 _OPENING = re.compile(rb"\s*\{\s*")
 
 
-class _Line(msgspec.Struct, forbid_unknown_fields=True):
+class _Place(msgspec.Struct):
+    topic: str | None = None
+    partition: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    offset: int | None = None
+    transaction: Literal["aborted", "open"] | None = None
+
+
+class _Line(_Place, forbid_unknown_fields=True):
     value: msgspec.Raw = _ABSENT
     key: msgspec.Raw = msgspec.Raw(NULL)
     headers: list[Json] | dict[str, Json] | None = None
     timestamp: _Timestamp | None = None
-    partition: Annotated[int, msgspec.Meta(ge=0)] | None = None
     decoded: tuple[_Part, ...] = ()
-    transaction: Literal["aborted", "open"] | None = None
     # kcat's names for the value and the timestamp.
     payload: msgspec.Raw = _ABSENT
     ts: _Timestamp | None = None
-    topic: str | None = None
-    offset: int | None = None
+    # kcat adds these to the parts that it has decoded.
+    key_schema_id: int | None = None
+    value_schema_id: int | None = None
     # These have no effect.
     tstype: str | None = None
     broker: int | None = None
 
 
-class RecordLine(NamedTuple):
+_decode_line = msgspec.json.Decoder(_Line).decode
+_decode_string = msgspec.json.Decoder(str).decode
+
+
+class RecordLine(msgspec.Struct, frozen=True):
     """A parsed JSON line. Use `bytes_of` to convert its key and value from JSON to bytes."""
 
     key: bytes
@@ -66,16 +79,32 @@ class RecordLine(NamedTuple):
     partition: int | None
     decoded: tuple[_Part, ...]
     """The parts that the console's decoded download has replaced by their JSON form."""
-    source: Source | None
+    topic: str
+    offset: int | None
     is_committed: bool
     """False if the console's download marked the record's transaction as aborted or open."""
+    has_key_schema: bool
+    has_value_schema: bool
+    """Whether kcat has decoded the part with a schema."""
+
+    def is_verbatim(self) -> bool:
+        """Return whether the key and the value are both strings or null, and not marked decoded."""
+        is_marked = self.decoded or self.has_key_schema or self.has_value_schema
+        return not is_marked and self.key[0] in b'"n' and self.value[0] in b'"n'
 
     @property
     def has_json_value(self) -> bool:
         """Whether the value is a JSON document, and not the text or Base64 of stored bytes."""
-        if "value" in self.decoded:
-            return True
-        return not (self.value == NULL or self.value.startswith(b'"') or _base64_of(self.value))
+        return self.has_value_schema or "value" in self.decoded or _is_document(self.value)
+
+    @property
+    def has_decoded_key(self) -> bool:
+        """Whether the key was read from a topic, and printed as JSON instead of its bytes."""
+        return self.has_key_schema or (self.offset is not None and _is_document(self.key))
+
+
+def _is_document(part: bytes) -> bool:
+    return not (part[0] == _QUOTE or part == NULL or _base64_of(part))
 
 
 def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
@@ -115,10 +144,10 @@ def bytes_of(document: bytes) -> bytes | None:
     if document == NULL:
         return None
     try:
-        if document.startswith(b'"'):
-            return msgspec.json.decode(document, type=str).encode()
+        if document[0] == _QUOTE:
+            return _decode_string(document).encode()
         if encoded := _base64_of(document):
-            return base64.b64decode(msgspec.json.decode(encoded, type=str), validate=True)
+            return base64.b64decode(_decode_string(encoded), validate=True)
     except ValueError as error:
         raise InvalidRequest(f"invalid base64 or string: {error}") from error
     return msgspec.json.format(document, indent=-1)
@@ -137,7 +166,7 @@ def is_record_line(line: bytes) -> bool:
     if not line.startswith(b"{") or b'"offset"' not in line:
         return False
     try:
-        msgspec.json.decode(line, type=_Line)
+        _decode_line(line := with_base64(line))
         names = msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys()
     except (ValueError, RecursionError):
         return False
@@ -163,7 +192,7 @@ def joined_lines(
                 if line.rstrip() == closing:
                     joined.append((first, bytes(record)))
                     record.clear()
-            elif _OPENING.fullmatch(line):
+            elif _QUOTE not in line and _OPENING.fullmatch(line):
                 first, closing = number, line.rstrip().replace(b"{", b"}")
                 record += line
             else:
@@ -183,9 +212,11 @@ def read_record(number: int, line: bytes) -> RecordLine:
     Raises:
         InvalidRequest: The line is not a record, has an unknown field, or has no value.
     """
-    decode_line(number, line)
+    if not line.isascii():
+        line = with_base64(line)
+        decode_line(number, line)
     try:
-        return _record_of(msgspec.json.decode(line, type=_Line))
+        return _record_of(_decode_line(line))
     except (ValueError, RecursionError, InvalidRequest) as error:
         shown = line[:_SHOWN_CHARACTERS].decode(errors="replace")
         raise InvalidRequest(
@@ -195,29 +226,56 @@ def read_record(number: int, line: bytes) -> RecordLine:
         ) from error
 
 
+def source_of(line: bytes) -> Source | None:
+    """Return where a committed record was read, even if the rest of its line is invalid."""
+    try:
+        place = msgspec.json.decode(with_base64(line), type=_Place)
+    except (ValueError, RecursionError):
+        return None
+    if place.partition is None or place.offset is None or place.offset < 0 or place.transaction:
+        return None
+    return Source(place.topic or "", place.partition, place.offset)
+
+
 def _record_of(line: _Line) -> RecordLine:
-    value, payload = bytes(line.value), bytes(line.payload)
-    if not value and not payload:
+    value = line.value or line.payload
+    if not value and not _is_from_rpk(line):
         raise InvalidRequest('it has no value (for a tombstone, write "value": null)')
-    if (value and payload) or None not in (line.timestamp, line.ts):
+    if (line.payload and line.value) or (line.ts is not None and line.timestamp is not None):
         raise InvalidRequest("it has both value and payload, or both timestamp and ts")
     timestamp_ms = line.ts if line.timestamp is None else line.timestamp
-    source = None
-    if line.partition is not None and line.offset is not None and line.offset >= 0:
-        source = Source(line.topic or "", line.partition, line.offset)
     return RecordLine(
         bytes(line.key),
-        value or payload,
-        [(name, bytes_of(msgspec.json.encode(header))) for name, header in _pairs(line.headers)],
+        bytes(value) or NULL,
+        _headers_of(line.headers) if line.headers else (),
         None if timestamp_ms == _NO_TIMESTAMP else timestamp_ms,
         line.partition,
         line.decoded,
-        source,
+        line.topic or "",
+        None if line.offset is None or line.offset < 0 else line.offset,
         line.transaction is None,
+        line.key_schema_id is not None,
+        line.value_schema_id is not None,
     )
 
 
-def _pairs(headers: list[Json] | dict[str, Json] | None) -> list[tuple[str, Json]]:
+def _is_from_rpk(line: _Line) -> bool:
+    """Return whether a line has the shape of rpk's, which omits the value of a tombstone."""
+    match line.headers:
+        case None | [{"key": _}, *_]:
+            return None not in (line.topic, line.partition, line.offset, line.timestamp)
+        case _:
+            return False
+
+
+def _headers_of(headers: list[Json] | dict[str, Json]) -> Headers:
+    return [
+        (name, value.encode() if isinstance(value, str) else bytes_of(msgspec.json.encode(value)))
+        for name, value in _pairs(headers)
+    ]
+
+
+def _pairs(headers: list[Json] | dict[str, Json]) -> list[tuple[str, Json]]:
     """Return (name, value) pairs from any of the header formats that other tools print."""
     if isinstance(headers, dict):
         return [
@@ -225,10 +283,11 @@ def _pairs(headers: list[Json] | dict[str, Json] | None) -> list[tuple[str, Json
             for name, values in headers.items()
             for value in (values if isinstance(values, list) else [values])
         ]
-    items = headers or []
-    if items and isinstance(items[0], str) and len(items) % 2 == 0:
-        items = [items[index : index + 2] for index in range(0, len(items), 2)]  # kcat
-    return [_pair(item) for item in items]
+    match headers[0]:
+        case str() | {"base64": _} if len(headers) % 2 == 0:  # kcat
+            return [_pair(headers[index : index + 2]) for index in range(0, len(headers), 2)]
+        case _:
+            return [*map(_pair, headers)]
 
 
 def _pair(header: Json) -> tuple[str, Json]:

@@ -1,7 +1,10 @@
 """`tidings produce --json` with records from a topic: the account, partitioners and headers."""
 
+import asyncio
 import json
+import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -9,13 +12,16 @@ import time
 
 import pytest
 from confluent_kafka import Producer
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from tests.support.clients.client_run import run_scenarios
 from tests.support.dead_letters import HEADERS
 from tests.support.servers.dependencies import go_client
 from tests.support.servers.skipping import skip_if_missing
+from tidings.cli.records import produce_lines
 from tidings.client import producer
-from tidings.client.loading import loader
+from tidings.client.connection import Connection, connect
+from tidings.client.loading import key_placement, loader
 from tidings.embedded import NewRecord
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 
@@ -28,6 +34,8 @@ COMPACTED = {"cleanup.policy": "compact"}
 @pytest.fixture
 def kafka(module_broker, monkeypatch):
     monkeypatch.setattr(producer, "RETRY_PAUSE_S", 0.01)
+    monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 600)
+    monkeypatch.setattr(produce_lines, "REST_TIMEOUT_S", 600)
     module_broker.reset()
     return module_broker
 
@@ -95,7 +103,7 @@ def test_refused_record_is_named_and_can_be_skipped(resend, kafka):
     assert "--skip-refused" in failed.stderr
     skipped = resend("--resume-at", *positions(failed), "--skip-refused")
     assert re.findall(r"line (\d+) .* is skipped", skipped.stderr) == ["178", "291"]
-    assert positions(skipped) == ["0:0-176+178-289+291-299"]
+    assert re.fullmatch(r"0:0-176\+178-289\+291-299@\w{8}-\w{8}", *positions(skipped))
     assert stored(kafka) == [number for number in range(300) if number not in (177, 290)]
 
 
@@ -142,7 +150,9 @@ def test_position_by_partition_is_refused_for_another_partitioning(run, kafka, p
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize(("number", "status"), [(signal.SIGINT, 130), (signal.SIGTERM, -15)])
+@pytest.mark.parametrize(
+    ("number", "status"), [(signal.SIGINT, 130), (signal.SIGTERM, -15), (signal.SIGHUP, -1)]
+)
 def test_signal_prints_the_account(run, kafka, number, status):
     kafka.create_topic("dead")
     kafka.create_topic("orders")
@@ -152,7 +162,7 @@ def test_signal_prints_the_account(run, kafka, number, status):
     with subprocess.Popen(
         [*command, "-b", kafka.bootstrap_servers],
         **pipes,
-        preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),  # noqa: PLW1509
+        preexec_fn=lambda: signal.signal(number, signal.SIG_DFL),  # noqa: PLW1509
     ) as process:
         process.stdin.write(run("consume", "dead", "--json").stdout_bytes)
         process.stdin.flush()
@@ -160,8 +170,107 @@ def test_signal_prints_the_account(run, kafka, number, status):
             assert process.poll() is None
             time.sleep(0.02)
         process.send_signal(number)
-        assert b"send the same input with --resume-at 0:0-2.\n" in process.stderr.read()
+        assert b"send the same input with --resume-at 0:0-2@" in process.stderr.read()
         assert process.wait() == status
+
+
+@pytest.mark.parametrize("refused", [0, 10])
+@pytest.mark.parametrize("late", [0, 5])
+def test_pipe_with_a_group_fails_until_the_unsent_records_are_read_again(
+    run, resend, kafka, refused, late
+):
+    kafka.create_topic("dead", partitions=2)
+    kafka.create_topic("orders", configs=COMPACTED)
+    group = ["--group", "replay"]
+    kafka.append("dead", numbered([-1]), partition=1)
+    resend(select=group)
+    # The failure comes before the command has read any line of the second partition.
+    padded = [NewRecord(b"%6000d" % n, None if n == refused else b"%d" % n) for n in range(100)]
+    kafka.append("dead", padded, partition=0)
+    kafka.append("dead", numbered(range(100, 110)), partition=1)
+    options = ["--skip-refused", "--resume-at", *positions(resend(select=group, status=1))]
+    for record in numbered(range(110, 110 + late)):
+        kafka.append("dead", [record], partition=0)
+    error = resend(*options, select=group, status=1).stderr
+    assert f"lacks partition 0, offset {refused}," in error
+    assert "with the same position" in error
+    for command in re.findall(r"tidings (groups reset .*)", error):
+        run(*command.replace("GROUP", "replay").replace("TOPIC", "dead").split(), "--yes")
+    resend(*options, select=group)
+    assert stored(kafka) == [n for n in range(-1, 110 + late) if n != refused]
+
+
+def test_missing_record_can_be_given_up_with_the_printed_position(resend, kafka):
+    kafka.create_topic("dead")
+    kafka.create_topic("orders", configs=COMPACTED)
+    kafka.append("dead", numbered(range(5), keyless=[2]))
+    select = ["--where", "offset <> 2"]
+    failed = resend("--resume-at", *positions(resend(status=1)), select=select, status=1)
+    resend("--resume-at", *positions(failed), select=select)
+    assert stored(kafka) == [0, 1, 3, 4]
+
+
+def test_invalid_line_leaves_a_position_that_requires_the_lines_before_it(run):
+    lines = [{"partition": 0, "offset": 7, "value": "a"}, {"partition": 1, "offset": 3, "x": 1}]
+    text = "".join(json.dumps(line) + "\n" for line in lines)
+    failed = run("produce", "orders", "--json", stdin=text, status=1)
+    assert positions(failed) == ["0:next=7,1:next=3"]
+
+
+@pytest.mark.parametrize(("total", "start"), [(60, "0"), (20, "0"), (60, "5")])
+def test_position_is_refused_for_a_recreated_topic(run, resend, kafka, total, start):
+    kafka.create_topic("dead")
+    kafka.append("dead", numbered(range(40)))
+    (position,) = positions(resend())
+    run("topics", "delete", "dead", "--yes")
+    kafka.create_topic("dead")
+    kafka.append(
+        "dead", [NewRecord(r.value, r.key, timestamp_ms=2**40) for r in numbered(range(total))]
+    )
+    failed = resend("--resume-at", position, select=["--from", start], status=1)
+    assert "from a recreated one, send it without a position" in failed.stderr
+    assert stored(kafka) == list(range(40))
+    resend("--resume-at", *positions(failed), select=["--from", start])
+    assert stored(kafka) == list(range(max(total, 40)))
+
+
+def test_position_warns_only_if_it_leaves_out_records_that_it_cannot_recognize(resend, kafka):
+    kafka.create_topic("dead")
+    kafka.append("dead", numbered(range(9)))
+    (position,) = positions(resend())
+    middle = ["--from", "2", "--count", "3"]
+    assert "recognizes its topic" in resend("--resume-at", position, select=middle).stderr
+    assert "Warning" not in resend("--resume-at", position, "-H", "a=b", select=middle[:2]).stderr
+    assert "Warning" not in resend("--resume-at", "0:0-8", select=middle).stderr
+    assert stored(kafka) == list(range(9))
+
+
+@pytest.mark.parametrize("has_offsets", [False, True])
+def test_skipping_stops_at_its_limit_and_can_continue(run, kafka, monkeypatch, has_offsets):
+    monkeypatch.setattr(loader, "SKIPPED_MAX", 4)
+    kafka.create_topic("orders", partitions=3, configs=COMPACTED)
+    lines = [
+        {"partition": n % 3, "key": str(n) if n % 2 else None, "value": str(n)} for n in range(20)
+    ]
+    text = "".join(
+        json.dumps(line | {"offset": n} if has_offsets else line) + "\n"
+        for n, line in enumerate(lines)
+    )
+    options, skipped = [], []
+    for status, total in ((1, 4), (1, 8), (0, 10)):
+        result = run(
+            "produce", "orders", "--json", "--skip-refused", *options, stdin=text, status=status
+        )
+        skipped += map(int, re.findall(r"line (\d+) .*is skipped", result.stderr))
+        assert len(skipped) == total
+        options = ["--resume-at", *positions(result)[-1:]]
+    assert sorted(skipped) == stored(kafka) == list(range(1, 20, 2))
+
+
+def test_any_partition_needs_no_more_requests_than_a_plain_copy(run, kafka):
+    requests = kafka.delay("Produce", 0, times=100)
+    run("produce", "orders", "--json", "--any-partition", stdin='{"value": "a"}\n' * 2000)
+    assert requests.hits == 1
 
 
 def test_only_resending_warns_of_a_topic_that_it_creates(run, resend, kafka):
@@ -197,6 +306,53 @@ def test_output_of_rpk_is_read_in_its_default_form_too(run, kafka, indent):
     ] * 2
     cut = run("produce", "orders", "--json", stdin=text[:-3], status=1)
     assert f"line {text.count(chr(10)) // 2 + 1} is not a record" in cut.stderr
+
+
+def test_missing_value_is_a_tombstone_only_in_a_line_of_rpk(run, kafka):
+    line = {"topic": "dead", "key": "k", "timestamp": 2**40, "partition": 0, "offset": 0}
+    for other in (line | {"value_size": 3}, line | {"headers": []}, {"key": "k"}):
+        run("produce", "orders", "--json", stdin=json.dumps(other), status=1)
+    run("produce", "orders", "--json", stdin=json.dumps(line, indent=2))
+    assert [(each.key, each.value) for each in kafka.records("orders")] == [(b"k", None)]
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(not shutil.which("kcat"), reason="kcat is not installed")
+def test_output_of_kcat_keeps_every_byte(run, kafka):
+    headers = (*HEADERS["Spring's retry topics"], ("null", None))
+    contents = [(b'\\\xff"', "Köln".encode(), headers), (None, bytes(range(256)), ())]
+    kafka.create_topic("dead")
+    kafka.append("dead", [NewRecord(value, key, pairs) for key, value, pairs in contents])
+    lines = subprocess.check_output(["kcat", "-b", kafka.bootstrap_servers, "-CeqJ", "-t", "dead"])
+    run("produce", "orders", "--json", stdin=lines)
+    assert [(each.key, each.value, each.headers) for each in kafka.records("orders")] == contents
+    assert "--encoding" not in run("produce", "cut", "--json", stdin=lines[:-9], status=1).stderr
+    assert "Omit it" in run("produce", "other", "--json", "--encoding=latin-1", stdin=lines).stderr
+
+
+@pytest.mark.parametrize(
+    ("key_type", "fields"),
+    [
+        ("int", {"key": 7, "value": {"n": 1}}),
+        ("string", {"key": "a", "value": {"n": 1}}),
+        (
+            "string",
+            {"key": "a", "key_schema_id": 1, "payload": {"n": {"int": 1}}, "value_schema_id": 2},
+        ),
+    ],
+)
+def test_decoded_key_and_value_warn_until_they_have_schemas(run, kafka, key_type, fields):
+    value_type = {"type": "record", "name": "R", "fields": [{"name": "n", "type": ["null", "int"]}]}
+    for part, schema in (("key", {"type": key_type}), ("value", value_type)):
+        with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
+            registry.register_schema(f"orders-{part}", Schema(json.dumps(schema), "AVRO"))
+    text, options = json.dumps({"partition": 0, "offset": 0, **fields}), []
+    for option in ("--schema orders-value", "--key-schema orders-key"):
+        assert f"add {option}." in run("produce", "orders", "--json", *options, stdin=text).stderr
+        options += option.split()
+    assert "Warning" not in run("produce", "orders", "--json", *options, stdin=text).stderr
+    record = kafka.records("orders")[-1]
+    assert (record.key[0], record.value[5:]) == (0, b"\2\2")
 
 
 def test_file_of_pretty_printed_records_is_not_sent_as_values_without_a_warning(run, tmp_path):
@@ -265,4 +421,52 @@ def test_keys_that_fit_no_partitioner_are_reported_without_a_suggestion(run, kaf
 def test_user_who_cannot_read_the_topic_still_produces(run, kafka):
     write_with_librdkafka(kafka, "orders", KEYS)
     kafka.fail("Fetch", "TOPIC_AUTHORIZATION_FAILED", times=100)
+    assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
+
+
+def test_named_partitioner_is_not_checked(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS)
+    fetches = kafka.delay("Fetch", 0, times=100)
+    run("produce", "orders", "-k", "a", "--partitioner", "murmur2_random", stdin="1\n")
+    assert fetches.hits == 0
+
+
+def test_check_of_keys_reads_about_a_megabyte(run, kafka, monkeypatch):
+    kafka.create_topic("orders", partitions=8)
+    for number, key in enumerate(KEYS[:24]):
+        kafka.append("orders", [NewRecord(os.urandom(200_000), key)], partition=number % 8)
+    sizes, decode = [], Connection._decode
+
+    def measure(connection, module, version, data):
+        sizes.append(len(data))
+        return decode(connection, module, version, data)
+
+    monkeypatch.setattr(Connection, "_decode", measure)
+    run("produce", "orders", "-k", "a", stdin="1\n")
+    assert 2**19 < sum(sizes) < 2**20
+
+
+def test_unanswered_check_of_keys_does_not_disturb_the_load(run, kafka, monkeypatch):
+    monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 0.2)
+    write_with_librdkafka(kafka, "orders", KEYS)
+    kafka.delay("Fetch", 600)
+    assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
+
+
+def test_consumer_quota_does_not_hold_up_the_load(run, kafka):
+    kafka.create_topic("orders", partitions=2)
+    kafka.append("orders", [os.urandom(500_000)], partition=0)
+
+    async def limit():
+        host, _, port = kafka.bootstrap_servers.rpartition(":")
+        entity = [{"entity_type": "client-id", "entity_name": None}]
+        ops = [{"key": "consumer_byte_rate", "value": 100.0, "remove": False}]
+        async with await connect(host, int(port)) as connection:
+            entries = [{"entity": entity, "ops": ops}]
+            reply = await connection.ask(
+                "alter_client_quotas", entries=entries, validate_only=False
+            )
+        assert not reply.entries[0].error_code
+
+    asyncio.run(limit())
     assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"

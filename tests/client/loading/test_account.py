@@ -3,12 +3,16 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import astuple
 
-from tidings.client.loading.account import IN_DOUBT, NOT_SENT, REFUSED, SENT, Account, Source
+from tidings.client.loading.account import Account
 from tidings.client.loading.resume_point import ResumePoint, read_position
+from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, Source
 from tidings.errors import InvalidRequest
 
-SOURCES = st.builds(Source, st.sampled_from(["a", "b c=,"]), st.integers(0, 1), st.integers(0, 40))
+SOURCES = st.builds(
+    Source, st.sampled_from(["a", "b c=,"]), st.integers(0, 1), st.integers(0, 40), st.just(7)
+)
 
 
 def account_after(position: str, offsets) -> tuple[Account, list[int]]:
@@ -22,8 +26,8 @@ def test_runs_that_fail_anywhere_send_each_record_once_while_the_source_changes(
     for visible in (10, 20, 30, 41):
         # Retention deletes old records, and new ones arrive.
         start = data.draw(st.integers(0, 5))
-        records = [source for source in sorted(sources) if start <= source.offset < visible]
-        sources = {source for source in sources if source.offset >= start}
+        sources = {source for source in sources if source.offset >= start or source not in sent}
+        records = [source for source in sorted(sources, key=astuple) if source.offset < visible]
         account = Account(read_position(position) if position else None)
         for source in records[: data.draw(st.integers(0, 100))]:
             assert account.is_new(source) == (source not in sent)
@@ -31,7 +35,10 @@ def test_runs_that_fail_anywhere_send_each_record_once_while_the_source_changes(
                 outcome = data.draw(st.sampled_from([SENT, SENT, IN_DOUBT, REFUSED, NOT_SENT]))
                 account.note(source, outcome)
                 sent |= {source} if outcome == SENT else set()
-        position = str(account.offsets(SENT))
+        account.note_rest(records)
+        position = account.offsets(SENT).text()
+        unsent = {(s.topic, s.partition): s.offset for s in reversed(records) if s not in sent}
+        assert (read_position(position).required if position else {}) == unsent
 
 
 def test_position_and_lines_stay_short_for_a_filtered_input():
@@ -39,7 +46,7 @@ def test_position_and_lines_stay_short_for_a_filtered_input():
     for offset in range(3, 3000, 3):
         account.is_new(source := Source("", 2, offset))
         account.note(source, IN_DOUBT if offset == 300 else SENT)
-    assert str(account.offsets(SENT)) == "2:3-297/99+303-2997/899"
+    assert account.offsets(SENT).text() == "2:3-297/99+303-2997/899:next=300"
     assert list(account.lines()) == [
         "Partition 2, offsets 3 to 297, 303 to 2997: 998 records sent",
         "Partition 2, offset 300: 1 record possibly sent",
@@ -53,8 +60,9 @@ def test_wider_selection_is_refused_only_among_offsets_that_were_filtered():
 
 
 def test_narrower_selection_is_reported_only_among_offsets_that_were_filtered():
-    assert list(account_after("0:2-4", [3])[0].unconfirmed()) == []
-    assert list(account_after("0:2-4/2", [3])[0].unconfirmed()) == ["partition 0, offsets 2 to 4"]
+    assert list(account_after("0:2-4", [3])[0].warnings()) == []
+    (warning,) = account_after("0:2-4/2", [3])[0].warnings()
+    assert "partition 0, offsets 2 to 4" in warning
 
 
 @pytest.mark.parametrize("second", [None, Source("", 0, 7), Source("named", 0, 8)])
@@ -62,7 +70,7 @@ def test_offsets_are_refused_for_an_input_that_they_cannot_describe(second):
     account, _ = account_after("0:0-5", [7])
     with pytest.raises(InvalidRequest, match="--resume-at"):
         account.is_new(second)
-    assert str(account.offsets(SENT)) == "0:0-5"
+    assert account.offsets(SENT).text() == "0:0-5"
 
 
 def test_positions_of_released_versions_keep_their_meaning():
@@ -70,7 +78,10 @@ def test_positions_of_released_versions_keep_their_meaning():
     assert read_position("12,2:13,keyless:15") == ResumePoint(12, {2: 13, None: 15})
 
 
-@pytest.mark.parametrize("text", ["", "0", "0:", "0:5-4", "0:1-2/3", "0:1-5+5", "0:1,", "a:1"])
+@pytest.mark.parametrize(
+    "text",
+    ["", "0", "0:", "0:5-4", "0:1-2/3", "0:1-5+5", "0:1,", "a:1", "0:next=", "0:1@12-", "0:@-"],
+)
 def test_invalid_position_is_refused(text):
     with pytest.raises(InvalidRequest, match="position"):
         read_position(text)

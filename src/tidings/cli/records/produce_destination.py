@@ -3,11 +3,13 @@
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
+from functools import cached_property
 
 import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.cli.output import counted, warn
+from tidings.cli.records.produce_input import Unserialized
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
@@ -15,7 +17,7 @@ from tidings.client.loading.dead_letters import failure_of, resent
 from tidings.client.loading.key_placement import placement_of
 from tidings.client.loading.outgoing import Outgoing, Survey
 from tidings.client.schemas import RegisteredSchemas
-from tidings.errors import InvalidRequest, TidingsError
+from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.inputs.times import epoch_seconds_hint
 from tidings.protocol.batches.partitioning import JAVA
 from tidings.protocol.batches.records import Headers
@@ -42,10 +44,9 @@ class Destination:
     _leaders: Mapping[int, int] = field(init=False, default_factory=dict)
     _checked: set[str] = field(init=False, default_factory=set)
 
-    @property
-    def repartitions(self) -> bool:
-        """Whether records that have a partition get another one each."""
-        return self.any_partition or self.resends
+    @cached_property
+    def _schemas(self) -> RegisteredSchemas:
+        return RegisteredSchemas()
 
     async def open(self, cluster: Cluster, survey: Survey | None) -> Mapping[int, int]:
         """Return the topic's leaders, or raise InvalidRequest if it lacks a partition."""
@@ -56,7 +57,11 @@ class Destination:
         await wait_until_served(cluster, self.topic)
         if self.partition is not None and self.partition not in self._leaders:
             raise InvalidRequest(f"{self.topic} has no partition {self.partition}.")
-        if survey is not None and self.partition is None and not self.repartitions:
+        if (
+            survey is not None
+            and self.partition is None
+            and not (self.any_partition or self.resends)
+        ):
             highest, line = survey.last_partition
             if highest >= len(self._leaders):
                 raise InvalidRequest(
@@ -99,29 +104,36 @@ class Destination:
         )
 
     async def warn_if_keys_differ(self, cluster: Cluster, records: Sequence[Outgoing]) -> None:
-        """Warn if a key decides a partition, and the topic's keys contradict the partitioner."""
-        if "keys" in self._checked or not any(r.key and r.partition is None for r in records):
+        """Warn if the default partitioner places a key, and the topic's keys contradict it."""
+        if self.partitioner or "keys" in self._checked:
+            return
+        if not any(record.partition is None and record.key for record in records):
             return
         self._checked.add("keys")
         placement = await placement_of(cluster, self.topic, self._leaders)
-        partitioner = self.partitioner or JAVA
-        if objection := placement.objection(partitioner):
-            is_better = placement.best.removesuffix("_random") not in partitioner
+        if objection := placement.objection(JAVA):
+            is_better = placement.best != JAVA
             warn(objection + (f" Use --partitioner {placement.best}." if is_better else ""))
+        if not cluster.is_open:
+            with suppress(Unavailable):  # The producer retries.
+                await cluster.reconnect()
 
-    async def warn_if_schema(self, cluster: Cluster, number: int) -> None:
-        """Warn once if the topic has a schema, because line `number` is stored as plain JSON."""
-        if "schema" in self._checked:
+    async def warn_if_schema(self, cluster: Cluster, part: str, line: Unserialized) -> None:
+        """Warn once if a key or value is not serialized, although its source or the topic's are."""
+        if f"{part} schema" in self._checked:
             return
-        self._checked.add("schema")
-        schemas, subject = RegisteredSchemas(), f"{self.topic}-value"
+        self._checked.add(f"{part} schema")
+        subject = f"{self.topic}-{part}"
         with suppress(TidingsError, BrokerRefused):  # A producer need not be able to read schemas.
-            await schemas.refresh(cluster)
-            if schemas.version(subject) is not None:
-                warn(
-                    f"the value on line {number} is stored as plain JSON, although the topic has "
-                    f"a registered schema. To serialize it, add --schema {subject}."
-                )
+            await self._schemas.refresh(cluster)
+        is_registered = self._schemas.version(subject) is not None
+        if is_registered or line.is_decoded:
+            reason = "the topic has a registered schema" if is_registered else "it was decoded"
+            option = "--key-schema" if part == "key" else "--schema"
+            warn(
+                f"the {part} on line {line.number} is stored as plain JSON, although {reason}. To "
+                f"serialize it, add {option} {subject if is_registered else 'SUBJECT'}."
+            )
 
     def warn_once(self, subject: str, message: str) -> None:
         """Print the first warning about a subject."""

@@ -5,7 +5,7 @@ import re
 import shutil
 import stat
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import BinaryIO, NamedTuple, cast
@@ -13,6 +13,8 @@ from typing import BinaryIO, NamedTuple, cast
 import msgspec
 
 from tidings.cli.output import warn
+from tidings.cli.records.produce_lines import RecordLines
+from tidings.client.kcat_lines import is_from_kcat
 from tidings.client.loading.outgoing import (
     Encoders,
     Outgoing,
@@ -22,7 +24,8 @@ from tidings.client.loading.outgoing import (
     record_of_line,
     record_of_row,
 )
-from tidings.client.record_lines import is_record_line, joined_lines, read_record
+from tidings.client.loading.source_offsets import Source
+from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
 from tidings.inputs.rows.delimited import lacks_header
@@ -64,6 +67,14 @@ class InputSettings(NamedTuple):
     """Whether an empty key or value beside the key separator stands for null."""
 
 
+class Unserialized(NamedTuple):
+    """A key or value of `--json` that may need a schema, and has none."""
+
+    number: int
+    is_decoded: bool
+    """Whether the line shows that the source topic has other bytes."""
+
+
 def _format_of(source: BinaryIO) -> str | None:
     """Detect a row format from the file name and magic bytes.
 
@@ -97,8 +108,12 @@ class Input:
         self.blank_lines = 0
         self.uncommitted = 0
         """The number of `--json` records that are left out because of their transactions."""
-        self.first_json_value: int | None = None
-        """The first line of `--json` whose value is a JSON document that no schema serializes."""
+        self.unserialized: dict[str, Unserialized] = {}
+        """The first such line for each of `key` and `value`."""
+        self._record_lines: RecordLines | None = None
+        self._may_garble = self._format == RECORDS and not (
+            settings.rows.encoding or "utf"
+        ).startswith("utf")
         self._may_be_records = settings.format is None and settings.key_field is None
         self.notes: list[str] = []
         """Messages that tell the user how the input was interpreted."""
@@ -207,10 +222,21 @@ class Input:
         parsers = {LINES: self._plain_line, RECORDS: self._record_line, "jsonl": self._json_line}
         return self._line_chunks(parsers[self._format])
 
+    def rest(self) -> Iterable[Source]:
+        """After a failure, return the sources of the latest and the remaining records."""
+        return self._record_lines.rest() if self._record_lines else ()
+
     def _line_chunks(self, parse: _ParseLine) -> Iterator[list[Outgoing]]:
         self.blank_lines = self.uncommitted = 0
-        batches = read_lines(self._source, self._settings.rows.encoding)
-        for lines in joined_lines(batches) if self._format == RECORDS else batches:
+        encoding = self._settings.rows.encoding
+        if self._format == RECORDS:
+            self._record_lines = RecordLines(self._source, encoding)
+        for lines in self._record_lines or read_lines(self._source, encoding):
+            if self._may_garble and lines and is_from_kcat(lines[0][1]):
+                self._may_garble = False
+                warn(
+                    "kcat prints the stored bytes, which --encoding changes. Omit it to keep them."
+                )
             if self._may_be_records and lines:
                 self._warn_if_records(lines[0][1])
             uncommitted = self.uncommitted
@@ -279,12 +305,22 @@ class Input:
             self.uncommitted += 1
             return None
         record = record_of_line(number, parsed, self.encoders)
-        if self.first_json_value is None and self.encoders.value is None and parsed.has_json_value:
-            self.first_json_value = number
+        if self.encoders.value or not parsed.is_verbatim():
+            self._note_unserialized(record, parsed)
         if record.key is None and self._key is not None:
             key = self._text_record(number, self._constant_key(), None).key
             return msgspec.structs.replace(record, key=key)
         return record
+
+    def _note_unserialized(self, record: Outgoing, line: RecordLine) -> None:
+        noted, (key_encoder, value_encoder) = self.unserialized, self.encoders
+        if value_encoder is None and "value" not in noted and line.has_json_value:
+            noted["value"] = Unserialized(record.number, line.has_value_schema)
+        if record.key and key_encoder is None and "key" not in noted:
+            # Beside decoded values, a string without a schema id may be a decoded key too.
+            is_suspect = (value_encoder is not None or "value" in noted) and record.key[0] != 0
+            if is_suspect or line.has_decoded_key:
+                noted["key"] = Unserialized(record.number, line.has_decoded_key)
 
     def _whole(self) -> Outgoing:
         value = self._source.read(WHOLE_BYTES_MAX + 1)

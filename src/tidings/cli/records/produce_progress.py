@@ -8,14 +8,20 @@ from contextlib import contextmanager
 from functools import partial
 from types import FrameType
 
+import click
+
 from tidings.cli.output import counted, progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
 from tidings.cli.records.produce_input import Input
 from tidings.client.cluster import Cluster
+from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks
 
 _report = partial(say, err=True)
+
+_HANGUP = getattr(signal, "SIGHUP", None)
+"""The signal of a closed terminal, which Windows lacks."""
 
 
 async def send_all(
@@ -26,33 +32,53 @@ async def send_all(
     loader: Loader,
 ) -> None:
     """Send all records. However that ends, print what was sent and how to continue."""
-    is_complete = False
     with _Signals().caught() as signals:
         try:
-            for chunk in _chunks(records, destination, loader):
-                if records.first_json_value is not None:
-                    await destination.warn_if_schema(cluster, records.first_json_value)
-                await destination.warn_if_keys_differ(cluster, chunk)
-                with signals.deferred():
-                    await loader.send(chunk)
-                sent = counted(loader.acknowledged, "record")
-                show_progress(
-                    f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
-                )
-            is_complete = True
-        except RecordRefused as error:
-            raise RecordRefused(f"{error}. To go on without it, add --skip-refused.") from error
-        finally:
-            show_progress("")
-            _print_counts(records, loader)
-            if destination.resends or not is_complete:
-                _print_account(loader, is_complete=is_complete)
+            try:
+                await _send(cluster, records, survey, destination, loader, signals)
+            finally:
+                signals.hold()
+        except BaseException as error:
+            if loader.has_offsets:
+                loader.account.note_rest(records.rest())
+            _print_account(records, loader, has_lines=True)
+            if isinstance(error, MissingRecords | OtherInput):
+                for line in (f"Error: {error}", *loader.advice(error)):
+                    _report(line)
+                raise click.exceptions.Exit(1) from error
+            for line in loader.advice():
+                _report(line)
+            if isinstance(error, RecordRefused):
+                raise RecordRefused(f"{error}. To go on without it, add --skip-refused.") from error
+            raise
+        _print_account(records, loader, has_lines=destination.resends)
+        if destination.resends and (position := loader.position()):
+            # The input also ends if the command that writes it has failed.
+            _report(f"To leave out these records in another run, add --resume-at {position}.")
     loader.check_end()
-    for place in loader.account.unconfirmed():
-        warn(
-            f"in {place}, the input has fewer records than were sent. If it selects other "
-            "records than before, some of them were left out without ever being sent."
+    for warning in loader.account.warnings():
+        warn(warning)
+
+
+async def _send(
+    cluster: Cluster,
+    records: Input,
+    survey: Survey | None,
+    destination: Destination,
+    loader: Loader,
+    signals: "_Signals",
+) -> None:
+    for chunk in _chunks(records, destination, loader):
+        for part, line in records.unserialized.items():
+            await destination.warn_if_schema(cluster, part, line)
+        await destination.warn_if_keys_differ(cluster, chunk)
+        with signals.deferred():
+            await loader.send(chunk)
+        sent = counted(loader.acknowledged, "record")
+        show_progress(
+            f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
         )
+    loader.account.check_end()
 
 
 def _chunks(records: Input, destination: Destination, loader: Loader) -> Iterator[list[Outgoing]]:
@@ -65,14 +91,15 @@ def _chunks(records: Input, destination: Destination, loader: Loader) -> Iterato
                 "--resume-at counts records, which is wrong if the source topic has changed since.",
             )
         addressed = [destination.address(record) for record in chunk]
-        yield from in_chunks(addressed, RESEND_RECORDS) if destination.repartitions else [addressed]
+        yield from in_chunks(addressed, RESEND_RECORDS) if destination.resends else [addressed]
 
 
 def _has_offsets(chunk: Sequence[Outgoing]) -> bool:
     return chunk[0].source is not None
 
 
-def _print_counts(records: Input, loader: Loader) -> None:
+def _print_account(records: Input, loader: Loader, *, has_lines: bool) -> None:
+    show_progress("")
     _report(f"{counted(loader.acknowledged, 'record')} acknowledged")
     for count, noun, fate in (
         (records.blank_lines, "blank line", "skipped"),
@@ -82,43 +109,35 @@ def _print_counts(records: Input, loader: Loader) -> None:
     ):
         if count:
             _report(f"{counted(count, noun)} {fate}")
-
-
-def _print_account(loader: Loader, *, is_complete: bool) -> None:
-    for line in loader.lines():
+    for line in loader.lines() if has_lines else ():
         _report(line)
-    if not is_complete:
-        for line in loader.advice():
-            _report(line)
-    elif position := loader.position():
-        # The input also ends if the command that writes it has failed.
-        _report(f"To leave out these records in another run, add --resume-at {position}.")
 
 
 class _Signals:
-    """Lets Ctrl-C and SIGTERM end a load between two chunks, so that no record is in doubt."""
+    """Lets a signal end a load between two chunks, so that no record is in doubt."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._received: int | None = None
         self._is_deferring = False
+        self._is_holding = False
 
     @contextmanager
     def caught(self) -> Iterator["_Signals"]:
-        """Raise KeyboardInterrupt for both signals. SIGTERM takes its usual effect afterwards."""
+        """Raise KeyboardInterrupt for a signal. SIGTERM and SIGHUP take effect afterwards."""
         is_main = threading.current_thread() is threading.main_thread()
         previous = {
             number: signal.signal(number, self._receive)
-            for number in (signal.SIGINT, signal.SIGTERM)
-            if is_main and signal.getsignal(number) != signal.SIG_IGN
+            for number in (signal.SIGINT, signal.SIGTERM, _HANGUP)
+            if is_main and number and signal.getsignal(number) != signal.SIG_IGN
         }
         try:
             yield self
         finally:
             for number, handler in previous.items():
                 signal.signal(number, handler)
-            if self._received == signal.SIGTERM:
-                signal.raise_signal(signal.SIGTERM)
+            if self._received and self._received != signal.SIGINT:
+                signal.raise_signal(self._received)
 
     @contextmanager
     def deferred(self) -> Iterator[None]:
@@ -131,8 +150,15 @@ class _Signals:
         if self._received is not None:
             raise KeyboardInterrupt
 
+    def hold(self) -> None:
+        """Let no signal interrupt the rest of the `caught` block, which prints the account."""
+        self._is_holding = True
+
     def _receive(self, number: int, _frame: FrameType | None) -> None:
         is_first, self._received = self._received is None, number
+        # A closed terminal may send two signals: the shell's and the kernel's.
+        if self._is_holding or (number == _HANGUP and (self._is_deferring or not is_first)):
+            return
         if not (is_first and self._is_deferring):
             raise KeyboardInterrupt
         message = "Waiting for the broker's response. Press Ctrl-C again to stop at once."

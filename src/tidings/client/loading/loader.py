@@ -6,7 +6,8 @@ Invariants:
 2. A record that may be stored without an acknowledgement counts as possibly sent, however `send`
    ends.
 3. A load that continues at `position()` repeats no record that was sent, and leaves out no record
-   that was neither sent nor reported as skipped.
+   that was neither sent nor reported as skipped. If the records have offsets, that load fails
+   unless its input has the first unsent record of each partition.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,10 +15,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences
-from tidings.client.loading.account import IN_DOUBT, NOT_SENT, REFUSED, SENT, Account, SourceOffsets
+from tidings.client.loading.account import Account, MissingRecords, OtherInput
+from tidings.client.loading.advice import for_missing_records, for_other_input
 from tidings.client.loading.outgoing import Outgoing, Survey
 from tidings.client.loading.resume_point import Position, ResumePoint
-from tidings.client.producer import NotSent, ProduceError, Producer, Retries, is_invalid
+from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, SourceOffsets
+from tidings.client.producer import NotSent, Producer, Retries, SendOutcome, is_invalid
 from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.protocol.batches.partitioning import JAVA
@@ -66,7 +69,9 @@ class Loader:
         self.counts_records = isinstance(start, ResumePoint)
         """Whether the load starts at a record number, which is right only for the same input."""
         self.account = Account(
-            start if isinstance(start, SourceOffsets) else None, has_gaps=unit is not None
+            start if isinstance(start, SourceOffsets) else None,
+            has_gaps=unit is not None,
+            skips_refused=on_refusal is not None,
         )
         self._point = _checked(start, f"{partitioner}/{len(leaders)}")
         self._numbers_in_doubt: list[int] = []
@@ -125,46 +130,55 @@ class Loader:
             for r in new
         ]
         # Invariant 2.
-        errors: Sequence[ProduceError | None] = [Indeterminate("interrupted")] * len(new)
+        results = [SendOutcome(-1, error=Indeterminate("interrupted"))] * len(new)
         try:
-            outcomes = await self._producer.send(
+            results = await self._producer.send(
                 records,
                 [record.partition for record in new],
-                skips_invalid=self._on_refusal is not None,
+                skipped_max=0 if self._on_refusal is None else SKIPPED_MAX - self.skipped,
                 isolates_invalid=True,
             )
-            errors = [outcome.error for outcome in outcomes]
         finally:
-            self._note(numbers, new, errors)
-        self._report(new, errors)
+            self._note(numbers, new, results)
+        self._report(new, results)
 
     def position(self) -> str:
-        """Return the `--resume-at` value that leaves out the sent records, or "" if none is."""
-        if self._has_offsets:
-            return str(self.account.offsets(SENT))
+        """Return the `--resume-at` value that continues the load, or "" if it needs none."""
+        if self.has_offsets:
+            return self.account.offsets(SENT).text()
         return "" if self._point[:2] == (1, {}) else str(self._point)
 
     def lines(self) -> Iterator[str]:
         """Describe the records that were sent, or at least those that were possibly sent."""
-        if self._has_offsets:
+        if self.has_offsets:
             yield from self.account.lines()
         elif numbers := self._numbers_in_doubt:
             yield f"Possibly sent: {len(numbers):,} of {self._unit}s {numbers[0]} to {numbers[-1]}"
 
-    def advice(self) -> Iterator[str]:
-        """Tell the user how to continue an incomplete load."""
+    def advice(self, error: BaseException | None = None) -> Iterator[str]:
+        """Tell the user how to continue an incomplete load, which `error` has ended."""
+        if isinstance(error, MissingRecords):
+            return for_missing_records(self.account)
+        if isinstance(error, OtherInput):
+            return for_other_input(self.account)
+        return self._continuations()
+
+    def _continuations(self) -> Iterator[str]:
         position, count = self.position(), len(self._numbers_in_doubt)
         doubt = f" That may store {count:,} record{'s' * (count > 1)} twice." if count else ""
         if position:
             yield f"To continue, send the same input with --resume-at {position}.{doubt}"
         elif count:
             yield f"To continue, send the same input again.{doubt}"
-        if count and self._has_offsets:
-            position = str(self.account.offsets(SENT, IN_DOUBT))
+        if count and self.has_offsets:
+            position = self.account.offsets(SENT, IN_DOUBT).text()
             yield f"To leave out what was possibly sent, use --resume-at {position} instead."
+        if self.skipped == SKIPPED_MAX and self.has_offsets:
+            position = self.account.offsets(SENT, REFUSED).text()
+            yield f"To leave out the skipped records and skip more, use --resume-at {position}."
 
     def check_end(self) -> None:
-        """Raise InvalidRequest if the input has ended before the position to start at."""
+        """Raise InvalidRequest if the input has ended before the record number to start at."""
         if self._point.first > self.records_read + 1:
             count = self.records_read
             raise InvalidRequest(
@@ -172,7 +186,7 @@ class Loader:
             )
 
     @property
-    def _has_offsets(self) -> bool:
+    def has_offsets(self) -> bool:
         """Whether source offsets describe the progress. Otherwise, record numbers do."""
         return self.account.is_valid and not self.counts_records
 
@@ -183,7 +197,7 @@ class Loader:
             try:
                 is_new = self.account.is_new(record.source)
             except InvalidRequest as error:
-                raise InvalidRequest(f"{self._name_of(record)}: {error}.") from error
+                raise type(error)(f"{self._name_of(record)}: {error}.") from error
             number = self.records_read + 1 + index
             if is_new and (is_past_start or not point.is_stored(number, self._partition(record))):
                 yield index
@@ -196,10 +210,10 @@ class Loader:
         self,
         numbers: Sequence[int],
         records: Sequence[Outgoing],
-        errors: Sequence[ProduceError | None],
+        results: Sequence[SendOutcome],
     ) -> None:
         """Add the outcomes of a chunk to the account, and move the resume point."""
-        outcomes = [SENT if error is None else _outcome_of(error) for error in errors]
+        outcomes = [SENT if each.error is None else self._outcome_of(each) for each in results]
         if self.account.is_valid:
             for record, outcome in zip(records, outcomes, strict=True):
                 self.account.note(record.source, outcome)
@@ -215,13 +229,14 @@ class Loader:
         }
         self._point = self._point.moved(first, ahead)
 
-    def _report(self, records: Sequence[Outgoing], errors: Sequence[ProduceError | None]) -> None:
+    def _report(self, records: Sequence[Outgoing], results: Sequence[SendOutcome]) -> None:
         """Report the skipped records, and raise the first error of any other record."""
         failures = []
-        for index, error in enumerate(errors):
+        for index, result in enumerate(results):
+            error = result.error
             if error is None or isinstance(error, NotSent):
                 continue
-            if self._on_refusal is not None and is_invalid(error):
+            if self._on_refusal is not None and result.is_skipped:
                 self.skipped += 1
                 self._on_refusal(f"{self._name_of(records[index])} is skipped: {error}")
             else:
@@ -229,29 +244,30 @@ class Loader:
         if failures:
             index, error = failures[0]
             message = f"{self._name_of(records[index])}: {error}"
+            if is_invalid(error) and self._on_refusal is not None:
+                raise InvalidRequest(
+                    f"{message}. {self._topic} has refused more than {SKIPPED_MAX:,} records. "
+                    "Check the topic, or continue to skip more."
+                ) from error
             if is_invalid(error):
                 raise RecordRefused(message) from error
             if isinstance(error, BrokerRefused) and not self.acknowledged and not index:
                 raise error
             kinds = (kind for kind in (Indeterminate, Unavailable) if isinstance(error, kind))
             raise next(kinds, InvalidRequest)(message) from error
-        if self.skipped > SKIPPED_MAX:
-            raise InvalidRequest(
-                f"{self._topic} has refused more than {SKIPPED_MAX:,} records. Check the topic, or "
-                "continue to skip more."
-            )
+
+    def _outcome_of(self, failure: SendOutcome) -> str:
+        if isinstance(failure.error, Indeterminate):
+            return IN_DOUBT
+        # A load that skips must continue at a refused record beyond its limit.
+        is_refused = is_invalid(failure.error) if self._on_refusal is None else failure.is_skipped
+        return REFUSED if is_refused else NOT_SENT
 
     def _name_of(self, record: Outgoing) -> str:
         if self._unit is None:
             return f"The record at {record.source}"
         source = f" ({record.source})" if record.source else ""
         return f"{self._unit} {record.number}{source}"
-
-
-def _outcome_of(error: ProduceError) -> str:
-    if isinstance(error, Indeterminate):
-        return IN_DOUBT
-    return REFUSED if is_invalid(error) else NOT_SENT
 
 
 def _checked(start: Position | None, partitioning: str) -> ResumePoint:

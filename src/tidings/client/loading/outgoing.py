@@ -2,10 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import BinaryIO, NamedTuple, Protocol
+from zlib import crc32
 
 import msgspec
 
-from tidings.client.loading.account import Source
+from tidings.client.loading.source_offsets import Source
 from tidings.client.producer import record_bytes
 from tidings.client.record_lines import NULL, RecordLine, bytes_of
 from tidings.errors import InvalidRequest
@@ -19,7 +20,7 @@ CHUNK_RECORDS = 10_000
 """The size limits of a chunk. All records in a chunk are read before any of them is sent."""
 
 RESEND_RECORDS = 500
-"""The limit if records get new partitions. A failure scatters the outcomes of one chunk over the
+"""The limit for records that are resent. A failure scatters the outcomes of one chunk over the
 source offsets, so this bounds both the records in doubt and the length of the account.
 """
 
@@ -132,9 +133,13 @@ def record_of_line(number: int, line: RecordLine, encoders: Encoders) -> Outgoin
         key = encoders.key_bytes(line.key)
     except InvalidRequest as error:
         raise InvalidRequest(f"line {number} is not a record: {error}") from error
-    return Outgoing(
-        number, key, value, line.headers, line.timestamp_ms, line.partition, line.source
-    )
+    source = None
+    if line.partition is not None and line.offset is not None:
+        # The checksum depends neither on how a tool escapes bytes, nor on a schema's version.
+        checksum = crc32(line.key if encoders.key else key or b"", line.timestamp_ms or 0)
+        checksum = crc32((value or b"") if is_plain else line.value, checksum)
+        source = Source(line.topic, line.partition, line.offset, checksum)
+    return Outgoing(number, key, value, line.headers, line.timestamp_ms, line.partition, source)
 
 
 def in_chunks(records: Iterable[Outgoing], count: int | None = None) -> Iterator[list[Outgoing]]:

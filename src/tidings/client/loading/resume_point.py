@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from tidings.client.loading.account import SourceOffsets, read_source_offsets
+from tidings.client.loading.source_offsets import SourceOffsets, read_source_offsets
 from tidings.errors import InvalidRequest
 
 _KEYLESS = "keyless"

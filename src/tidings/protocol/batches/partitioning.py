@@ -1,5 +1,6 @@
 """Chooses the partition of a key, as the partitioners of Kafka's clients do."""
 
+import struct
 import zlib
 
 JAVA = "murmur2_random"
@@ -20,6 +21,7 @@ _SEED = 0x9747B28C
 _MULTIPLIER = 0x5BD1E995
 _SHIFT = 24
 _MASK = 0xFFFFFFFF
+_WORD = struct.Struct("<I")
 
 
 def partition_of(key: bytes, partition_count: int) -> int:
@@ -54,8 +56,8 @@ def murmur2(data: bytes) -> int:
     """Return the 32-bit MurmurHash2 of `data`, with Kafka's seed, as an unsigned integer."""
     mixed = _SEED ^ len(data)
     aligned_size = len(data) & ~3
-    for start in range(0, aligned_size, 4):
-        word = int.from_bytes(data[start : start + 4], "little") * _MULTIPLIER & _MASK
+    for (block,) in _WORD.iter_unpack(data[:aligned_size]):
+        word = block * _MULTIPLIER & _MASK
         word = (word ^ word >> _SHIFT) * _MULTIPLIER & _MASK
         mixed = mixed * _MULTIPLIER & _MASK ^ word
     if aligned_size < len(data):

@@ -24,11 +24,11 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
-from tidings.client.loading.account import IN_DOUBT, NOT_SENT, Source
 from tidings.client.loading.dead_letters import failure_of, original_partition, resent
 from tidings.client.loading.key_placement import placement_of
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
+from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, Source
 from tidings.client.producer import BATCH_BYTES, record_bytes
 from tidings.client.topic_search import records_at
 from tidings.clock import SystemClock
@@ -105,7 +105,12 @@ def routes(pool: ConnectionPool) -> list[Route]:
             placement = await placement_of(cluster, topic, leaders)
         objections = {name: placement.objection(name) for name in PARTITIONER_NAMES}
         return JsonResponse(
-            {"partitions": len(leaders), "best": placement.best, "objections": objections}
+            {
+                "partitions": len(leaders),
+                "best": placement.best,
+                "objections": objections,
+                "is_unchecked": placement.has_timed_out and not placement.recommended,
+            }
         )
 
     async def create_producer(request: Request) -> Response:

@@ -17,6 +17,7 @@ from starlette.routing import Route
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
+from tidings.client.kcat_lines import is_from_kcat, with_base64
 from tidings.client.loading.dead_letters import failure_of, resent
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import (
@@ -62,6 +63,10 @@ PREVIEW_RECORDS = 3
 _START_BYTES = 64
 _WHOLE, _RECORDS = "whole", "records"
 _RECORDS_NOTE = "Each record keeps its key and value, and gets the current time."
+_KEYS_WARNING = (
+    "Warning: the keys were decoded, and are stored as plain JSON. To serialize them, use "
+    "`tidings produce --json --key-schema`."
+)
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -108,13 +113,16 @@ async def _load(
     try:
         while chunk := await run_in_threadpool(lambda: next(chunks, None)):
             await loader.send(chunk)
+        loader.account.check_end()
     except (TidingsError, BrokerRefused) as error:
         status, text = failure(error)
-        stored = f"{text}. Records stored before the failure: {loader.acknowledged:,}."
-        account = "\n".join([stored, *skipped, *loader.lines(), *loader.advice()])
+        stored = f"{text.rstrip('.')}. Records stored before the failure: {loader.acknowledged:,}."
+        account = "\n".join([stored, *skipped, *loader.lines(), *loader.advice(error)])
         return JsonResponse({"error": account, "resume_at": loader.position()}, status)
     loader.check_end()
-    return JsonResponse({"records": loader.acknowledged, "skipped": skipped}, 201)
+    warnings = [f"Warning: {warning}" for warning in loader.account.warnings()]
+    result = {"records": loader.acknowledged, "skipped": skipped}
+    return JsonResponse(result | ({"warnings": warnings} if warnings else {}), 201)
 
 
 def _has_records(file: BinaryIO) -> bool:
@@ -139,7 +147,7 @@ class _Upload:
         self.uncommitted = 0
         """The number of records that `records` has left out because of their transactions."""
         self._failure_headers: dict[str, None] = {}
-        self._is_from_here = False
+        self._is_from_here = self._has_decoded_keys = False
         self._topic = request.path_params["topic"]
         self._data = data
         self._key = query.get("key") or None
@@ -148,8 +156,10 @@ class _Upload:
             extras.REGISTRY.require("Producing with a schema")
             encoder = schemas.registered.encoder(subject, None, query.get("message") or None)
             self._encoders = Encoders(value=encoder)
-        file = io.BytesIO(data)
         chosen = choice_of(request, "format", ("", *ROW_FORMATS, _RECORDS, _WHOLE))
+        if chosen in ("", _RECORDS) and is_from_kcat(data) and not query.get("encoding"):
+            data = b"".join(map(with_base64, io.BytesIO(data)))
+        file = io.BytesIO(data)
         if not chosen and _has_records(file):
             chosen = _RECORDS
         file.seek(0)
@@ -198,6 +208,7 @@ class _Upload:
                     self.uncommitted += 1
                     continue
                 self._learn(line.headers)
+                self._has_decoded_keys |= line.has_decoded_key
                 # Text and Base64 are the stored bytes, which a schema must not serialize again.
                 encoders = self._encoders if line.has_json_value else Encoders()
                 yield self._resent(record_of_line(row.number, line, encoders))
@@ -225,6 +236,8 @@ class _Upload:
         warnings = [f"Warning: {warning}" for warning in self._encoders.warnings()]
         if self._has_records:
             fields, warnings = [], [_RECORDS_NOTE, *warnings]
+        if self._has_decoded_keys:
+            warnings.append(_KEYS_WARNING)
         if self.uncommitted:
             warnings.append(f"Left out, of aborted or open transactions: {self.uncommitted:,}.")
         return {

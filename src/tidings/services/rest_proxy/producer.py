@@ -67,7 +67,7 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
             )
             records = await in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
-            outcomes = await producer.send(records, partitions, skips_invalid=True)
+            outcomes = await producer.send(records, partitions, skipped_max=len(records))
         offsets = await in_thread(_results, outcomes)
         await in_thread(_clear, body.records, records, outcomes)
         return json_response(
