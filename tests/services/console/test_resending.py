@@ -15,6 +15,7 @@ from random import Random
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from tests.support.dead_letters import HEADERS
 from tests.support.servers.console_pages import Page
@@ -130,7 +131,7 @@ def test_step_is_refused_if_a_topic_has_changed_or_is_missing(kafka, console):
 def upload(console, topic, text, query=""):
     url = f"{console.url}/api/topics/{topic}/upload?name=a.json&{query}"
     with urllib.request.urlopen(
-        urllib.request.Request(url, text.encode(), CSRF_HEADER)
+        urllib.request.Request(url, text.encode(errors="surrogateescape"), CSRF_HEADER)
     ) as response:
         return json.load(response)
 
@@ -156,12 +157,30 @@ def test_upload_recognizes_complete_records(kafka, console, text):
     assert (record.key, record.value, record.headers) == (b"k", b"1", (("a", b"b"),))
 
 
+def test_upload_keeps_the_binary_data_of_kcat_and_warns_of_decoded_keys(kafka, console):
+    text = (
+        '{"topic":"t","partition":0,"offset":4,"tstype":"create","ts":1,"broker":1,'
+        '"headers":["time","\\u0001\udca2"],"key":7,"key_schema_id":1,"payload":"Köln"}\n'
+    )
+    upload(console, orders := new_topic(kafka), text)
+    (record,) = kafka.records(orders)
+    assert (record.value.decode(), record.headers) == ("Köln", (("time", b"\1\xa2"),))
+    assert "--key-schema" in upload(console, orders, text, "preview=1")["notes"][-1]
+
+
+@pytest.mark.parametrize("path", ["", ".jsonl", "/0/0", "/0/0?download=value"])
+def test_browser_may_not_cache_records(kafka, console, path):
+    url = f"{console.url}/api/topics/{new_topic(kafka, [b'1'])}/records{path}"
+    with urllib.request.urlopen(url) as response:
+        assert response.headers["Cache-Control"] == "no-store"
+
+
 # In a browser -----------------------------------------------------------------------------------
 
 
-def send_all(browser, console, source, destination):
-    page = Page(browser, f"{console.url}/topics/{source}")
-    page.click("Send all records to…")
+def send_all(browser, console, source, destination, find=""):
+    page = Page(browser, f"{console.url}/topics/{source}?find={find}")
+    page.click("Send all that match to…" if find else "Send all records to…")
     page.type("dialog input[name=to]", destination)
     page.wait_for_text(f"will be sent to {destination}.")
     return page
@@ -224,8 +243,7 @@ def test_interrupted_sending_keeps_its_account_and_continues(kafka, console, bro
         page.wait_for_text("Stopped.")
     kafka.append(dead, [b"-1"])
     page = send_all(browser, console, dead, orders)
-    page.click("Send")
-    page.wait_for_text("was interrupted")
+    page.wait_for_text("701 records will be sent")
     page.click("Cancel")
     page.click("Continue…")
     page.wait_for_text(
@@ -356,6 +374,183 @@ def test_failed_upload_continues_where_it_stopped(kafka, console, browser):
     page.click("Upload")
     page.wait_for_text("offset 700) is skipped")
     assert stored(kafka, orders) == [n for n in range(900) if n != 700]
+
+
+# The second sending -----------------------------------------------------------------------------
+
+STORAGE = """(async () => {
+  const resultOf = (request) => new Promise((go) => request.onsuccess = () => go(request.result));
+  const database = await resultOf(indexedDB.open("tidings"));
+  const ledgers = await resultOf(database.transaction("ledgers").objectStore("ledgers").getAll());
+  return JSON.stringify([ledgers, { ...localStorage }, { ...sessionStorage }]);
+})()"""
+
+
+def wait_for_marks(page, offsets, kind=".sent"):
+    rows = f"[...document.querySelectorAll('.row:has({kind}) .offset')]"
+    marked = f"{rows}.map((each) => Number(each.textContent)).sort((a, b) => a - b)"
+    page.wait_for(f"String({marked}) === String({list(offsets)})")
+
+
+def open_correction(browser, console, source, destination):
+    page = open_first(browser, console, source)
+    page.click("Send to…")
+    page.type("dialog input[name=to]", destination)
+    return page
+
+
+@pytest.mark.extended
+def test_second_sending_leaves_out_exactly_the_sent_records(kafka, console, browser):
+    dead, orders = new_topic(kafka, numbered(30)), new_topic(kafka)
+    page = send_all(browser, console, dead, orders, find="7")
+    page.click("Send")
+    wait_for_marks(page, [7, 17, 27])
+    kafka.append(dead, [b"30"])
+    page = send_all(browser, console, dead, orders)
+    wait_for_marks(page, [7, 17, 27])
+    page.wait_for_text("3 records were already sent")
+    page.click("Send")
+    page.wait_for_text("28 of 28 records sent")
+    page = send_all(browser, console, dead, orders)
+    assert not browser.run("Boolean(document.querySelector('.notice'))")
+    page.click("Send")
+    page.wait_for_text("Nothing is left to send")
+    assert stored(kafka, orders) == list(range(31))
+    page.click_label("Send again what was already sent")
+    page.click("Send")
+    page.wait_for_text("31 of 31 records sent")
+    assert stored(kafka, orders) == sorted([*range(31)] * 2)
+    assert browser.logged_errors() == []
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("change", ["destination", "recreation", "forget"])
+def test_sent_offsets_hold_only_for_their_topics_until_forgotten(kafka, console, browser, change):
+    dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
+    page = send_all(browser, console, dead, orders)
+    page.click("Send")
+    page.click("Close")
+    wait_for_marks(page, range(3))
+    if change == "destination":
+        orders = new_topic(kafka)
+    elif change == "recreation":
+        console.send("DELETE", f"topics/{dead}")
+        kafka.create_topic(dead)
+        kafka.append(dead, numbered(3))
+    else:
+        page.click("Forget…")
+        page.click("Forget")
+        wait_for_marks(page, [])
+    send_all(browser, console, dead, orders).wait_for_text("3 records will be sent")
+
+
+@pytest.mark.extended
+def test_two_tabs_that_send_at_once_store_each_record_once(kafka, console, browser):
+    dead, orders = new_topic(kafka, numbered(1200)), new_topic(kafka)
+    page = send_all(browser, console, dead, orders)
+    hold_answers_after(page, 0)
+    page.click("Send")
+    page.wait_for("window.isHeld")
+    with browser.other_tab():
+        other = send_all(browser, console, dead, orders)
+        other.wait_for_text("500 records were possibly sent")
+        other.click("Send")
+        other.wait_for_text("700 of 700 records sent")
+    wait_for_marks(page, range(1150, 1200))
+    browser.run("release()")
+    page.wait_for_text("700 left to another sending")
+    assert stored(kafka, orders) == list(range(1200))
+
+
+@pytest.mark.extended
+def test_lost_request_is_not_repeated_after_another_sending(kafka, console, browser):
+    dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
+    page = send_all(browser, console, dead, orders)
+    browser.run("""{
+      const original = fetch;
+      window.fetch = (url, more) => original(url.replace("/resend", "/producer"), more)
+        .then((response) => url.includes("/resend") ? Promise.reject(TypeError()) : response);
+    }""")
+    page.click("Send")
+    page.wait_for_text("not responding")
+    page = send_all(browser, console, dead, orders)
+    page.click_label("Send again what was possibly sent")
+    for label in ("Send", "Close", "Continue…", "Continue", "Close"):
+        page.click(label)
+    page.wait_for("!document.querySelector('.notice')")
+    assert stored(kafka, orders) == [0, 1, 2]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("is_corrected", [False, True])
+def test_interrupted_record_leaves_no_content_in_the_browser(kafka, console, browser, is_corrected):
+    orders = new_topic(kafka)
+    dead = new_topic(kafka, [letter_from(orders, b"secret", b"secret")])
+    page = open_correction(browser, console, dead, orders)
+    assert browser.run("document.querySelector('.row .reason').textContent").endswith("no stock")
+    if is_corrected:
+        page.type("textarea[name=value]", "corrected secret")
+    hold_answers_after(page, 0)
+    page.click("Send")
+    page.wait_for("window.isHeld")
+    storage = browser.run(STORAGE)
+    assert orders in storage
+    assert not re.search("secret|trace", storage)
+    page = Page(browser, f"{console.url}/topics/{dead}")
+    if is_corrected:
+        page.wait_for_text("edit the record again")
+        page.click("Dismiss")
+        page.wait_for("!document.querySelector('.notice')")
+        wait_for_marks(page, [0], ".badge:not(.sent)")
+    else:
+        page.click("Continue…")
+        page.click("Continue")
+        wait_for_marks(page, [0])
+    assert [list(record.headers) for record in kafka.records(orders)] == [OWN]
+
+
+@pytest.mark.extended
+def test_correction_can_use_the_schema_and_format_of_its_destination(kafka, console, browser):
+    orders = new_topic(kafka, configs={"record.formats": "key:int"})
+    with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
+        registry.register_schema(f"{orders}-value", Schema(json.dumps({"type": "int"}), "AVRO"))
+    page = open_correction(browser, console, new_topic(kafka, [NewRecord(b"7", b"5")]), orders)
+    page.wait_for_text(f"{orders} uses Avro")
+    for part, name in (("key", "the format int"), ("value", f"Avro, {orders}-value version 1")):
+        page.choose(f"Format of the {part}", f"JSON, serialized for {orders} as {name}")
+    page.click("Send")
+    page.wait_for_text("Record stored")
+    (record,) = kafka.records(orders)
+    assert (record.key, record.value[0], record.value[5:]) == (b"\0\0\0\5", 0, b"\x0e")
+
+
+@pytest.mark.extended
+def test_accounts_of_version_0_5_are_taken_over(kafka, console, browser):
+    dead, orders = new_topic(kafka, numbered(12)), new_topic(kafka)
+    query = {"id": console.get(f"topics/{dead}")["id"], "to": orders, "partitioner": "murmur2"}
+    common = {"topic": dead, "query": query, "options": {}, "startedMs": 0, "total": 2}
+    common |= {"producer": None, "producerMs": 0, "request": None}
+    common |= {"stepCount": 1, "nextStep": 1, "finished": [], "current": []}
+    edited = {"edited": {"value": {"text": "secret"}}}
+    accounts = {
+        "exact": {"finished": [[0, 0, 1, "sent", 2]]},
+        "gaps": {"finished": [[0, 2, 4, "sent", 2]]},
+        "stopped": {"finished": [[0, 5, 7, "sent", 2]], "stepCount": 2, "total": 4},
+        "edited": {"topic": "other", "options": edited, "request": edited},
+    }
+    items = {f"sending/{name}": common | more | {"id": name} for name, more in accounts.items()}
+    items["steps/stopped"] = [[[0, 5, 5], [0, 7, 7]], [[0, 9, 10]]]
+    Page(browser, console.url)
+    for key, item in items.items():
+        browser.run(f"localStorage.setItem('tidings/{key}', JSON.stringify({json.dumps(item)}))")
+    page = Page(browser, f"{console.url}/topics/{dead}")
+    wait_for_marks(page, [0, 1, 5, 7])
+    wait_for_marks(page, [2, 3, 4], ".badge:not(.sent)")
+    assert "secret" not in browser.run(STORAGE)
+    page.click("Continue…")
+    page.click("Continue")
+    page.wait_for_text("4 of 4 records sent")
+    assert stored(kafka, orders) == [9, 10]
 
 
 # Kills at random moments ------------------------------------------------------------------------

@@ -428,6 +428,21 @@ def test_authorization_error_page_names_missing_acl(server: Server, browser: Bro
 
 
 @pytest.mark.extended
+def test_next_user_of_a_browser_sees_no_earlier_sending(server: Server, browser: Browser) -> None:
+    topic = json.loads(server.console.request("/api/topics/news", headers=headers_of("admin"))[1])
+    account = {"id": "a", "topic": "news", "query": {"id": topic["id"], "to": "hidden-plans"}}
+    account |= {"options": {}, "finished": [[0, 0, 0, "sent", 1]], "current": []}
+    Page(browser, url_for(server, "admin", "/"))
+    browser.run(f"localStorage['tidings/sending/a'] = JSON.stringify({json.dumps(account)})")
+    # The account is first in the form of version 0.5.0, and then in the administrator's ledger.
+    for user in ("reader", "admin", "reader"):
+        page = Page(browser, url_for(server, user, "/topics/news"))
+        page.wait_for_text(f"{user} at ")
+        page.wait_for("Boolean(document.querySelector('.tools'))")
+        assert ("hidden-plans" in browser.run("document.body.innerText")) == (user == "admin")
+
+
+@pytest.mark.extended
 def test_reader_sees_authorized_topic_and_group(server: Server) -> None:
     for path in ("/api/topics", "/api/topics/news", "/api/topics/news/records", "/api/groups"):
         status, response = server.console.request(path, headers=headers_of("reader"))

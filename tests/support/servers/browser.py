@@ -10,6 +10,8 @@ import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Final
@@ -88,11 +90,27 @@ class Browser:
         self._last_id = 0
         self._events: list[Message] = []
         self._session: str | None = None
-        target = self._call("Target.createTarget", url="about:blank")["targetId"]
+        self._open_tab()
+
+    def _open_tab(self) -> str:
+        target: str = self._call("Target.createTarget", url="about:blank")["targetId"]
         attached = self._call("Target.attachToTarget", targetId=target, flatten=True)
         self._session = attached["sessionId"]
         for domain in ("Page", "Runtime", "Log", "Network"):
             self._call(f"{domain}.enable")
+        return target
+
+    @contextmanager
+    def other_tab(self) -> Iterator[None]:
+        """Drive a new tab until the block ends. The previous tab keeps running."""
+        previous, self._session = self._session, None
+        target = self._open_tab()
+        try:
+            yield
+        finally:
+            self._session = None
+            self._call("Target.closeTarget", targetId=target)
+            self._session = previous
 
     def __enter__(self) -> "Browser":
         return self

@@ -38,6 +38,7 @@ from tidings.web.forwarding import without_prefix
 from tidings.web.supervision import supervised
 
 _HEADERS = {
+    "Cache-Control": "no-store",  # The next user of a browser can read its disk cache.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
     "img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'",

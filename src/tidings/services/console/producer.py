@@ -37,6 +37,8 @@ class NewContent(msgspec.Struct, forbid_unknown_fields=True):
     version: int = 0
     has_format: bool = False
     """If true, the text is JSON and is serialized as the topic config `record.formats` says."""
+    format_topic: str = ""
+    """The topic that has this config for a key or value, if it is not the record's own topic."""
 
     async def data(
         self, schemas: Schemas, origin: Origin, old: bytes | None = None
@@ -106,6 +108,10 @@ async def content_of(
     """
     formats = await formats_of(cluster, topic)
     origins = origins_of(topic, formats)
+    parts = {"key": new_record.key, "value": new_record.value}
+    for part, content in parts.items():
+        if other := content.format_topic:
+            origins[part] = origins_of(other, await formats_of(cluster, other))[part]
     key, value, headers = old.key, old.value, list(old.headers)
     if "key" not in copies:
         key = await new_record.key.data(schemas, origins["key"], old.key)
@@ -120,7 +126,7 @@ async def content_of(
     # A serialized value starts with its schema id, so no header may name another schema.
     written = [
         header_name(part)
-        for part, content in (("key", new_record.key), ("value", new_record.value))
+        for part, content in parts.items()
         if content.subject and part not in copies
     ]
     return key, value, [(name, content) for name, content in headers if name not in written]

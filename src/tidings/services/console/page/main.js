@@ -6,6 +6,7 @@ import { about } from "./shared/api.js";
 import { closeMenus, h, IS_READ_ONLY, say } from "./shared/dom.js";
 import { TIME_ZONE, zoneName } from "./shared/format.js";
 import { go, walk } from "./shared/navigate.js";
+import { eraseOldCorrections } from "./topics/sending/old_accounts.js";
 
 const RETRY_MS = 2000;
 
@@ -98,3 +99,4 @@ about().then(
   () => {},
 );
 show();
+eraseOldCorrections();

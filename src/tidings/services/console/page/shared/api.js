@@ -54,7 +54,10 @@ let known;
 
 /** What the console says of itself: its version, the cluster's address, and the user. */
 export function about() {
-  known ??= get("about");
+  known ??= get("about").catch((error) => {
+    known = undefined;
+    throw error;
+  });
   return known;
 }
 

@@ -3,6 +3,17 @@
 import { h } from "../../shared/dom.js";
 import { count, fullTime, plural } from "../../shared/format.js";
 
+const REASON_CHARACTERS_MAX = 200;
+
+/** What Spring writes before the message of the listener's own exception. */
+const WRAPPER = /^Listener (?:failed|method '.*?' threw exception); /;
+
+/** The reason of a failure on one line, or "". */
+export function shortReason({ reason: { error, cause, message } }) {
+  const parts = [(cause ?? error)?.split(".").at(-1), message?.replace(WRAPPER, "").split("\n")[0]];
+  return parts.filter(Boolean).join(": ").slice(0, REASON_CHARACTERS_MAX);
+}
+
 /** The summary of what the server has read from a record's headers. */
 export function failureSummary({ origins, reason }) {
   const { error, cause, message, group, attempts } = reason;

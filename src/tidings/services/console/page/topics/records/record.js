@@ -5,7 +5,7 @@ import { changing, copy, h } from "../../shared/dom.js";
 import { count, fullTime, moment, size } from "../../shared/format.js";
 import { inBlocks, pretty } from "../../shared/json.js";
 import { sendRecord } from "../sending/produce.js";
-import { decodedNumber, failureSummary } from "./failure.js";
+import { decodedNumber, failureSummary, shortReason } from "./failure.js";
 import { around, firstLine, marked } from "./marks.js";
 
 /** The most characters of a header that is shown beside the value. */
@@ -24,7 +24,8 @@ export const placeOf = ({ partition, offset }, topic) =>
 
 /** A line that opens the details; the words of a search are marked in it. */
 export function recordRow(record, topic, find) {
-  const { key, value, transaction } = record;
+  const { key, value, transaction, failure } = record;
+  const reason = failure && shortReason(failure);
   const head = h(
     "button",
     { class: "row", "aria-expanded": "false", onclick: toggle },
@@ -37,6 +38,7 @@ export function recordRow(record, topic, find) {
       transaction && h("em", { class: "bad" }, `${transaction} `),
       marked(around(value, find), find),
     ),
+    h("span", { class: "fate" }, reason ? h("span", { class: "reason" }, reason) : null),
   );
   const isOpen = () => head.getAttribute("aria-expanded") === "true";
   async function toggle() {
@@ -48,6 +50,15 @@ export function recordRow(record, topic, find) {
     if (isOpen() && !head.nextElementSibling) head.after(shown);
   }
   return h("li", {}, head);
+}
+
+/** Show where the record of a row was sent. */
+export function showMarks(row, marks) {
+  const fate = row.querySelector(".fate");
+  for (const badge of fate.querySelectorAll(".badge")) badge.remove();
+  const badgeOf = ({ words, isCertain }) =>
+    h("span", { class: isCertain ? "badge sent" : "badge" }, words);
+  fate.prepend(...marks.map(badgeOf));
 }
 
 function details(record, topic) {

@@ -3,7 +3,7 @@
 import { h } from "../../shared/dom.js";
 import { moment, zoneName } from "../../shared/format.js";
 import { firstLine } from "./marks.js";
-import { placeOf, recordRow } from "./record.js";
+import { placeOf, recordRow, showMarks } from "./record.js";
 
 const SHOWN_MAX = 2000;
 const KEY_CHARACTERS_MAX = 28;
@@ -31,6 +31,7 @@ export function recordList(topic) {
   };
   let records = [];
   let widths = {};
+  let marksOf = () => [];
 
   /** Each row is a grid by itself: these widths keep their columns in line. */
   function fit(some) {
@@ -43,6 +44,12 @@ export function recordList(topic) {
   return {
     element,
     records: () => records,
+    /** Mark the rows that were sent. `newMarksOf(record)` returns the marks of a record. */
+    mark(newMarksOf) {
+      marksOf = newMarksOf;
+      for (const [index, row] of [...rows.children].entries())
+        showMarks(row, marksOf(records[index]));
+    },
     clear() {
       records = [];
       widths = { time: 0, place: names[1].length, key: "null".length };
@@ -54,6 +61,7 @@ export function recordList(topic) {
       fit(some);
       element.hidden = false;
       const added = some.map((record) => recordRow(record, topic, find));
+      for (const [index, row] of added.entries()) showMarks(row, marksOf(some[index]));
       if (isFirst) {
         records = [...some, ...records].slice(0, SHOWN_MAX);
         rows.prepend(...added);

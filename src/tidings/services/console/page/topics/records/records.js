@@ -4,7 +4,7 @@ import { h } from "../../shared/dom.js";
 import { count, moment, plural } from "../../shared/format.js";
 import { remember } from "../../shared/navigate.js";
 import { onTopic, reasonOf } from "../../shared/rights.js";
-import { accountNotices } from "../sending/account.js";
+import { ledgerNotices } from "../sending/notices.js";
 import { recordList } from "./record_list.js";
 import { askedOf, recordTools } from "./record_tools.js";
 import { follow, search } from "./search.js";
@@ -140,6 +140,8 @@ export async function showRecords(place, signal, topic) {
   }
 
   document.addEventListener("produced", () => isLive || start(), { signal });
-  place.append(accountNotices(topic, signal), tools.element, progress, list.element, more);
+  const notices = await ledgerNotices(topic, signal, list.mark);
+  if (signal.aborted) return;
+  place.append(notices, tools.element, progress, list.element, more);
   start();
 }

@@ -1,22 +1,17 @@
-// Shows the account of a sending: in a dialog while it runs, and on the page of its source topic.
+// Shows the account of a sending in a dialog.
 
 import { form } from "../../shared/dialogs.js";
-import { changing, checkbox, h } from "../../shared/dom.js";
-import { count, moment, plural } from "../../shared/format.js";
+import { checkbox, h } from "../../shared/dom.js";
+import { count, plural } from "../../shared/format.js";
+import { DELETED, IN_DOUBT, LEFT_OUT, NOT_SENT, REFUSED, SENT } from "./ledger.js";
 import {
   countOf,
-  DELETED,
+  dismiss,
   doubtsOf,
-  forget,
-  IN_DOUBT,
   isFinished,
-  load,
-  NOT_SENT,
+  lacksCorrection,
   proceed,
-  REFUSED,
   runsOf,
-  SENT,
-  sendings,
 } from "./sendings.js";
 
 /**
@@ -24,8 +19,8 @@ import {
  *
  * `start()` returns a new sending. `onSent(sending)` is called once all records are sent.
  */
-export function sendingForm({ title, fields = [], action, start, onSent, id: givenId }) {
-  let id = givenId;
+export function sendingForm({ topic, title, fields = [], action, start, onSent, sending: given }) {
+  let sending = given;
   let stopping = new AbortController();
   let isRunning = false;
   const inputs = h("div", { class: "configs" }, fields);
@@ -40,13 +35,18 @@ export function sendingForm({ title, fields = [], action, start, onSent, id: giv
     isRunning = true;
     show();
     try {
-      id ??= (await start()).id;
-      await proceed(id, { skips: skips.isOn(), repeats: repeats.isOn() }, stopping.signal);
+      sending ??= await start();
+      await proceed(
+        topic,
+        sending,
+        { skips: skips.isOn(), repeats: repeats.isOn() },
+        stopping.signal,
+      );
     } catch (error) {
       // With nothing to account for, the user can correct the form.
-      if (start && id && isBlank(load(id), 1)) {
-        forget({ id });
-        id = undefined;
+      if (start && isBlank(sending, 1)) {
+        await dismiss(topic, sending);
+        sending = undefined;
       }
       throw error;
     } finally {
@@ -55,13 +55,11 @@ export function sendingForm({ title, fields = [], action, start, onSent, id: giv
       show();
       document.dispatchEvent(new Event("produced"));
     }
-    const sending = load(id);
     if (!isFinished(sending)) throw new Error("Stopped. You can continue now, or later.");
-    if (countOf(sending, SENT) === sending.total) onSent?.(sending, dialog);
+    if (countOf(sending, SENT) === sending.total) onSent?.(sending);
   }
 
   function show() {
-    const sending = id && load(id);
     [inputs.hidden, account.hidden] = [Boolean(sending), !sending];
     const [stay, go] = dialog.querySelectorAll("form > footer button");
     go.textContent = sending ? "Continue" : action;
@@ -75,8 +73,9 @@ export function sendingForm({ title, fields = [], action, start, onSent, id: giv
     lines.hidden = !lines.textContent;
     const hasCurrent = (outcome) => !isRunning && sending.current.some((run) => run[3] === outcome);
     skips.element.hidden = !hasCurrent(REFUSED);
-    repeats.element.hidden = !(hasCurrent(IN_DOUBT) && doubtsOf(sending));
-    go.hidden = isFinished(sending);
+    repeats.element.hidden =
+      !(hasCurrent(IN_DOUBT) && doubtsOf(sending)) || lacksCorrection(sending);
+    go.hidden = isFinished(sending) || lacksCorrection(sending);
   }
 
   const dialog = form({
@@ -92,11 +91,12 @@ export function sendingForm({ title, fields = [], action, start, onSent, id: giv
       return waits;
     },
   });
+  dialog.classList.add("sending");
   document.addEventListener("accounted", show);
   dialog.addEventListener("close", () => {
     stopping.abort();
     document.removeEventListener("accounted", show);
-    if (id && !isRunning && isBlank(load(id), Infinity)) forget({ id });
+    if (start && !isRunning && isBlank(sending, Infinity)) dismiss(topic, sending);
     document.dispatchEvent(new Event("accounted"));
   });
   show();
@@ -107,15 +107,18 @@ export function sendingForm({ title, fields = [], action, start, onSent, id: giv
 const isBlank = (sending, limit) =>
   sending?.total <= limit && countOf(sending, SENT) + countOf(sending, IN_DOUBT) === 0;
 
-function summaryOf(sending, isRunning) {
+export function summaryOf(sending, isRunning) {
   const { total, query } = sending;
   const words = [
     `${count(countOf(sending, SENT))} of ${plural(total, "record")} sent to ${query.to}.`,
   ];
-  for (const outcome of isRunning ? [] : [IN_DOUBT, REFUSED, DELETED]) {
+  for (const outcome of isRunning ? [] : [IN_DOUBT, REFUSED, DELETED, LEFT_OUT]) {
     if (countOf(sending, outcome)) words.push(`${count(countOf(sending, outcome))} ${outcome}.`);
   }
-  if (!isRunning && countOf(sending, IN_DOUBT) && !doubtsOf(sending)) {
+  if (sending.leftOut) words.push(`${count(sending.leftOut)} of earlier sendings left out.`);
+  if (!isFinished(sending) && lacksCorrection(sending)) {
+    words.push("The browser stores no corrections. To send this one again, edit the record again.");
+  } else if (!isRunning && countOf(sending, IN_DOUBT) && !doubtsOf(sending)) {
     words.push("Continue soon to settle the last request, which stores no record twice.");
   }
   return words.join(" ");
@@ -124,55 +127,4 @@ function summaryOf(sending, isRunning) {
 function describeRun([partition, first, last, outcome, records]) {
   const place = first === last ? `offset ${first}` : `offsets ${first} to ${last}`;
   return `Partition ${partition}, ${place}: ${plural(records, "record")} ${outcome}`;
-}
-
-const sendingsOf = (topic) =>
-  sendings().filter((each) => each.topic === topic.name && each.query.id === topic.id);
-
-/** The sendings of this browser that have sent records among these ranges to the topic `to`. */
-function overlapping(topic, to, ranges) {
-  const overlaps = ([partition, first, last, outcome]) =>
-    [SENT, IN_DOUBT].includes(outcome) &&
-    ranges.some((range) => range[0] === partition && range[1] <= last && first <= range[2]);
-  return sendingsOf(topic).filter((each) => each.query.to === to && runsOf(each).some(overlaps));
-}
-
-/** A warning that records would be sent again, or "". */
-export function repetitionWarning(topic, to, ranges) {
-  const earlier = overlapping(topic, to, ranges).at(-1);
-  if (!earlier) return "";
-  const time = moment(earlier.startedMs, false);
-  return `Records at these offsets were already sent to ${to} at ${time}, and would arrive twice.`;
-}
-
-/** Refuse to start over while an interrupted sending has some of the same records. */
-export function checkNotInterrupted(topic, to, ranges) {
-  if (overlapping(topic, to, ranges).every(isFinished)) return;
-  throw new Error(
-    `Sending these records to ${to} was interrupted. Its account is above the records: continue ` +
-      "it there, or dismiss it.",
-  );
-}
-
-/** A line for each sending from a topic, which stays current until `signal` is aborted. */
-export function accountNotices(topic, signal) {
-  const element = h("div", {});
-  const open = ({ id }) =>
-    sendingForm({ title: `Sent from ${topic.name}`, action: "Continue", id });
-  const notice = (sending) =>
-    h(
-      "p",
-      { class: "notice" },
-      h("span", { role: "status" }, `${moment(sending.startedMs, false)}: ${summaryOf(sending)}`),
-      h("button", { onclick: () => open(sending) }, isFinished(sending) ? "Show" : "Continue…"),
-      h("button", { class: "quiet", onclick: () => forget(sending) }, "Dismiss"),
-    );
-  function show() {
-    if (document.querySelector("dialog[open]")) return;
-    element.replaceChildren(...sendingsOf(topic).map(notice));
-  }
-  document.addEventListener("accounted", show, { signal });
-  addEventListener("storage", show, { signal });
-  show();
-  return changing(element);
 }

@@ -12,12 +12,15 @@ const PARTITIONERS = [
   ...["murmur2", "consistent", "fnv1a", "random"].map((name) => [name, name]),
 ];
 
+const UNCHECKED =
+  "Reading the topic's keys took too long. Choose the partitioner of its producers.";
+
 /**
  * A choice of partitioner. `use(topic)` preselects the one that fits the topic's recent keys, and
  * `value(topic)` waits for that. `onPartitions(count)` learns how many partitions the topic has.
  */
 export function partitionerChoice(onPartitions) {
-  let [topic, asked, objections, isChosen] = [undefined, undefined, {}, false];
+  let [topic, asked, advice, isChosen] = [undefined, undefined, undefined, false];
   const warning = h("small", { class: "bad" });
   const select = choice("Partitioner", PARTITIONERS, "", () => {
     isChosen = true;
@@ -27,14 +30,15 @@ export function partitionerChoice(onPartitions) {
   element.hidden = true;
 
   function warn() {
-    warning.textContent = objections[select.value] ?? "";
+    warning.textContent =
+      advice?.objections[select.value] ?? (advice?.is_unchecked ? UNCHECKED : "");
   }
 
   async function ask(name) {
     try {
       const found = await get(topicPath(name, "/partitioning"));
       if (name !== topic) return;
-      objections = found.objections;
+      advice = found;
       if (!isChosen) select.value = found.best;
       element.hidden = found.partitions < 2;
       warn();
@@ -64,10 +68,14 @@ export function partitionerChoice(onPartitions) {
   };
 }
 
-/** An input for a topic. `suggest(names)` offers topics, and enters the only one. */
-export function topicInput(partitioner, onchange) {
+/**
+ * An input for a topic. `suggest(names)` offers topics, and enters the only one.
+ *
+ * `onSettled(name)` is called when the user has stopped typing, and `onchange()` at once.
+ */
+export function topicInput(onSettled, onchange) {
   const value = () => input.value.trim();
-  const fit = () => value() && partitioner.use(value());
+  const fit = () => value() && onSettled(value());
   const fitSoon = settled(fit);
   const input = h("input", {
     name: "to",

@@ -15,6 +15,7 @@ export function headerLines(shown, stored) {
     name: "headers",
     value: oldLines.join("\n"),
     placeholder: "name: value",
+    autocomplete: "off",
     spellcheck: "false",
     wrap: "off",
   });
@@ -35,7 +36,9 @@ export function headerLines(shown, stored) {
       else input.value = [...lines, ...removed].join("\n");
       fit();
     },
-    isOld: () => input.value === oldLines.join("\n"),
+    /** Whether the lines are the record's own, except for those at the `removed` indexes. */
+    isOld: (removed = []) =>
+      input.value === oldLines.filter((_, index) => !removed.includes(index)).join("\n"),
     /** The headers as the server takes them. A line that was not edited keeps its bytes. */
     pairs() {
       const unused = [...oldLines];

@@ -3,39 +3,43 @@
 import { lines, topicPath } from "../../shared/api.js";
 import { h } from "../../shared/dom.js";
 import { count, plural } from "../../shared/format.js";
-import { checkNotInterrupted, repetitionWarning, sendingForm } from "./account.js";
+import { sendingForm } from "./account.js";
 import { headerRemoval, partitionerChoice, topicInput } from "./destination.js";
+import { repetitionChoice } from "./repetition.js";
 import { begin } from "./sendings.js";
 
 /** Count the matches of a search, and send them once the user agrees. */
 export async function resend(topic, query) {
   const partitioner = partitionerChoice();
-  const destination = topicInput(partitioner, describe);
+  const destination = topicInput(partitioner.use, compare);
   const removal = headerRemoval(true);
   const summary = h("p", { class: "verdict" }, "Counting…");
-  const warning = h("p", { class: "verdict bad" });
+  const closing = new AbortController();
+  const repetition = repetitionChoice(topic, closing.signal, describe);
   const steps = [];
   let found = { count: 0, topics: [], headers: [] };
   let isCounted = false;
 
-  function describe() {
-    if (!isCounted) return;
+  function compare() {
+    if (isCounted) repetition.use(destination.value(), steps.flat());
+  }
+
+  function describe(total) {
     const to = destination.value();
-    const words = [`${plural(found.count, "record")} will be sent${to ? ` to ${to}` : ""}.`];
+    const words = [`${plural(total, "record")} will be sent${to ? ` to ${to}` : ""}.`];
     for (const [name, named] of found.topics) {
       if (name !== to) words.push(`${count(named)} came from ${name}.`);
     }
     summary.textContent = words.join(" ");
-    warning.textContent = repetitionWarning(topic, to, steps.flat());
   }
 
   async function start() {
     if (!isCounted) throw new Error("The records have not been counted yet.");
     const to = destination.value();
-    checkNotInterrupted(topic, to, steps.flat());
     return begin(topic, steps, {
       to,
       partitioner: await partitioner.value(to),
+      again: repetition.again(),
       removes_headers: removal.isOn(),
     });
   }
@@ -44,23 +48,23 @@ export async function resend(topic, query) {
     "Records keep their key and value, and get the current time. " +
     "Those of aborted and open transactions are left out.";
   const dialog = sendingForm({
+    topic,
     title: "Send to a topic",
     fields: [
       destination.element,
       partitioner.element,
       removal.element,
       h("small", { class: "dim" }, note),
+      repetition.element,
       summary,
-      warning,
     ],
     action: "Send",
     start,
   });
-  const counting = new AbortController();
-  dialog.addEventListener("close", () => counting.abort());
+  dialog.addEventListener("close", () => closing.abort());
 
   try {
-    for await (const some of lines(topicPath(topic.name, "/resend"), query, counting.signal)) {
+    for await (const some of lines(topicPath(topic.name, "/resend"), query, closing.signal)) {
       for (const line of some) {
         isCounted = Boolean(line.is_complete);
         if (isCounted) break;
@@ -76,5 +80,5 @@ export async function resend(topic, query) {
   }
   removal.list(found.headers);
   destination.suggest(found.topics.map(([name]) => name));
-  describe();
+  compare();
 }

@@ -157,10 +157,11 @@ export async function upload(topic) {
     needs: onTopic("write", topic),
     staysOpen: true,
     async act() {
-      const { records, skipped } = await load();
+      const { records, skipped, warnings = [] } = await load();
       say(`${plural(records, "record")} stored`);
       document.dispatchEvent(new Event("produced"));
-      if (skipped.length) summary.textContent = skipped.join("\n");
+      const remarks = [...skipped, ...warnings];
+      if (remarks.length) summary.textContent = remarks.join("\n");
       else dialog.close();
     },
   });
