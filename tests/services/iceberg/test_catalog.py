@@ -414,7 +414,9 @@ async def test_table_status_requires_read_acl_on_topic() -> None:
 @pytest.mark.parametrize(
     "url", ["s3://bucket", "s3://bucket/some/path/", "s3a://bucket/path?region=x"]
 )
-def test_s3_file_address_matches_object_key(url: str) -> None:
+def test_s3_file_address_matches_object_key(url: str, monkeypatch) -> None:
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+        monkeypatch.setenv(name, "unused")
     prefix, suffix = addresses_in(url)
     store = S3BlobStore("s3://bucket?region=x", "journal")
     folder = urlsplit(url).path.strip("/")

@@ -314,9 +314,7 @@ def _scattered(values: pa.Array, positions: pa.Int32Array, length: int) -> pa.Ar
     """Return an array that has values at some positions, and null at the others."""
     if not len(values):
         return pa.nulls(length, values.type)
-    # Nulls extend the result to `length`, because older versions of PyArrow lack `max_index`.
-    padded = pa.concat_arrays([positions, pa.nulls(length - len(positions), positions.type)])
-    return values.take(pc.inverse_permutation(padded))
+    return values.take(pc.inverse_permutation(positions, max_index=length - 1))
 
 
 def _unless_empty(
