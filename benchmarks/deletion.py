@@ -43,6 +43,8 @@ from tidings.protocol.batches.records import RecordFields, encode_batch
 MIB = 1024 * 1024
 IN_FLIGHT = 5
 TIMEOUT_S = 1800
+RECOVERY_S_MAX = 120
+CALM_S = 20
 MARK = b"erase-me-"
 
 WITHOUT_HOLES = """
@@ -154,22 +156,19 @@ def full(broker: Broker, options: argparse.Namespace) -> str:
     else:
         broker.admin.delete_topics(topics[-1:])[topics.pop()].result()
     broker.crash(options.kills, life_s=1)
-    while not (is_accepted := broker.produce([(topics[0], 0, b"new")], 1)):
-        lowest_bytes = min(lowest_bytes, shutil.disk_usage(broker.data).free)
-        if time.perf_counter() > begun_s + 60:
-            break
-        time.sleep(0.05)
+    # A restart can free enough for a few writes, so the recovery ends with the last refusal.
     waited_s = time.perf_counter() - begun_s
-    refused = 0
-    for _ in range(100):
+    while time.perf_counter() < begun_s + waited_s + CALM_S:
+        if not broker.produce([(topics[0], 0, b"new")], 1):
+            waited_s = time.perf_counter() - begun_s
+            assert waited_s < RECOVERY_S_MAX, "writes have not resumed"
+        lowest_bytes = min(lowest_bytes, shutil.disk_usage(broker.data).free)
         time.sleep(0.05)
-        refused += not broker.produce([(topics[0], 0, b"new")], 1)
     final_bytes = shutil.disk_usage(broker.data).free
     broker.check_kept(dict.fromkeys(topics, count - start))
     return (
-        f"deleted {count * len(value) // MIB} MiB; writes "
-        f"{'resumed' if is_accepted else 'STILL FAIL'} after {waited_s:.0f} s, and then {refused} "
-        f"of 100 failed; free MiB: {free_bytes // MIB} before, {lowest_bytes // MIB} at least, "
+        f"deleted {count * len(value) // MIB} MiB; writes resumed after {waited_s:.0f} s; "
+        f"free MiB: {free_bytes // MIB} before, {lowest_bytes // MIB} at least, "
         f"{final_bytes // MIB} after"
     )
 
