@@ -547,7 +547,9 @@ def test_second_server_beside_the_named_one_is_denied(server: OwnServer) -> None
             line = piped("delete from t", second.client(host), "shop")
             output = " ".join(trouble(*options, "sh", "-c", line).split())
             assert f":{second.port}, which is not part of the test" in output, output
-            assert f"--database NAME={server.engine}://" in output
+            # The brackets of an IPv6 address need quotes.
+            assert f"--database NAME={server.engine}://" in output.replace("'", "")
+            assert "NAME is the variable" in output
         assert second.whole_dump() == before
 
 

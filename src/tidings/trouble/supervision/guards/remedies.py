@@ -19,7 +19,7 @@ from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
 _PROTOCOLS = {server.name: protocol for protocol, server in COPYABLE.items()}
 
-_PLACEHOLDER = re.compile(r" NAME\b")
+_PLACEHOLDER = re.compile(r" '?NAME\b")
 _LEGEND = "NAME is the variable from which it reads the address."
 
 
