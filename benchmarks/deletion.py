@@ -43,7 +43,7 @@ from tidings.protocol.batches.records import RecordFields, encode_batch
 MIB = 1024 * 1024
 IN_FLIGHT = 5
 TIMEOUT_S = 1800
-RECOVERY_S_MAX = 120
+RECOVERY_S_MAX = 60
 CALM_S = 20
 MARK = b"erase-me-"
 

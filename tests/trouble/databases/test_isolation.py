@@ -548,7 +548,8 @@ def test_second_server_beside_the_named_one_is_denied(server: OwnServer) -> None
             output = " ".join(trouble(*options, "sh", "-c", line).split())
             assert f":{second.port}, which is not part of the test" in output, output
             # The brackets of an IPv6 address need quotes.
-            assert f"--database NAME={server.engine}://" in output.replace("'", "")
+            quote = "'" if host == "::1" else ""
+            assert f"--database {quote}NAME={server.engine}://" in output
             assert "NAME is the variable" in output
         assert second.whole_dump() == before
 
