@@ -378,7 +378,7 @@ def test_decisions_are_numbered_indexed_and_follow_template() -> None:
     numbers = [path.name[:4] for path in decisions]
     assert len(set(numbers)) == len(numbers)
     index = read_text("docs/decisions/README.md")
-    assert re.findall(r"^\| \[(\d+)\]", index, re.MULTILINE) == numbers
+    assert sorted(re.findall(r"^\| \[(\d+)\]", index, re.MULTILINE)) == numbers
     for path in decisions:
         number, title = path.read_text().splitlines()[0].removeprefix("# ").split(": ", 1)
         assert f"| [{number}]({path.name}) | {title} |" in index

@@ -40,7 +40,7 @@ FOLDER_ENGINE = replace(
 """Engine settings for a broker on a data folder, where a record in an entry is written three times.
 
 A rewrite copies small blobs, because a pack keeps the headers of its deleted blobs until all are
-deleted. See docs/decisions/0018.
+deleted. See docs/decisions/0010.
 """
 
 
