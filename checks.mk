@@ -5,6 +5,9 @@
 # The last release, for upgrades, downgrades and `regressions`.
 RELEASED := 16ab6081
 
+# The weekly workflow chooses its samples by this number, so that they take turns.
+WEEK := $(shell echo $$(($$(date +%s) / 604800)))
+
 ## Simulation and fuzzing
 
 # These targets run whole sweeps, of which `make test-all` runs samples.
@@ -110,7 +113,7 @@ platforms: setup  ## Test on Python for Windows under Wine, and for ARM64 under 
 
 ## Trouble
 
-trouble: setup  ## Run `tidings trouble` on known bugs, and update tests/programs/trouble/README.md.
+trouble: setup  ## Run `tidings trouble` on known bugs (many hours); OPTIONS='--part 1/6' runs a sample.
 	$(BIN)/python -m tests.programs.trouble.run $(OPTIONS)
 
 DATABASES := $(CURDIR)/build/databases

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from tests import ROOT
 from tests.programs.trouble.frameworks import builds, catalog
+from tests.programs.trouble.searches import SOUND
 from tests.programs.trouble.services import run_services
 from tests.support.servers import databases
 from tests.support.servers.ports import free_port
@@ -70,7 +71,7 @@ SEARCHES = {
     "guide": guide,
     "go": partial(go, "fixed"),
     "go-bug": partial(go, "faulty"),
-    "spring": partial(spring, catalog.SOUND),
+    "spring": partial(spring, SOUND),
     "spring-bug": partial(spring, "unawaited-send"),
 }
 

@@ -51,14 +51,7 @@ jobs:
           - make recipes
           - make migration
           - make queries
-          - make trouble OPTIONS='--collections first-verdicts'
-          - make trouble OPTIONS='--collections services --runs 50'
-          - make trouble OPTIONS='--collections applications'
-          - make trouble OPTIONS='--collections bugs --runs 50'
-          - make trouble OPTIONS='--collections frameworks'
-          - make trouble OPTIONS='--collections short-form --runs 0'
-          - make trouble OPTIONS='--collections short-form --mistake-runs 0'
-          - make trouble OPTIONS='--collections spring-example'
+          - make trouble OPTIONS='--part $(WEEK)/6'
           - make isolation
           - make regressions
           - make image

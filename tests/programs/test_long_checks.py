@@ -33,7 +33,7 @@ SHORT_RUNS = {
     "recipes": "-m tests.programs.recipes node",
     "migration": "-m tests.programs.kafka_copy.gaps confluent-kafka-2.16.2",
     "queries": "-m tests.programs.cdc.run --changes 12 --format plain",
-    "trouble": "-m tests.programs.trouble.run --collections applications --keep-page --runs 2 "
+    "trouble": "-m tests.programs.trouble.run --collections applications --runs 2 "
     "--jobs 1 --only 'confluent-kafka: .commits_(after|before)_processing'",
     # These two build an image, which takes minutes, so their tests are only collected.
     "image": f"{COLLECT} tests/programs/image",

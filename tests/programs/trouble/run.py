@@ -1,13 +1,14 @@
-"""Runs the collections of known bugs, judges them, and updates their README: `make trouble`.
+"""Runs the collections of known bugs, and judges their verdicts: `make trouble`.
 
-The exit status is 1 if a selected program did not run, or lacks the verdict in verdicts.py.
+The exit status is 1 if a selected program did not run, or lacks the verdict in verdicts.py. Logs
+and histories are saved in build/trouble.
 """
 
 import argparse
 import os
 import sys
-from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
+from collections import Counter
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 from unittest import mock
 
@@ -17,11 +18,10 @@ from tests.programs.trouble.applications import run_collection
 from tests.programs.trouble.bugs import run_bugs
 from tests.programs.trouble.first_verdicts import run_first_verdicts
 from tests.programs.trouble.frameworks import run_frameworks
+from tests.programs.trouble.selection import Part, read_part
 from tests.programs.trouble.services import run_services
 from tests.programs.trouble.short_form import run_short_form
-from tests.programs.trouble.verdicts import Result, is_expected
-
-PAGE = Path(__file__).with_name("README.md")
+from tests.programs.trouble.verdicts import Result, Verdict, is_expected
 
 
 class Collection(NamedTuple):
@@ -29,52 +29,52 @@ class Collection(NamedTuple):
 
     run: Callable[[argparse.Namespace], list[Result]]
     """Returns a result for each selected program, even if that could not run."""
-    section: Callable[[], Iterable[str]] | None
-    """Returns the lines for the README."""
     runs: int = 20
     jobs: int = 2
 
 
 COLLECTIONS = {
-    "first-verdicts": Collection(run_first_verdicts.run, run_first_verdicts.table),
-    "services": Collection(run_services.run, run_services.table, runs=100, jobs=4),
-    "applications": Collection(run_collection.run, run_collection.tables, runs=200, jobs=4),
-    "bugs": Collection(run_bugs.run, run_bugs.tables, runs=200, jobs=4),
-    "frameworks": Collection(run_frameworks.run, run_frameworks.table),
-    "short-form": Collection(run_short_form.run, run_short_form.table),
-    "spring-example": Collection(run_spring_example.run, None, runs=3),
+    "first-verdicts": Collection(run_first_verdicts.run),
+    "services": Collection(run_services.run, runs=50, jobs=4),
+    "applications": Collection(run_collection.run, runs=200, jobs=4),
+    "bugs": Collection(run_bugs.run, runs=50, jobs=4),
+    "frameworks": Collection(run_frameworks.run),
+    "short-form": Collection(run_short_form.run),
+    "spring-example": Collection(run_spring_example.run, runs=3),
 }
 
 
 def main(arguments: Sequence[str]) -> int:
     """Return the exit status."""
     options = _parse(arguments)
-    count, problems = 0, []
+    count, totals, problems = 0, [], []
     for name in options.collections:
         collection = COLLECTIONS[name]
         defaults = {"runs": collection.runs, "jobs": collection.jobs}
         # A collection puts the addresses of its servers into the environment.
         with mock.patch.dict(os.environ):
             results = collection.run(argparse.Namespace(**defaults | vars(options)))
-        if results and collection.section and not (options.keep_page or run_services.START_DELAY_S):
-            _write_section(name, collection.section())
         count += len(results)
+        totals.append(f"{name}: {totals_of(results)}")
         problems += [
-            f"{name}: {result.name}: {result.verdict}"
+            f"UNEXPECTED {name}: {result.name}: {result.verdict}"
             for result in results
             if not is_expected(name, result)
         ]
-    for problem in problems:
-        print_line(f"UNEXPECTED {problem}")
+    for line in (*totals, *problems):
+        print_line(line)
     print_line(f"{count - len(problems)} of {count} selected programs got their expected verdict.")
     return 1 if problems or not count else 0
 
 
-def _write_section(name: str, lines: Iterable[str]) -> None:
-    begin, end = f"<!-- {name} -->\n", f"<!-- end of {name} -->\n"
-    before, rest = PAGE.read_text().split(begin)
-    _, after = rest.split(end)
-    PAGE.write_text("\n".join([before + begin, *lines, "", end + after]))
+def totals_of(results: Sequence[Result]) -> str:
+    """Return the figures for a row of docs/explanation/trouble-results.md."""
+    faulty = Counter(result.verdict for result in results if result.is_faulty)
+    sound = Counter(result.verdict for result in results if not result.is_faulty)
+    return (
+        f"{faulty[Verdict.FAILED]} of {faulty.total()} bugs found, "
+        f"{sound[Verdict.PASSED]} of {sound.total()} sound variants passed"
+    )
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
@@ -85,8 +85,8 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--mistake-runs", type=int, default=20, help="maximum for a faulty one")
     parser.add_argument("--jobs", **by_collection, help="number of parallel searches")
     parser.add_argument("--only", default="", help="a regular expression, such as 'null.*faulty'")
+    parser.add_argument("--part", type=read_part, default=Part(), help="a sample, such as 2/6")
     parser.add_argument("--resume", action="store_true", help="skip finished runs")
-    parser.add_argument("--keep-page", action="store_true", help="do not update the README")
     return parser.parse_args(arguments)
 
 

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests import ROOT
-from tests.programs.trouble.series import selected_runs
+from tests.programs.trouble.selection import selected_runs
 from tests.programs.trouble.verdicts import Result, Verdict
 
 PROJECT = ROOT / "examples" / "recipes" / "spring"

@@ -1,4 +1,4 @@
-"""Runs each application with many seeds, in parallel. An interrupted run can be resumed.
+"""Runs each application with many random seeds, in parallel. An interrupted run can be resumed.
 
 A series is the runs of one application. Its folder has the plans, one line per finished run, and
 the history of each failed run. Delete the folder to restart the series.
@@ -19,7 +19,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import ROOT
+from tests.programs.trouble.selection import RESULTS, selected_runs
 from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers.dependencies import Missing
 from tidings.cli.applications.trouble.command import trouble
@@ -28,15 +28,11 @@ from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.applications.trouble.short_form import ResultOptions
 from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.promise_options import PromiseOptions
-from tidings.testing.real_broker import RunningBroker
 from tidings.trouble.history import Event, save_events
 from tidings.trouble.planning.plan import BASELINE, Plan, read_plan
 from tidings.trouble.runs.search import Run, plans_after
-from tidings.trouble.supervision.commands import CommandRunner
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.task import Task
-
-RESULTS = ROOT / "build" / "trouble"
 
 RUNS_PER_TURN = 5
 """Series take turns, so that all have about the same number of runs after an interruption."""
@@ -72,8 +68,6 @@ class Series(NamedTuple):
     """Starts a broker and provides a runner for it. It must be picklable."""
     is_faulty: bool
     """Whether a failure is expected. The series then ends at the first one."""
-    is_targeted: bool = True
-    """Whether runs are planned as for a service, rather than as for a test with random seeds."""
 
     @property
     def folder(self) -> Path:
@@ -94,18 +88,18 @@ class Series(NamedTuple):
         return Result(self.name, self.is_faulty, verdict, symptoms)
 
     def summary(self) -> str:
-        """Describe the finished runs, for a table."""
+        """Describe the finished runs."""
         outcomes = self.outcomes()
         failed = [outcome for outcome in outcomes if outcome.failure]
         if not outcomes:
             return "not run"
         if not failed:
-            return f"{'**missed** in' if self.is_faulty else 'passed'} {len(outcomes)} runs"
+            return f"passed after {len(outcomes)} runs"
         if self.is_faulty:
             return f"{failed[0].failure} in run {failed[0].number}"
         counts = Counter(outcome.failure for outcome in failed)
         failures = "; ".join(f"{failure} ({count})" for failure, count in counts.most_common())
-        return f"**alarm** in {len(failed)} of {len(outcomes)} runs: {failures}"
+        return f"failed in {len(failed)} of {len(outcomes)} runs: {failures}"
 
 
 def task_of_arguments(arguments: list[str]) -> tuple[Task, Resources]:
@@ -120,25 +114,6 @@ def task_of_arguments(arguments: list[str]) -> tuple[Task, Resources]:
     return task_of(
         TaskOptions(promised=promised, files=files, faults=faults, results=results, **values)
     )
-
-
-def runner_of(task: Task, resources: Resources, kafka: RunningBroker) -> Runner:
-    """Return a runner that runs a task as `tidings trouble` does."""
-    runner = CommandRunner(task, resources, kafka.thread)
-
-    def run_plan(plan: Plan) -> Run[Details]:
-        run = runner.run(plan)
-        result = run.details
-        return run._replace(details=Details(result.symptom, result.history, result.output))
-
-    return run_plan
-
-
-def selected_runs(options: argparse.Namespace, name: str, *, is_faulty: bool) -> int:
-    """Return how many runs a program gets, which is 0 unless the options select it."""
-    if not re.search(options.only, name):
-        return 0
-    return options.mistake_runs if is_faulty else options.runs
 
 
 def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[Result]:
@@ -178,7 +153,7 @@ def _run_baseline(series: Series, run_count: int) -> list[str]:
             sys.stdout.write(f"{series.name}: {error}\n")
             return []
         plans = plans or []
-        new_plans = plans_after(baseline, run_count - 1, is_targeted=series.is_targeted)
+        new_plans = plans_after(baseline, run_count - 1)
         plans += [plan for plan in map(str, new_plans) if plan not in plans]
         path.write_text(json.dumps(plans))
     return plans[: run_count - 1]

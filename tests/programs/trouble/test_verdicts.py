@@ -1,8 +1,10 @@
 """`make trouble` fails unless every selected program gets its expected verdict."""
 
+import re
 import shutil
 import sys
 from contextlib import nullcontext
+from itertools import chain
 
 import pytest
 
@@ -11,6 +13,7 @@ from tests.programs.trouble import run, verdicts
 from tests.programs.trouble.bugs import run_bugs
 from tests.programs.trouble.first_verdicts import run_first_verdicts
 from tests.programs.trouble.frameworks.catalog import SERVICES
+from tests.programs.trouble.selection import read_part
 from tests.programs.trouble.short_form import run_short_form
 from tests.programs.trouble.verdicts import Result, Verdict, is_expected
 
@@ -45,11 +48,20 @@ def test_every_exception_names_a_program():
     assert listed - programs == set()
 
 
-def test_every_collection_is_scheduled_and_has_its_section():
+def test_weekly_parts_cover_every_program_once():
     workflow = (ROOT / ".github/workflows/checks.yml").read_text()
-    for name, collection in run.COLLECTIONS.items():
-        assert f"--collections {name}" in workflow
-        assert (f"<!-- {name} -->" in run.PAGE.read_text()) == bool(collection.section)
+    (count,) = re.findall(r"make trouble OPTIONS='--part \$\(WEEK\)/(\d+)'", workflow)
+    names = [case.name for case in run_short_form.cases()]
+    weeks = range(2974, 2974 + int(count))
+    parts = [list(filter(read_part(f"{week}/{count}").has, names)) for week in weeks]
+    assert all(parts)
+    assert sorted(chain.from_iterable(parts)) == sorted(names)
+
+
+def test_totals_count_only_the_right_verdicts():
+    results = [Result("", is_faulty, verdict) for is_faulty in (True, False) for verdict in Verdict]
+    results.append(Result("", True, Verdict.FAILED))
+    assert run.totals_of(results) == "2 of 6 bugs found, 1 of 5 sound variants passed"
 
 
 @pytest.mark.parametrize(("only", "count"), [("stale-local", 2), ("no such program", 0)])
@@ -57,5 +69,5 @@ def test_crashing_searches_or_an_empty_selection_fail(only, count, tmp_path, mon
     monkeypatch.setattr(run_first_verdicts, "FOLDER", tmp_path)
     monkeypatch.setattr(run_first_verdicts, "dependencies", lambda: nullcontext({"database": ""}))
     monkeypatch.setattr(sys, "executable", shutil.which("false"))
-    assert run.main(["--collections=first-verdicts", "--keep-page", "--only", only]) == 1
+    assert run.main(["--collections=first-verdicts", "--only", only]) == 1
     assert f"0 of {count} selected" in capsys.readouterr().out

@@ -1,7 +1,7 @@
 """The verdict that each program of the collections must get.
 
-A faulty program must fail, and a sound one must pass. The tables list the known exceptions, which
-the README explains. Their programs may also get the right verdict, because timing affects a search.
+A faulty program must fail, and a sound one must pass. The tables list the known exceptions. Their
+programs may also get the right verdict, because timing affects a search.
 """
 
 from enum import StrEnum
@@ -29,7 +29,9 @@ class Result(NamedTuple):
 
 
 KNOWN_MISSES = {
+    # The bug only processes records again, and the writes of this service are idempotent.
     ("first-verdicts", "stale-local-offsets faulty"): Verdict.PASSED,
+    # No baseline shows whether these differences are intended. The last three reorder records.
     ("short-form", "refunds faulty"): Verdict.INCONCLUSIVE,
     ("short-form", "latest-status faulty"): Verdict.INCONCLUSIVE,
     ("short-form", "shared-stock faulty"): Verdict.INCONCLUSIVE,
@@ -46,14 +48,20 @@ NEED_SUGGESTED_OPTIONS = {
     ("short-form", "quix sound"),
     ("short-form", "spring-retry sound"),
 }
+"""Sound programs that are inconclusive, and pass with the options that their search prints."""
 
 KNOWN_ALARMS = {
+    # Lost or committed early: each missing record was dropped as a duplicate of a different one,
+    # because the producer reused a sequence number. Hung or unprocessed: KafkaJS 1361, where a
+    # second member takes the only partition, and the application never fetches or rejoins.
     ("bugs", "kafkajs 2.0.0 idempotent --any-order"): {
         "lost",
         "committed early",
         "hung",
         "unprocessed",
     },
+    # Hung: aiokafka 0.7.2 does not retry COORDINATOR_NOT_AVAILABLE on OffsetFetch, and fetches
+    # nothing afterwards. Lost: as in the next release.
     (
         "bugs",
         (
@@ -61,11 +69,19 @@ KNOWN_ALARMS = {
             "without transactional input, aborted input, compacted input, empty batches"
         ),
     ): {"hung", "lost"},
+    # Faust discards what a pending poll returns during a rebalance, and seeks to the committed
+    # offset. Without one, the seek does nothing, and the next commit covers the discarded records.
     ("bugs", "faust-streaming 0.15.3 --any-order"): {"lost"},
+    # The commit covers exactly one fetched record too many, whose output follows.
     ("bugs", "faststream 0.6.3"): {"committed early"},
+    # The member joins twice in a row, and never fetches.
     ("bugs", "kafka-python 3.0.12"): {"hung"},
 }
-"""The symptoms of other bugs in the libraries' fixed and recent releases."""
+"""The symptoms of other bugs in the libraries' fixed and recent releases.
+
+All but the first depend on timing, so their seeds do not repeat them reliably. The losses of Faust
+and the hang of kafka-python appear in about one of 200 runs.
+"""
 
 
 def is_expected(collection: str, result: Result) -> bool:

@@ -1,4 +1,4 @@
-"""Runs the common mistakes and summarizes them in the README: `make trouble`."""
+"""Runs the common mistakes and their correct twins. This is part of `make trouble`."""
 
 import argparse
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from tests.programs.trouble.series import (
     Series,
     run_all,
 )
-from tests.programs.trouble.verdicts import Result, is_expected
+from tests.programs.trouble.verdicts import Result
 from tidings.testing import broker
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.runs.search import Run
@@ -35,32 +35,9 @@ def start(index: int) -> Iterator[Runner]:
 
 def all_series() -> list[Series]:
     return [
-        Series(
-            f"{app.language}, {app.client}: `{app.name}`",
-            partial(start, i),
-            bool(app.mistake),
-            is_targeted=False,
-        )
+        Series(f"{app.language}, {app.client}: `{app.name}`", partial(start, i), bool(app.mistake))
         for i, app in enumerate(ALL)
     ]
-
-
-def tables() -> list[str]:
-    """Summarize the results and list those that were not as expected."""
-    faulty = [series for series in all_series() if series.is_faulty]
-    correct = [series for series in all_series() if not series.is_faulty]
-    runs = [outcome.number for series in faulty for outcome in series.outcomes() if outcome.failure]
-    passed = [len(series.outcomes()) for series in correct if is_as_expected(series)]
-    last_run, run_count = max(runs, default=0), min(passed, default=0)
-    return [
-        f"{len(runs)} of {len(faulty)} mistakes were found, the last in run {last_run}.",
-        f"{len(passed)} of {len(correct)} correct applications passed {run_count} runs.",
-        *(f"{s.name}: {s.summary()}." for s in all_series() if not is_as_expected(s)),
-    ]
-
-
-def is_as_expected(series: Series) -> bool:
-    return is_expected("applications", series.result())
 
 
 def run(options: argparse.Namespace) -> list[Result]:

@@ -1,13 +1,12 @@
 """Services on real frameworks, each with a sound variant and two planted bugs.
 
 The options describe a service, and never select kinds of trouble. They run in a folder that has the
-files of `INPUTS`, where `psql` reaches the service's database.
+files of `INPUTS`, where `psql` reaches the service's database. Settings are the frameworks'
+defaults, except where a sound service needs another.
 """
 
 import json
 from typing import NamedTuple
-
-SOUND = "sound"
 
 _ORDERS = [{"order_id": number, "customer": number % 5} for number in range(12)]
 _FIELDS = ("order_id", "customer")

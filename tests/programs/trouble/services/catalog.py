@@ -1,4 +1,7 @@
-"""Bugs of applications from public trackers. Each is rebuilt as a small service of our own."""
+"""Bugs of applications from public trackers.
+
+Each is rebuilt as a small service of our own, often in another language and with another database.
+"""
 
 from typing import NamedTuple
 
@@ -20,7 +23,7 @@ RESET = (
 
 # These options describe a service without selecting kinds of trouble.
 # PGHOST and others locate the database.
-_ORDERS = ("--source=orders", "--input={orders}", "--input-key=customer", "--key=order_id")
+_ORDERS = ("--source=orders", "--input=orders.jsonl", "--input-key=customer", "--key=order_id")
 _DATABASE = ("--relay=DATABASE_URL={url}", f'--setup=psql -c "{RESET}"')
 _TO_TABLE = (*_ORDERS, *_DATABASE, '--sink-command=psql -Atc "select order_id from invoices"')
 _TO_TABLE_ONCE = (*_TO_TABLE, "--once")
@@ -53,11 +56,6 @@ class Bug(NamedTuple):
     @property
     def uses_database(self) -> bool:
         return _DATABASE[0] in self.options
-
-    @property
-    def link(self) -> str:
-        _, project, _, number = self.thread.split("/")
-        return f"[{project} {number}](https://github.com/{self.thread})"
 
 
 BUGS = (

@@ -1,35 +1,28 @@
-"""Runs the services of `catalog`, and writes their table into the README of these programs.
-
-This is part of `make trouble`.
-"""
+"""Searches the services of `catalog`, with stated promises. This is part of `make trouble`."""
 
 import argparse
 import json
 import os
 import subprocess
 import sys
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
-from functools import cache, partial
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
-from tests.programs.trouble.series import (
-    Runner,
-    Series,
-    run_all,
-    runner_of,
-    task_of_arguments,
-)
+from tests.programs.trouble.searches import SOUND, Search, run_if_selected, search
+from tests.programs.trouble.selection import RESULTS
 from tests.programs.trouble.services.catalog import BUGS, ORDER_COUNT, SCHEMA, Bug
 from tests.programs.trouble.verdicts import Result
 from tests.support.servers import databases, dependencies
-from tidings.testing import broker
 
 HERE = Path(__file__).parent
+FOLDER = RESULTS / "services"
+
+_ORDERS = ({"order_id": number, "customer": number % 5} for number in range(ORDER_COUNT))
+INPUTS = {"orders.jsonl": "".join(json.dumps(order) + "\n" for order in _ORDERS)}
 
 START_DELAY_S = float(os.environ.get("START_DELAY_S", "0"))
-"""Delays each start and restart, which must not change a verdict. The table is left alone."""
+"""Delays each start and restart, to check that no verdict depends on the speed of a service."""
 
 
 def command_of(language: str) -> list[str]:
@@ -46,49 +39,34 @@ def command_of(language: str) -> list[str]:
     return [sys.executable, str(HERE / "with_python.py")]
 
 
-@cache
-def database_url() -> str:
-    """Create a database for this process and the commands that it runs; return its URL."""
-    name = f"shop{os.getpid()}"
-    psql = partial(subprocess.run, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    psql(["psql", "-c", f"create database {name}", "postgres"])
-    psql(["psql", "-c", SCHEMA, name])
-    os.environ["PGDATABASE"] = name
-    return f"postgres://tidings@127.0.0.1:{os.environ['PGPORT']}/{name}?sslmode=disable"
+def bug_command(bug: Bug, variant: str) -> list[str]:
+    return [*command_of(bug.language), bug.service, "fixed" if variant == SOUND else variant]
 
 
-@contextmanager
-def start(bug: Bug, variant: str) -> Iterator[Runner]:
-    """Yield a runner for the task that `tidings trouble` builds from the bug's options."""
-    with tempfile.TemporaryDirectory() as folder, broker() as kafka:
-        orders = Path(folder, "orders.jsonl")
-        lines = (json.dumps({"order_id": n, "customer": n % 5}) + "\n" for n in range(ORDER_COUNT))
-        orders.write_text("".join(lines))
-        options = [option.format(orders=orders, url=database_url()) for option in bug.options]
-        command = [*command_of(bug.language), bug.service, variant]
-        if START_DELAY_S:
-            command = ["sh", "-c", f'sleep {START_DELAY_S} && exec "$@"', "sh", *command]
-        yield runner_of(*task_of_arguments([*options, "--output", folder, *command]), kafka)
-
-
-def series_of(bug: Bug, variant: str) -> Series:
-    name = f"service {bug.service} {variant}" + " with a slow start" * bool(START_DELAY_S)
-    return Series(name, partial(start, bug, variant), variant == "faulty")
-
-
-def table() -> Iterator[str]:
-    yield from ("| bug | service | faulty | fixed |", "|---|---|---|---|")
-    for bug in BUGS:
-        service = bug.language + ", PostgreSQL" * bug.uses_database
-        results = " | ".join(series_of(bug, variant).summary() for variant in ("faulty", "fixed"))
-        yield f"| {bug.link}: {bug.summary} | {service} | {results} |"
+def _search_variant(bug: Bug, variant: str, folder: Path, run_count: int) -> Search:
+    """Search one variant of a service, with a database of its own."""
+    database = folder.name.replace("-", "_")
+    subprocess.run(["psql", "-qc", f"create database {database}", "postgres"], check=True)
+    subprocess.run(["psql", "-qc", SCHEMA, database], check=True)
+    url = f"postgres://tidings@127.0.0.1:{os.environ['PGPORT']}/{database}?sslmode=disable"
+    options = [f"--runs={run_count}", *(option.format(url=url) for option in bug.options)]
+    command = bug_command(bug, variant)
+    if START_DELAY_S:
+        command = ["sh", "-c", f'sleep {START_DELAY_S} && exec "$@"', "sh", *command]
+    return search(folder, INPUTS, [*options, "--", *command], {"PGDATABASE": database})
 
 
 def run(options: argparse.Namespace) -> list[Result]:
-    all_series = [series_of(bug, variant) for variant in ("faulty", "fixed") for bug in BUGS]
+    def run_variant(variant: str, bug: Bug) -> Result | None:
+        folder = FOLDER / f"{bug.service}-{variant}"
+        start = partial(_search_variant, bug, variant, folder)
+        return run_if_selected(bug.service, variant, folder, options, start)
+
+    variants = [(variant, bug) for variant in ("faulty", SOUND) for bug in BUGS]
     with databases.postgres("fsync=off", "max_connections=200") as server:
         # Debian's /usr/bin/psql is a script, which takes longer to start than the client itself.
         os.environ["PATH"] = f"{databases.postgres_bin_folder()}{os.pathsep}{os.environ['PATH']}"
         host, _, port = server.address.rpartition(":")
         os.environ.update(PGHOST=host, PGPORT=port, PGUSER="tidings", PGSSLMODE="disable")
-        return run_all(all_series, options)
+        with ThreadPoolExecutor(options.jobs) as pool:
+            return list(filter(None, pool.map(lambda entry: run_variant(*entry), variants)))

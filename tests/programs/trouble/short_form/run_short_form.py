@@ -1,4 +1,4 @@
-"""Runs services in the short form of `tidings trouble`, and updates the README.
+"""Runs services in the short form of `tidings trouble`.
 
 This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
 those of `holding.py`, and those of the other catalogs, with only the options that cannot be
@@ -6,13 +6,10 @@ learned. The output of each search is in build/trouble/short-form.
 """
 
 import argparse
-import http.server
 import json
 import os
 import subprocess
 import sys
-import textwrap
-import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -22,25 +19,18 @@ from typing import NamedTuple
 
 import pymysql
 
+from tests.programs.trouble.api import accepting_api
 from tests.programs.trouble.applications import collection
 from tests.programs.trouble.bugs import catalog as libraries
 from tests.programs.trouble.frameworks import builds
 from tests.programs.trouble.frameworks import catalog as frameworks
-from tests.programs.trouble.frameworks.catalog import SOUND
-from tests.programs.trouble.frameworks.run_frameworks import (
-    Search,
-    run_if_selected,
-    saved_search,
-    search,
-    summary,
-)
-from tests.programs.trouble.series import RESULTS
+from tests.programs.trouble.searches import SOUND, Search, run_if_selected, search
+from tests.programs.trouble.selection import RESULTS
 from tests.programs.trouble.services import catalog as services
-from tests.programs.trouble.services.run_services import command_of
+from tests.programs.trouble.services.run_services import bug_command
 from tests.programs.trouble.verdicts import Result
 from tests.support.servers import databases
 from tests.support.servers.mysql import mysql
-from tidings.cli.applications.trouble.session import INCONCLUSIVE
 
 FOLDER = RESULTS / "short-form"
 
@@ -125,10 +115,6 @@ def _own_command(name: str, variant: str, file: str = "service.py") -> list[str]
     return [sys.executable, str(Path(__file__).with_name(file)), name, variant]
 
 
-def _bug_command(bug: services.Bug, variant: str) -> list[str]:
-    return [*command_of(bug.language), bug.service, "fixed" if variant == SOUND else variant]
-
-
 def _framework_command(service: frameworks.Service, variant: str) -> Sequence[str]:
     return builds.command_of(service, variant, "-Xshare:auto")
 
@@ -148,9 +134,9 @@ def cases() -> Iterator[Case]:
         yield Case(name, (_INPUT, *options), partial(_own_command, name, file="holding.py"))
     yield Case("api", (_REQUESTS, _POSTGRES), partial(_own_command, "api"))
     for bug in services.BUGS:
-        options = [o.replace("{orders}", "orders.jsonl") for o in _unlearnable(bug.options)]
+        options = _unlearnable(bug.options)
         shop = "--database=DATABASE_URL=postgres://tidings@{postgres}/shop?sslmode=disable"
-        yield Case(bug.service, options + [shop] * bug.uses_database, partial(_bug_command, bug))
+        yield Case(bug.service, options + [shop] * bug.uses_database, partial(bug_command, bug))
     for service in frameworks.SERVICES:
         relays = [o for o in service.options if o.startswith("--relay")]
         url = "jdbc:postgresql://{postgres}/postgres"
@@ -181,51 +167,6 @@ def _unlearnable(options: Sequence[str]) -> list[str]:
     return [option for option in options if option.startswith(_UNLEARNABLE)]
 
 
-def table() -> Iterator[str]:
-    rows, not_run, short_count = [], [], 0
-    sound, faulty = [], []
-    for case in cases():
-        results = {variant: saved_search(case.folder(variant)) for variant in case.variants}
-        if not any(results.values()):
-            not_run.append(case.name)
-            continue
-        short_count += len(case.options) <= 2
-        for variant, result in results.items():
-            (sound if variant == SOUND else faulty).extend([result] if result else [])
-        cells = {variant: summary(result, variant) for variant, result in results.items()}
-        options = ", ".join(f"`{option.partition('=')[0]}`" for option in case.options)
-        rows.append(
-            f"| {case.name} | {options} | {cells.pop(SOUND, '')} | {'; '.join(cells.values())} |"
-        )
-    yield f"- {short_count} of the {len(rows)} programs that ran have at most two options."
-    yield (
-        f"- {sum(result.has_failed for result in sound)} of {len(sound)} sound variants raised an "
-        f"alarm, in {sum(len(result.verdicts) for result in sound)} runs."
-    )
-    yield f"- {sum(result.has_failed for result in faulty)} of {len(faulty)} bugs were found."
-    for name, results in (("sound", sound), ("faulty", faulty)):
-        count = sum(result.status == INCONCLUSIVE for result in results)
-        yield f"- {count} searches of {name} variants were inconclusive."
-    yield from ("", "| service | options | sound | with a bug |", "|---|---|---|---|", *rows)
-    if not_run:
-        yield from (
-            "",
-            textwrap.fill(f"Not run: {', '.join(not_run)}.", 130, break_on_hyphens=False),
-        )
-
-
-class _Api(http.server.BaseHTTPRequestHandler):
-    """Accepts every request."""
-
-    def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["content-length"]))
-        self.send_response(204)
-        self.end_headers()
-
-    def log_message(self, *_: object) -> None:
-        pass
-
-
 @contextmanager
 def dependencies() -> Iterator[dict[str, str]]:
     """Run the servers that the services need, and yield their addresses."""
@@ -245,10 +186,8 @@ def dependencies() -> Iterator[dict[str, str]]:
         host, _, port = server.rpartition(":")
         with pymysql.connect(host=host, port=int(port), user="root") as connection:
             connection.cursor().execute("create database shop")
-        api = stack.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), _Api))
-        threading.Thread(target=api.serve_forever, daemon=True).start()
-        stack.callback(api.shutdown)
-        yield {"postgres": postgres, "mysql": server, "api": f"127.0.0.1:{api.server_port}"}
+        api = stack.enter_context(accepting_api())
+        yield {"postgres": postgres, "mysql": server, "api": api}
 
 
 def run_variant(
