@@ -79,6 +79,24 @@ def test_install_hint_for_extra_matches_installer(tmp_path, monkeypatch, tool, c
     assert (words, re.split("[<>]", requirement)[0]) == (command, "asyncpg")
 
 
+@pytest.mark.parametrize(
+    ("package", "version", "is_outdated"),
+    [("duckdb", "1.5.0", True), ("pyarrow", "9.0.0", True), ("pyarrow", "100.0.0", False)],
+)
+def test_outdated_package_of_an_application_gets_one_warning(
+    tmp_path, package, version, is_outdated
+):
+    folder = tmp_path / f"{package}-{version}.dist-info"
+    folder.mkdir()
+    (folder / "METADATA").write_text(f"Name: {package}\nVersion: {version}\n")
+    program = "from tidings.system.extras import SQL; SQL.require('SQL'); SQL.require('SQL')"
+    result = subprocess.run(
+        [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+    warning = rf"{package} {version} is installed, .* Upgrade it with: .* '{package}\S*>=.*\n"
+    assert re.fullmatch(warning if is_outdated else "", result.stderr)
+
+
 @pytest.mark.parametrize("source_url", ["", "https://code.example/tidings/blob/v1"])
 def test_package_description_has_no_relative_links(monkeypatch, source_url):
     pytest.importorskip("hatchling")

@@ -1,9 +1,12 @@
 """Detects optional dependencies (extras), and explains how to install missing ones."""
 
+import logging
 import os
 import re
 import shlex
 import sys
+from contextlib import suppress
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -12,6 +15,15 @@ import msgspec
 from tidings.errors import InvalidRequest
 
 _REQUIREMENT = re.compile(r"""(?P<package>[^;]+);\s*extra == ['"](?P<extra>\w+)['"]""")
+_FLOOR = re.compile(r"(?P<name>[\w.-]+).*>=(?P<version>[\d.]+).*")
+
+_WRONG_IF_OUTDATED = frozenset({"duckdb", "pyarrow"})
+"""Packages whose older versions run without an error, but can give wrong values.
+
+An application may have its own version, which pip keeps unless Tidings is installed with the extra.
+"""
+
+logger = logging.getLogger(__name__)
 
 
 class Extra(msgspec.Struct, frozen=True):
@@ -28,6 +40,12 @@ class Extra(msgspec.Struct, frozen=True):
         """Raise InvalidRequest with an installation command if the extra is not installed."""
         if not self.is_installed():
             raise InvalidRequest(self.missing_message(feature))
+        self.warn_if_outdated()
+
+    def warn_if_outdated(self) -> None:
+        """Log a warning, once, if an installed package is so old that results can be wrong."""
+        if _WRONG_IF_OUTDATED.intersection(self.modules):
+            _check_versions(self)
 
     def missing_message(self, feature: str) -> str:
         """Return an error message saying that `feature` requires the extra, and how to install it.
@@ -36,18 +54,42 @@ class Extra(msgspec.Struct, frozen=True):
         Tidings was installed, and never fetches another project of the same name.
         """
         message = f"{feature} requires the '{self.name}' extra."
-        packages = self._packages()
+        packages = _packages_of(self)
         return f"{message} Install it with: {_install_command(packages)}" if packages else message
 
-    def _packages(self) -> list[str]:
-        from importlib import metadata  # noqa: PLC0415 -- slow to import
 
-        try:
-            requirements = metadata.requires("tidings") or []
-        except metadata.PackageNotFoundError:
-            return []
-        matches = filter(None, map(_REQUIREMENT.fullmatch, requirements))
-        return [match["package"].strip() for match in matches if match["extra"] == self.name]
+def _packages_of(extra: Extra) -> list[str]:
+    from importlib import metadata  # noqa: PLC0415 -- slow to import
+
+    try:
+        requirements = metadata.requires("tidings") or []
+    except metadata.PackageNotFoundError:
+        return []
+    matches = filter(None, map(_REQUIREMENT.fullmatch, requirements))
+    return [match["package"].strip() for match in matches if match["extra"] == extra.name]
+
+
+@cache  # It has at most one entry for each extra.
+def _check_versions(extra: Extra) -> None:
+    from importlib import metadata  # noqa: PLC0415 -- slow to import
+
+    for floor in filter(None, map(_FLOOR.fullmatch, _packages_of(extra))):
+        if floor["name"] not in _WRONG_IF_OUTDATED:
+            continue
+        with suppress(metadata.PackageNotFoundError):
+            installed = metadata.version(floor["name"])
+            if _numbers(installed) < _numbers(floor["version"]):
+                logger.warning(
+                    "%s %s is installed, and can give wrong values in queries and tables. "
+                    "Upgrade it with: %s",
+                    floor["name"],
+                    installed,
+                    _install_command([floor[0]]),
+                )
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def _install_command(packages: list[str]) -> str:

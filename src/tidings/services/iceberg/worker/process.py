@@ -126,6 +126,7 @@ def main() -> None:
     pa.set_cpu_count(1)
     logging.getLogger().addHandler(_ToBroker(channel))
     logging.getLogger("tidings").setLevel(logging.INFO)
+    extras.TABLES.warn_if_outdated()
     Worker(channel, Addresses(*sys.argv[1:3])).run()
 
 
