@@ -15,7 +15,10 @@ ADDRESSES = [
     "jdbc:postgresql://localhost:5432/shop?user=shop&password={}&ssl=false",
     "host=localhost password={} dbname=shop",
     "password='{}' host=localhost dbname=shop",
+    "host = localhost password= {} dbname =shop",
+    "redis://{}@localhost",
     "shop:{}@tcp(localhost:3306)/shop",
+    "shop:{}@/shop",
     "Server=localhost;Pwd={};Database=shop",
     'Server=localhost;Password="{}";Database=shop',
 ]
@@ -32,7 +35,9 @@ COMMANDS = [
 ]
 
 
-@pytest.mark.parametrize("password", ["plum-4711", "4711@plum", "$plum%2F4711"])
+@pytest.mark.parametrize(
+    "password", ["plum-4711", "4711@plum", "$plum%2F4711", "4711,plum", "4711?plum", "${plum4711"]
+)
 @pytest.mark.parametrize("command", COMMANDS, ids=" ".join)
 def test_password_is_masked_and_the_line_needs_a_variable(command, password, monkeypatch) -> None:
     monkeypatch.delenv("TROUBLE_PASSWORD", raising=False)
@@ -46,6 +51,13 @@ def test_password_is_masked_and_the_line_needs_a_variable(command, password, mon
         shell_words(line)
     monkeypatch.setenv("TROUBLE_PASSWORD", password)
     assert shell_words(line) == words
+
+
+@pytest.mark.parametrize("value", [r"plum\ 4711", r"'plum\' 4711'"])
+def test_libpq_password_with_an_escape_is_masked(value: str) -> None:
+    assert (
+        masked(f"host=db password={value} port=1").replace("'", "") == "host=db password=… port=1"
+    )
 
 
 @pytest.mark.parametrize("address", ADDRESSES)
@@ -70,7 +82,11 @@ def test_line_keeps_an_address_that_differs_from_its_variable(password, monkeypa
         "postgres://shop@localhost:5432/shop",
         "curl http://localhost:8080/users/ada@example.org",
         "curl http://localhost:$PORT -d ada@example.org",
+        "curl http://localhost:8080?mail=ada@example.org",
+        "mongodb://first:27017,second:27017/shop?appName=billing@test",
         'PGPASSWORD="$DB_PASSWORD" psql -p5432',
+        "PGPASSWORD=${SECRET} MYSQL_PWD=$(cat secret) ./migrate",
+        "PGPASSWORD= psql",
         "psql --no-password shop",
         "mysql://localhost/shop -port",
         "--database=DB_HOST,DB_PORT,DB_PASSWORD=postgres://localhost/shop",

@@ -16,18 +16,20 @@ _SECRET_NAME = re.compile(rf"{_KEY}$")
 
 # A command is searched as a whole, with NUL between its words. The group of a match is the secret.
 _QUOTED = r"""'((?:[^'\\\n\0]|\\.|'')+)'|"((?:[^"\\\n\0]|\\.|"")+)\""""
-_VALUE = rf"(?:(?<=\0)([^\0]+)|{_QUOTED}|([^\s\0]*[^\s\0;]))"
+_VALUE = rf"(?:(?<=\0)([^\0]+)|{_QUOTED}|((?:\\ |[^\s\0])*[^\s\0;]))"
 _ARGUMENTS = r"\b[^\n;|&]{0,300}?[ \0]"
-_USER = r"://(?::|[^\s\0:/\[]{1,200}:(?!(?:\d+|\$\{?\w+\}?)[/\"',;?\s\0]))"
+_PORT = r"(?:\d+|\$\{?\w+\}?)(?:[/\"'\s\0]|[,;?](?![^\s\0/=:]{0,200}@))"
+_USER = rf"://(?::|[^\s\0:/\[]{{1,200}}:(?!{_PORT}|\?\}}))"
 _PASSWORDS = re.compile(
     "|".join(
         (
             r"--database[ =\0]'?[\w,]+=",  # A list of variables may end in DB_PASSWORD.
             rf"{_USER}(?:([^\s\0/]{{1,2000}})|([^\s\0@]{{1,2000}})|([^\n\0/]{{1,200}}))@",
-            r":(?!//)([^\s\0]{1,200})@(?:tcp[46]?|unix)\(",
+            r"\b(?:redis|valkey)s?://([^\s\0:/]{1,2000})@",  # redis-cli reads this as a password.
+            r":(?!//)([^\s\0]{1,200})@(?:(?:tcp[46]?|unix)?\(|/)",
             rf"[?&]\w{{0,20}}{_KEY}=([^\s\0&]+)",
             rf"; ?(?i:password|pwd) ?= ?(?:{_QUOTED}|([^\n\0;]+))",
-            rf"{_KEY}(?:=| = )(?!\0){_VALUE}",
+            rf"(?:{_KEY}(?:=| = )|\bpassword *= *)(?!\0){_VALUE}",
             rf"--(?!no-)[\w.-]{{0,40}}{_KEY}[ \0](?!-){_VALUE}",
             rf"\b(?:mysql|mariadb)(?:-?dump|-?admin)?(?=[ \0]){_ARGUMENTS}-p(?!\0){_VALUE}",
             rf"\b(?:(?:redis|valkey)-cli{_ARGUMENTS}-a|mongosh{_ARGUMENTS}-p)[ \0]{_VALUE}",
@@ -36,7 +38,7 @@ _PASSWORDS = re.compile(
     )
 )
 
-_REFERENCE = re.compile(r"""['"]*\$(?:[{(]|([A-Za-z_]\w*))""")
+_REFERENCE = re.compile(r"""['"]*\$(?:\{[^\n\0]*\}|\([^\n\0]*\)|([A-Za-z_]\w*))""")
 
 
 def masked(text: str) -> str:
