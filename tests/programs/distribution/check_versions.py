@@ -52,7 +52,10 @@ def main(versions, python, *arguments):
     # The test tools get the newest versions that are compatible with the pinned dependencies.
     group = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["dev"]
     tools = [requirement for requirement in group if isinstance(requirement, str)]
-    tools = [name for name in tools if not name.startswith(("duckdb", "mypy", "ruff", "types-"))]
+    omitted = ["duckdb>", "mypy", "ruff", "types-"]
+    if "duckdb==1." not in pins.read_text():
+        omitted.append("duckdb-extension")  # These packages exist only for DuckDB 1.
+    tools = [name for name in tools if not name.startswith(tuple(omitted))]
     install(programs, "--requirement", pins, "--editable", ROOT, *tools)
     # Unlocked versions emit deprecation warnings, which Python hides from users by default.
     warnings = ["-W", "ignore::DeprecationWarning", "-W", "ignore::PendingDeprecationWarning"]

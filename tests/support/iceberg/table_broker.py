@@ -83,11 +83,12 @@ def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
 @contextmanager
 def duckdb_reader(catalog: str, attach: str = "") -> Iterator[duckdb.DuckDBPyConnection]:
     """Yield a connection with the catalog attached as `tidings`."""
+    if not duckdb.__version__.startswith("1."):
+        pytest.skip("DuckDB's Iceberg extension is packaged only for DuckDB 1")
     # By default DuckDB downloads missing extensions and their dependencies.
     no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     with duckdb.connect(config=no_download) as connection:
         for name in ("avro", "httpfs", "iceberg"):
-            # These packages fit only the locked DuckDB, so `make versions` omits them.
             package = Path(pytest.importorskip(f"duckdb_extension_{name}").__file__).parent
             (extension,) = package.rglob(f"{name}.duckdb_extension")
             connection.load_extension(str(extension))
