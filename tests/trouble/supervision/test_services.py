@@ -131,7 +131,7 @@ def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
         (["--sink-command=echo 1"], 2, "would hide a loss"),
         (["--setup=false"], 2, "--setup failed: it exited with status 1"),
         (["--relay=localhost:5432"], 2, "NAME=ADDRESS"),
-        (["--once"], 2, "need a sink"),
+        (["--once", "--check=true"], 2, "need a sink"),
         (["--input=orders"], 2, "Each --input needs --source"),
         (["--jobs=2", "--port=1"], 2, "omit --port"),
     ],

@@ -203,6 +203,10 @@ def _short_form_task(options: TaskOptions) -> ShortFormTask:
 
 
 def _stated_promise(options: TaskOptions, stated: PromiseOptions) -> Promise | None:
+    if stated.once and options.has_input and not (stated.sink or options.check):
+        # Without a sink, the baselines show which outputs must not be repeated.
+        promise = stated._replace(once=False).promise(needs_sink=False)
+        return promise and replace(promise, once=True)
     return stated.promise(needs_sink=not (options.has_input or options.check))
 
 
