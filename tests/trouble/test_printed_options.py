@@ -1,9 +1,15 @@
 """Each test passes an option from the output of a search through a shell, and searches again."""
 
 import json
+import os
+import platform
 import re
+import shlex
+import signal
 import sys
-from contextlib import closing
+import threading
+from contextlib import closing, suppress
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -11,9 +17,10 @@ from click.testing import CliRunner, Result
 
 from tests import ROOT
 from tests.support.servers import document_stores
+from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tests.support.trouble.forced_trouble import forced, kind_named
-from tests.support.trouble.remedies import printed_option, shell_words
+from tests.support.trouble.remedies import completed_option, printed_option, shell_words
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
     TABLE_OPTIONS,
@@ -25,9 +32,11 @@ from tests.trouble.supervision.guards.test_unnamed_stores import needs_fence
 from tidings.cli import main
 from tidings.cli.applications.trouble import command, diagnosis
 from tidings.trouble.cluster.moments import At
+from tidings.trouble.databases import engine
 from tidings.trouble.runs import idle_detection
-from tidings.trouble.supervision import feeder, phases
+from tidings.trouble.supervision import deployment, feeder, phases
 from tidings.trouble.supervision.guards import database_guard
+from tidings.trouble.supervision.learning import sources
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
 
@@ -167,6 +176,12 @@ if len(held) == 4:
         send(held.pop())
     commit(order)"""
 
+UNSTEADY = REVERSED.replace(
+    "send(held.pop())",
+    "p = Producer(common); record = held.pop(-(os.environ['TROUBLE_RUN'] == '1')); "
+    "p.list_topics('invoices'); p.produce('invoices', record.value(), record.key()); p.flush()",
+)
+
 
 @pytest.mark.parametrize(
     ("option", "step", "options"),
@@ -175,10 +190,21 @@ if len(held) == 4:
         ("--any-offsets", "send(order)", SHORT_FORM),
         ("--any-offsets", "commit(order); send(order)", (*PROMISE, "--sink=invoices")),
         ("--any-order", REVERSED, (*PROMISE, "--sink=invoices", "--key-separator=|")),
+        ("--any-order", REVERSED, (*SHORT_FORM, "--key-separator=|")),
+        ("--any-order", UNSTEADY, (*SHORT_FORM, "--key-separator=|", "--jobs=1")),
         ("--sink", PUBLISH.format("'orders-dlq'"), SHORT_FORM),
         ("--sink", SEND, (*PROMISE, "--sink=receipts")),
     ],
-    ids=["attempts", "no commit", "early commit", "order", "dead letters", "other sink"],
+    ids=[
+        "attempts",
+        "no commit",
+        "early commit",
+        "order",
+        "learned order",
+        "unsteady order",
+        "dead letters",
+        "other sink",
+    ],
 )
 def test_option_describes_the_service(monkeypatch, option: str, step: str, options) -> None:
     expect_no_delayed_outputs(monkeypatch)
@@ -213,6 +239,360 @@ def test_option_removes_its_remark(option: str, step: str, options, obstacle: st
     first = search(step, *options)
     assert obstacle in first.output
     assert obstacle not in passes_with(option, first, step, *options)
+
+
+def everything(result: Result) -> str:
+    """Return the output of the latest search, with the details that are only in its log."""
+    logs = (path.read_text() for path in Path("runs").glob("search.log"))
+    return " ".join("".join((result.output, *logs)).split())
+
+
+def publishing(value: str, topic: str = "'invoices'") -> str:
+    """Return a step that writes an expression of the input's `id_` as JSON."""
+    write = f"p.list_topics({topic}); p.produce({topic}, json.dumps({value})); p.flush()"
+    return f"id_ = json.loads(order.value())['id']; p = Producer(common); {write}; commit(order)"
+
+
+INVOICES = *PROMISE, "--sink=invoices"
+
+TABLE = TABLE_OPTIONS[-1]
+LISTED = *PROMISE, *TABLE_OPTIONS
+
+
+@pytest.mark.parametrize(
+    ("step", "options", "field"),
+    [
+        (publishing("{'order': id_}"), (), "order"),
+        (publishing("{'the order': {'id': id_}}"), (), "FIELD"),
+        (publishing("{'id': f'bill-{id_}', 'order': id_}"), (), "order"),
+        (
+            publishing("{'id' if id_ < 30 else 'of': id_}", "'invoices' if id_ < 30 else 'dead'"),
+            ("--sink=dead",),
+            "of",
+        ),
+    ],
+    ids=["other name", "nested", "id of its own", "second sink"],
+)
+def test_sink_key_links_outputs_to_inputs(monkeypatch, step: str, options, field: str) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    first = search(step, *INVOICES, *options)
+    assert first.exit_code, first.output
+    passes_with("--sink-key", first, step, *INVOICES, *options, FIELD=field)
+
+
+def test_advice_leads_from_no_key_and_a_wrong_sink_to_a_pass(monkeypatch) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    step, options = publishing("{'order': id_}"), [*PROMISE[:2], "--runs=1", "--sink=bills"]
+    options += printed_option(search(step, *options).output, "--key", FIELD="id")
+    options += printed_option(search(step, *options).output, "--sink")
+    passes_with("--sink-key", search(step, *options), step, *options, FIELD="order")
+
+
+WRITE_ORDER = "echo '{\"id\": 7}' | " + shlex.join([sys.executable, "-m", "tidings", "produce"])
+
+JOINED = """if not held:
+    held.append(prices := Consumer(common | group))
+    prices.assign([TopicPartition("prices", 0, 0)])
+    held.append(prices.poll(2))
+held[1] and send(order); commit(order)"""
+
+SLOW_STOP = f"__import__('atexit').register(time.sleep, 0.3); {SEND}"
+
+EMPTY_TABLE = "--setup=touch $TROUBLE_FOLDER/invoices"
+
+
+@pytest.mark.parametrize(
+    ("advice", "value", "step", "options"),
+    [
+        ("list them with --sink-command", TABLE, CORRECT_STEP, (*INVOICES, EMPTY_TABLE)),
+        (
+            "to a table, add --sink-command",
+            TABLE,
+            "(send if order.offset() else insert)(order); commit(order)",
+            (*INVOICES, EMPTY_TABLE),
+        ),
+        ("Add --sink, --sink-command", TABLE, CORRECT_STEP, (*PROMISE, EMPTY_TABLE)),
+        ("--database, --relay, --sink-command", TABLE, CORRECT_STEP, (*SHORT_FORM, EMPTY_TABLE)),
+        ("add --input-header", "a=b", "order.headers() and send(order); commit(order)", INVOICES),
+        (
+            "with prices, fill that topic with --setup",
+            f"{WRITE_ORDER} prices",
+            JOINED,
+            (*INVOICES, "--topic=prices"),
+        ),
+        (
+            "before each run, with --setup",
+            ": > table",
+            "print(json.loads(order.value())['id'], file=open('table', 'a')); commit(order)",
+            (*PROMISE, "--setup=echo 11 > table", "--sink-command=cat table"),
+        ),
+        ("If it is only slow, raise --time-limit", "60", SEND, (*INVOICES, "--time-limit=0.01")),
+        (
+            "needs longer, use --idle-timeout",
+            "30",
+            f"order.offset() or time.sleep(3); {SEND}",
+            (*INVOICES, "--idle-timeout=0.1"),
+        ),
+        ("see --stop-timeout", "30", SLOW_STOP, (*INVOICES, "--stop-timeout=0.1")),
+        ("Add --listed-in-order", None, CORRECT_STEP, (*LISTED, "--key-separator=|")),
+        ("the moment came: raise --runs", "2", SEND, (*INVOICES, "--only=small-batches")),
+        (
+            "--input or --input-command",
+            f"{WRITE_ORDER} orders",
+            SEND,
+            ("--source=orders", "--sink=invoices", "--key=id", "--runs=1", "--idle-timeout=1"),
+        ),
+    ],
+    ids=lambda value: value if " --" in str(value) else "",
+)
+def test_option_with_a_value_of_the_user_removes_its_advice(
+    monkeypatch, advice: str, value: str | None, step: str, options
+) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    if "--key-separator=|" in options:
+        Path("orders").write_text(Path("orders").read_text().replace("{", "ada|{"))
+    output = everything(search(step, *options))
+    added = completed_option(output, advice, shlex.quote(value) if value else "")
+    second = search(step, *options, *added)
+    assert (second.exit_code, advice in everything(second)) == (0, False), second.output
+
+
+def test_longer_wait_lets_rare_commits_be_judged() -> None:
+    step = """send(order); order.offset() == 1 and commit(order)
+if order.offset() == 3 and os.path.exists("due"):
+    time.sleep(2); commit(order)
+elif order.offset() == 3:
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))"""
+    options, advice = (*INVOICES, "--idle-timeout=1"), "commits rarely, raise --idle-timeout"
+    added = completed_option(search(step, *options).output, advice, "30")
+    Path("due").touch()
+    second = search(step, *options, *added)
+    assert (second.exit_code, advice in second.output) == (0, False), second.output
+
+
+def test_input_key_lets_the_order_be_judged() -> None:
+    Path("orders").write_text(Path("orders").read_text().replace("{", '{"user": "ada", '))
+    first = search(SEND, *INVOICES)
+    assert "Not judged" not in passes_with("--input-key", first, SEND, *INVOICES, FIELD="user")
+
+
+def test_service_with_several_outputs_passes_without_once(monkeypatch) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    first = search(step := f"send(order); {SEND}", *INVOICES, "--once")
+    (omitted,) = completed_option(first.output, "by design, omit --once")
+    assert search(step, *({*INVOICES, "--once"} - {omitted})).exit_code == 0
+
+
+def test_aggregate_passes_with_a_check_instead_of_a_sink(monkeypatch) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    Path("orders").write_text('{"id": 1, "total": 2}\n{"id": 1, "total": 3}\n')
+    first = search(step := "order.offset() and send(order); commit(order)", *INVOICES)
+    advice = "omit --sink, and check the result with --check"
+    second = search(step, *PROMISE, *completed_option(first.output, advice, "true"))
+    assert second.exit_code == 0, second.output
+
+
+@pytest.mark.parametrize(
+    ("advice", "step", "options"),
+    [
+        ("which --once", SEND, SHORT_FORM),
+        ("which --once", SEND, PROMISE),
+        ("Use --no-restart", f"{SEND}; order.offset() == 1 and os._exit(1)", INVOICES),
+    ],
+    ids=["short form", "stated source", "exit"],
+)
+def test_stricter_option_turns_its_remark_into_a_failure(monkeypatch, advice, step, options):
+    expect_no_delayed_outputs(monkeypatch)
+    with forced(KILL):
+        first = search(step, *options, "--seed=1")
+        assert first.exit_code == 0, first.output
+        second = search(step, *options, "--seed=1", *completed_option(everything(first), advice))
+    assert second.exit_code == 1, second.output
+
+
+DAEMON = """#!/bin/sh
+setsid "$@" & trap "kill $!" TERM; echo $! >> daemons; wait; wait"""
+
+
+@pytest.mark.parametrize("wrapper", ["", "./docker", "./daemon"])
+def test_service_that_cannot_be_restarted_passes_with_no_restart(monkeypatch, wrapper) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1)
+    for name, script in {"docker": '#!/bin/sh\nexec "$@"', "daemon": DAEMON}.items():
+        Path(name).write_text(script)
+        Path(name).chmod(0o755)
+    words = [*INVOICES, "--seed=1", "--idle-timeout=2", *wrapper.split()]
+    words += service(SEND) if wrapper else service("send(order)", reset="end")
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        first = trouble(*words)
+        if wrapper == "./daemon":
+            with suppress(ProcessLookupError):
+                os.kill(int(Path("daemons").read_text().split()[-1]), signal.SIGKILL)
+        assert first.exit_code, first.output
+        second = trouble(*printed_option(first.output, "--no-restart"), *words)
+    assert second.exit_code == 0, second.output
+
+
+def test_options_for_untried_faults_make_them_apply() -> None:
+    omissions = {
+        "No write failed permanently": ("Add --failed-deliveries", ""),
+        "No split redeliveries": ("because --all-faults", ""),
+        "No malformed or null records": ("because --bad-records", ""),
+        "No record was sent twice": ("because --duplicate-inputs", ""),
+        "No zombies": ("because --instances", "2"),
+    }
+    first = everything(search(SEND, *INVOICES, "--once"))
+    added = [word for advice in omissions.values() for word in completed_option(first, *advice)]
+    second = search(SEND, *INVOICES, "--once", *added)
+    assert second.exit_code == 0, second.output
+    assert [text for text in omissions if text not in first or text in everything(second)] == []
+
+
+def test_options_lead_from_a_test_suite_to_a_killed_service() -> None:
+    suite = sys.executable, "-m", "tidings", "produce", "orders", "--file=orders"
+    first = everything(trouble("--runs=1", *suite))
+    assert "No outages" in first
+    second = trouble("--runs=1", *printed_option(first, "--outage"), *suite)
+    assert (second.exit_code, "No outages" in everything(second)) == (0, False), second.output
+    endless = search(SEND, "--time-limit=0.01").output
+    added = [
+        *completed_option(endless, "never exits needs --source", "orders"),
+        *completed_option(endless, "--source and --sink", "invoices"),
+        *completed_option(first, "add --source, --sink and --input", "orders"),
+    ]
+    third = search(SEND, "--runs=1", "--key=id", *added)
+    assert (third.exit_code, "Never killed" in everything(third)) == (0, False), third.output
+
+
+def test_variable_or_port_gives_the_service_the_broker(monkeypatch) -> None:
+    monkeypatch.setenv("BUS", f"127.0.0.1:{(port := free_port())}")
+    command = service(SEND)
+    source = Path("service.py").read_text().replace("KAFKA_BOOTSTRAP_SERVERS", "BUS")
+    Path("service.py").write_text(source)
+    output = trouble(*INVOICES, "--time-limit=0.5", *command).output
+    variable = printed_option(output, "--variable", NAME="BUS")
+    for added in (variable, completed_option(output, "or use --port", str(port))):
+        assert trouble(*INVOICES, *added, *command).exit_code == 0
+
+
+def test_service_that_writes_its_input_gets_a_source_and_then_a_file() -> None:
+    command = "sh", "-c", f"{WRITE_ORDER} orders && exec {shlex.join(service(SEND))}"
+    options = ["--sink=invoices", "--key=id", "--runs=1"]
+    first = trouble(*options, "--source=order", "sh", "-c", f"{WRITE_ORDER} orders")
+    options += completed_option(first.output, "wrote to orders: check --source", "orders")
+    options += completed_option(
+        everything(trouble(*options, *command)), "input: use --input", "orders"
+    )
+    third = trouble(*options, *command)
+    assert (third.exit_code, "Never killed" in everything(third)) == (0, False), third.output
+
+
+def test_suite_that_fails_at_an_unknown_topic_gets_it() -> None:
+    script = """import os, confluent_kafka as kafka
+producer = kafka.Producer({"bootstrap.servers": os.environ["KAFKA_BROKERS"]})
+assert "invoices" in producer.list_topics().topics, 'Unknown Topic Or Partition'"""
+    words = "--runs=1", sys.executable, "-c", script
+    added = printed_option(trouble(*words).output, "--topic", NAME="invoices")
+    assert trouble(*added, *words).exit_code == 0
+
+
+def test_database_lets_rows_with_one_key_be_compared() -> None:
+    Path("orders").write_text('{"id": 1, "total": 2}\n{"id": 1, "total": 3}\n')
+    step = STORE.replace('environ["SHOP"]', 'getenv("SHOP", ":memory:")') + CORRECT_STEP
+    options = *PROMISE, f"--sink-command={TABLE} | uniq"
+    advice = "as a JSON object, or use --database"
+    added = completed_option(search(step, *options).output, advice, "SHOP=shop.db")
+    second = search(step, *options, *added)
+    assert (second.exit_code, "as a JSON object" in second.output) == (0, False), second.output
+
+
+def test_ambiguous_source_is_named_in_the_input_option(monkeypatch) -> None:
+    monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 1)
+    words = ["--runs=1", "--topic=orders", "--topic=refunds", *service(SEND)]
+    source = Path("service.py").read_text().replace('["orders"]', '["orders", "refunds"]')
+    Path("service.py").write_text(source)
+    Path("orders").rename("examples")
+    first = trouble("--input=examples", *words)
+    second = trouble(
+        *printed_option(first.output, "--input", TOPIC="orders", FILE="examples"), *words
+    )
+    assert second.exit_code == 0, second.output
+
+
+def test_input_that_differs_between_runs_is_replaced_with_a_file() -> None:
+    write = WRITE_ORDER.replace("7", "'$TROUBLE_RUN'")
+    first = search(SEND, "--runs=1", "--topic=orders", f"--input-command={write} orders")
+    added = completed_option(first.output, "value of its own, use --input", "orders=orders")
+    assert search(SEND, "--runs=1", *added).exit_code == 0
+
+
+def test_setup_creates_the_inputs_of_an_outbox() -> None:
+    relay = f"test -s outbox && {WRITE_ORDER} invoices; : > outbox"
+    words = ["--source-command=cat outbox", "--sink=invoices", "--key=id", "--runs=1"]
+    Path("outbox").touch()
+    first = trouble(*words, "sh", "-c", relay)
+    added = completed_option(first.output, "create the inputs with --setup", "'echo 7 > outbox'")
+    second = trouble(*words, *added, "sh", "-c", relay)
+    assert second.exit_code == 0, second.output
+
+
+def test_setup_gets_the_copy_as_the_message_shows() -> None:
+    Path("migrate").write_text(
+        "import sqlite3, sys; sqlite3.connect(sys.argv[1]).execute('create table t (id)')"
+    )
+    step = f"{STORE}db.execute('insert into t values (:id)', row); commit(order)"
+    migrate = f"{sys.executable} migrate"
+    first = search(step, *SHORT_FORM, DATABASE, f"--setup={migrate} shop.db")
+    assert first.exit_code == 2, first.output
+    passes_with("--setup", first, step, *SHORT_FORM, DATABASE, COMMAND=migrate)
+    assert not Path("shop.db").exists()
+
+
+@pytest.mark.parametrize(
+    ("system", "advice", "value"),
+    [
+        pytest.param("Linux", "Give --database", "SHOP=shop.db", marks=needs_fence),
+        ("Darwin", "that variable, add --no-fence", ""),
+    ],
+)
+def test_service_that_does_not_open_its_copy_gets_an_option(
+    monkeypatch, system: str, advice: str, value: str
+) -> None:
+    monkeypatch.setattr(platform, "system", lambda: system)
+    monkeypatch.setattr(database_guard, "CONNECT_WAIT_S", 0.3)
+    step = STORE.replace('environ["SHOP"]', 'getenv("SHOP", "shop.db")') + SEND
+    first = search(step, *SHORT_FORM, "--database=WRONG=shop.db" if value else DATABASE)
+    added = completed_option(first.output, advice, value)
+    second = search(step, *SHORT_FORM, *added, *([] if value else [DATABASE]))
+    assert second.exit_code == 0, second.output
+
+
+def test_table_that_is_too_large_can_be_ignored(monkeypatch) -> None:
+    monkeypatch.setattr(engine, "ROWS_MAX", 5)
+    step = f"""{STORE}db.execute('create table if not exists "audit log" (id)')
+db.execute('insert into "audit log" values (:id), (:id + 1)', row); commit(order)"""
+    first = search(step, *SHORT_FORM, DATABASE)
+    assert "too many rows" in first.output
+    passes_with("--ignore", first, step, *SHORT_FORM, DATABASE)
+
+
+def test_junit_file_is_written_at_another_path() -> None:
+    first = search(SEND, *INVOICES, "--junit=orders/ci.xml")
+    added = completed_option(first.output, "Give --junit", "ci.xml")
+    assert (search(SEND, *INVOICES, *added).exit_code, Path("ci.xml").exists()) == (0, True)
+
+
+@needs_fence
+def test_relay_for_an_api_keeps_its_url(monkeypatch) -> None:
+    with ThreadingHTTPServer(("127.0.0.1", 0), SimpleHTTPRequestHandler) as api:
+        threading.Thread(target=api.serve_forever, args=[0.01], daemon=True).start()
+        monkeypatch.setenv("RATES_URL", f"http://localhost:{api.server_port}/orders")
+        step = f"import urllib.request as u; u.urlopen(os.environ['RATES_URL']); {CORRECT_STEP}"
+        first = search(step, *LISTED)
+        assert "because there is no --relay" in everything(first)
+        output = passes_with("--relay", first, step, *LISTED)
+        api.shutdown()
+    assert not re.search("also connects|no --relay", output + Path("runs/search.log").read_text())
 
 
 @pytest.fixture
@@ -287,6 +667,17 @@ commit(order)"""
     result = search(step, *SHORT_FORM, "--jobs=1")
     assert f"one run left for the next, in {Path('seen').resolve()}." in result.output
     assert Path("seen").read_text().count("id") == 4
+
+
+@needs_fence
+def test_database_option_separates_the_baselines_that_shared_a_new_file(monkeypatch) -> None:
+    monkeypatch.setenv("SHOP", "seen.db")
+    step = f"{STORE}db.total_changes and send(order); commit(order)"
+    first = search(step, *SHORT_FORM, "--jobs=1")
+    assert f"for the next, in {Path('seen.db').resolve()}." in first.output
+    Path("seen.db").unlink()
+    added = completed_option(first.output, "an SQLite file with --database", 'SHOP="$SHOP"')
+    assert search(step, *SHORT_FORM, "--jobs=1", *added).exit_code == 0
 
 
 def test_procfile_and_topic_options_of_the_guide_work() -> None:

@@ -37,12 +37,25 @@ def printed_option(output: str, option: str, **placeholders: str) -> list[str]:
     """Return the words of the first advice to add an option, with its placeholders filled in."""
     is_flag = any(option in p.opts and getattr(p, "is_flag", False) for p in trouble.params)
     one = option if is_flag else rf"""{option} (?:'[^']*'|"[^"]*"|[^\s'"])+"""
-    match = re.search(rf"(?:[Aa]dd:?|use|or|as in) ({one}(?: {one})*)", output)
+    match = re.search(rf"\b(?:[Aa]dd:?|[Uu]se|or|with|as in) ({one}(?: {one})*)", output)
     assert match, output
     line = match[1].rstrip(".,")
     for placeholder, value in placeholders.items():
         line = line.replace(placeholder, value)
     return shell_words(line)
+
+
+def completed_option(output: str, advice: str, value: str = "") -> list[str]:
+    """Return the option at the end of some advice, with a value that only the user can know."""
+    assert advice in " ".join(output.split()), output
+    return shell_words(f"{advice.rsplit(maxsplit=1)[-1]} {value}")
+
+
+def refusal(words: Sequence[str]) -> str:
+    """Return the error for a command line; empty if a search would begin."""
+    with patch.object(search_launcher, "launched", side_effect=_Accepted), suppress(_Accepted):
+        return CliRunner().invoke(main, ["trouble", *words]).output
+    return ""
 
 
 def refused_remedies(words: Sequence[str], output: str) -> dict[str, str]:
@@ -54,6 +67,6 @@ def refused_remedies(words: Sequence[str], output: str) -> dict[str, str]:
     errors = {}
     for option in options:
         word = option if option in flags else f"{option}={_VALUES.get(option, 2)}"
-        with patch.object(search_launcher, "launched", side_effect=_Accepted), suppress(_Accepted):
-            errors[option] = CliRunner().invoke(main, ["trouble", word, *words]).output
+        if error := refusal([word, *words]):
+            errors[option] = error
     return errors

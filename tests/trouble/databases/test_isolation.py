@@ -17,10 +17,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tests.support.sweeps import combinations
 from tests.support.trouble.own_databases import PASSWORD, OwnServer, own_server, shell
-from tests.support.trouble.remedies import printed_option
+from tests.support.trouble.remedies import completed_option, printed_option
 from tidings.cli import main
 from tidings.system import fence
 from tidings.trouble.databases.mysql import server as mysql_server_module
@@ -262,6 +263,66 @@ def test_printed_option_copies_another_database_with_the_same_login(server, monk
     assert "exit status 7" in trouble(*options, *added, *command)
 
 
+@POSTGRES
+def test_printed_address_of_another_database_works_for_a_relay(server, monkeypatch) -> None:
+    server.reset("reports")
+    monkeypatch.setenv("URL", server.url())
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    line = piped("delete from t", server.client("variables"), "reports")
+    output = trouble(*options, "sh", "-c", line)
+    _, address = printed_option(output, "--database")
+    added = completed_option(output, "give that address to --relay", shlex.quote(address))
+    assert "exit status 7" in trouble(*options, *added, "sh", "-c", f"{line} && exit 7")
+    server.reset("reports")
+
+
+@POSTGRES
+def test_step_that_changes_the_server_works_in_setup(server: OwnServer) -> None:
+    Path("step").write_text(piped("create role auditor", server.client("variables")))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    added = completed_option(trouble(*options, "sh", "step"), "step to --setup", "'sh step $URL'")
+    assert "exit status 7" in trouble(*options, *added, "sh", "-c", "exit 7")
+    server.execute("drop role auditor")
+
+
+@MYSQL
+def test_system_database_is_not_left_to_setup_which_cannot_write_it(server: OwnServer) -> None:
+    Path("step").write_text(piped("create table mysql.audit (id int)", server.client("variables")))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    assert "so apply that step before the search" in trouble(*options, "sh", "step")
+    assert "CREATE command denied" in trouble(*options, "--setup=sh step $URL", "true")
+
+
+@POSTGRES
+def test_direct_connection_to_another_database_is_named_too(server, monkeypatch) -> None:
+    server.reset("reports")
+    monkeypatch.setenv("REPORTS", server.url("reports"))
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    command = "sh", "-c", "psql -X $REPORTS -c 'delete from t' && exit 7"
+    output = trouble(*options, *command)
+    added = completed_option(output, "on that server with --database", 'REPORTS="$REPORTS"')
+    assert "exit status 7" in trouble(*options, *added, *command)
+
+
+@POSTGRES
+def test_missing_table_is_created_with_setup(server: OwnServer) -> None:
+    options = "--input=orders=orders", f"--database=URL={server.url()}"
+    client = server.client("variables")
+    command = "sh", "-c", piped("insert into invoices values (1)", client) + " && exit 7"
+    migration = shlex.quote(piped("create table invoices (id int)", client, '"$URL"'))
+    added = completed_option(trouble(*options, *command), "add it with --setup", migration)
+    assert "exit status 7" in trouble(*options, *added, *command)
+
+
+@POSTGRES
+def test_unreachable_address_is_corrected_in_its_option(server: OwnServer) -> None:
+    wrong = server.url().replace(str(server.port), str(free_port()))
+    output = trouble("--input=orders=orders", f"--database=URL={wrong}", "true")
+    added = completed_option(output, "correct its address in --database", f"URL={server.url()}")
+    assert PASSWORD not in output
+    assert "exit status 7" in trouble("--input=orders=orders", *added, "sh", "-c", "exit 7")
+
+
 @BOTH
 @pytest.mark.parametrize("user", ["tidings", "modest"], indirect=True)
 def test_service_writes_its_copy_and_reads_other_databases(server: OwnServer, user: str) -> None:
@@ -421,6 +482,15 @@ def test_client_with_a_custom_ca_cannot_follow_pgport_to_the_original(server) ->
     assert "That was denied" in trouble(*options, "psql", "-X", address, "-c", "delete from t")
     Path("setup").write_text(f"psql -X '{address}' -c 'delete from t'")
     assert "That was denied" in trouble(*options, "--setup=sh setup $URL", "true")
+
+
+@POSTGRES
+def test_client_with_a_custom_ca_reaches_the_server_with_the_printed_option(server) -> None:
+    address = f"{server.url('postgres')}?sslmode=verify-full&sslrootcert={server.authority}"
+    Path("setup").write_text(f"psql -X '{address}' -c 'select 1'")
+    options = "--input=orders=orders", f"--database=URL={server.url()}", "--setup=sh setup $URL"
+    added = printed_option(trouble(*options, "true"), "--no-fence")
+    assert "exit status 7" in trouble(*options, *added, "sh", "-c", "exit 7")
 
 
 @MYSQL
@@ -633,7 +703,7 @@ def test_command_of_another_user_keeps_its_peer_authentication(server: OwnServer
 @pytest.mark.parametrize(
     ("service", "message"),
     [
-        ("runuser -u postgres -- psql -Xc 'select 1' && exit 7", "exit status 7"),
+        ("runuser -u postgres -- psql -Xc 'select 1'", "exit status 7"),
         (
             (
                 f'{sys.executable} -c "import os, socket; os.setuid(1); '
@@ -647,10 +717,15 @@ def test_command_of_another_user_keeps_its_peer_authentication(server: OwnServer
 def test_service_drops_root_without_the_capability_to_trace(server, service, message) -> None:
     words = ["setpriv", "--bounding-set=-sys_ptrace", sys.executable, "-m", "tidings", "trouble"]
     words += ["--input=orders=orders", f"--database=URL={server.url()}", "--output=runs"]
-    process = subprocess.run(
-        [*words, "sh", "-c", service], capture_output=True, text=True, check=False
-    )
-    assert message in process.stdout + process.stderr
+
+    def search(*options: str) -> str:
+        command = [*words, *options, "sh", "-c", f"{service} && exit 7"]
+        process = subprocess.run(command, capture_output=True, text=True, check=False)
+        return process.stdout + process.stderr
+
+    assert message in (output := search())
+    if "SYS_PTRACE" in message:
+        assert "exit status 7" in search(*printed_option(output, "--no-fence"))
 
 
 @BOTH

@@ -18,7 +18,12 @@ from tests import ROOT
 from tests.support.servers.ports import free_port
 from tests.support.trouble import http_service
 from tests.support.trouble.forced_trouble import forced, kind_named
-from tests.support.trouble.remedies import refused_remedies
+from tests.support.trouble.remedies import (
+    completed_option,
+    printed_option,
+    refusal,
+    refused_remedies,
+)
 from tests.support.trouble.table_service import shorten_runs
 from tidings.cli import main
 from tidings.errors import InvalidRequest
@@ -258,5 +263,72 @@ def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypa
     result = CliRunner().invoke(main, ["trouble", *words])
     assert (result.exit_code, "add: --sink orders" in result.output) == (3, True), result.output
     assert not refused_remedies(words, Path("runs/search.log").read_text())
-    result = CliRunner().invoke(main, ["trouble", "--sink=orders", *words])
+    result = CliRunner().invoke(main, ["trouble", *printed_option(result.output, "--sink"), *words])
     assert result.exit_code == 0, result.output
+
+
+SLOW_API = """
+import os, sqlite3, sys, threading, time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from confluent_kafka import Consumer, Producer
+broker = {"bootstrap.servers": os.environ["KAFKA_BROKERS"]}
+producer = Producer(broker)
+def send(topic="orders"):
+    producer.produce(topic, "apples"); producer.flush()
+def read():
+    settings = {"group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer(broker | settings)
+    consumer.subscribe(["orders"])
+    while True:
+        consumer.poll(0.1) and send("invoices")
+class Api(BaseHTTPRequestHandler):
+    def do_POST(self):
+        sqlite3.connect(os.environ["SHOP"]).execute("create table orders as select 'apples' item")
+        threading.Timer(float(sys.argv[2]), send).start()
+        self.send_response(204); self.end_headers()
+time.sleep(2 if "late" in sys.argv else 0)
+if "read" in sys.argv:
+    threading.Thread(target=read, daemon=True).start()
+HTTPServer(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@pytest.mark.parametrize(
+    ("advice", "value", "option", "arguments"),
+    [
+        ("only slow, raise --time-limit", "60", "--time-limit=0.01", ["0"]),
+        ("outbox rarely, raise --idle-timeout", "4", "--idle-timeout=0.1", ["3"]),
+        ("in the file, or raise --idle-timeout", "4", "--idle-timeout=0.1", ["0", "late"]),
+        ("add: --any-offsets", "", "--idle-timeout=3", ["0", "read"]),
+    ],
+    ids=["time limit", "outbox", "slow start", "no commits"],
+)
+def test_printed_option_lets_a_search_with_requests_pass(
+    monkeypatch, advice: str, value: str, option: str, arguments: list[str]
+) -> None:
+    monkeypatch.setattr(phases, "SETTLE_S", 1)
+    monkeypatch.setattr(phases, "WORK_TIMEOUT_S", 0.1 if "late" in arguments else 60)
+    Path("orders.http").write_text(f"POST http://localhost:{(port := free_port())}/")
+    words = ["trouble", "--input=orders.http", "--runs=1", "--strict", "--output=runs", option]
+    words += ["--topic=orders", "--database=SHOP=shop.db"]
+    command = [sys.executable, "-c", SLOW_API, str(port), *arguments]
+    added = completed_option(CliRunner().invoke(main, [*words, *command]).output, advice, value)
+    result = CliRunner().invoke(main, [*words, *added, *command])
+    assert result.exit_code == 0, result.output
+
+
+def test_file_that_sets_a_variable_is_named_first() -> None:
+    Path("a.http").write_text("POST http://localhost:1/{{id}}")
+    script = '> {% client.global.set("id", response.body.id) %}'
+    Path("login.http").write_text(f"POST http://localhost:1/login\n\n{script}")
+    output = refusal(["--input=a.http", "true"])
+    added = completed_option(output, "name that first, with an --input", "login.http")
+    assert not refusal([*added, "--input=a.http", "true"])
+
+
+def test_script_moves_to_an_input_command() -> None:
+    Path("a.http").write_text("POST http://localhost:1/\n\n> {% launch() %}")
+    added = completed_option(refusal(["--input=a.http", "true"]), "use --input-command", "./send")
+    assert not refusal([*added, "true"])

@@ -599,7 +599,7 @@ class TestStatedPromise:
     def test_wrapped_dead_letter_is_an_output(self, original: object) -> None:
         history = run({"invoices": ORDERS[:5], "dead": [{"original": original, "error": "x"}]})
         assert judge(promise("orders", ["invoices", "dead"], "order_id"), history).is_kept
-        with pytest.raises(InvalidRequest, match=r"Name original\.order_id with --sink-key"):
+        with pytest.raises(InvalidRequest, match=r"Use --sink-key original\.order_id instead"):
             judge(promise("orders", "dead", "order_id"), history)
 
 

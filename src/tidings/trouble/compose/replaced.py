@@ -121,4 +121,7 @@ def _notes(brokers: list[Definition]) -> Iterator[str]:
         targets = [mount.get("target", "") for mount in broker.spec.get("volumes", ())]
         has_script = any(re.search(r"initdb|\.sh$", target) for target in targets)
         if has_script or USES_TOOL.search(broker.command) or "post_start" in broker.spec:
-            yield f"The scripts of {broker.name} do not run. If they create topics, add --topic."
+            yield (
+                f"The scripts of {broker.name} do not run. For each topic that they create, add "
+                "--topic NAME."
+            )

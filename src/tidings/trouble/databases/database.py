@@ -100,7 +100,8 @@ class Database:
             return
         raise InvalidRequest(
             f"--setup {problem}, so it might write your own database instead of the run's copy. "
-            f'Pass it "${self.variable}", or omit --setup: each run starts with a fresh copy.'
+            f"Pass it the variable, as in --setup 'COMMAND \"${self.variable}\"', or omit --setup: "
+            "each run starts with a fresh copy."
         )
 
     @contextmanager
@@ -240,7 +241,7 @@ class RunDatabase:
         server = self.dependency
         assert server is not None
         if name in COPYABLE[server.protocol].system_databases:
-            return f"{name} belongs to the server, so move that step to --setup."
+            return f"{name} belongs to the server, so apply that step before the search."
         if COPY_NAME.fullmatch(name):
             return f"That is not this run's copy, whose name is in {self.variable}."
         option = f"To copy that database too, add --database {self._argument_for(name, server)}"

@@ -2,6 +2,7 @@
 
 import re
 import secrets
+import shlex
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -167,5 +168,5 @@ def check_size(tables: Tables) -> None:
             raise InvalidRequest(
                 f"too many rows of {name} would have to be read after each commit (limit: "
                 f"{ROWS_MAX:,}). Migrate and fill the table before the search, in a database that "
-                f"you own. If it holds no results, add --ignore {name}."
+                f"you own. If it holds no results, add --ignore {shlex.quote(name)}."
             )

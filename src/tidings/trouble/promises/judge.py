@@ -1,5 +1,6 @@
 """Judges one promise."""
 
+import shlex
 from collections.abc import Callable, Sequence
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
@@ -202,14 +203,16 @@ def _check_keys(
     topic = records[0].topic
     if names == (RECORD_KEY,):
         raise InvalidRequest(
-            f"the records of {topic} have no key: name a field of their values, or header:NAME"
+            f"the records of {topic} have no key: name a field of their values, or header:NAME, "
+            f"with {option} FIELD"
         )
     fields = sorted({name for record in records for name in fields_of(record.content)})
     headers = sorted({name for record in records for name, _ in record.content.headers})
     available = [*fields, *(f"header:{name}" for name in headers)][:_NAMES_SHOWN_MAX]
-    paths = wrapped_keys(records[0].content, names)
+    paths = wrapped_keys(records[0].content, names) or ["FIELD"] * len(names)
+    options = " ".join(f"{option} {shlex.quote(path)}" for path in paths)
     raise InvalidRequest(
         f"no record of {topic} has {' or '.join(names)}: there are "
         + (", ".join(available) or "no JSON objects or headers")
-        + (f". Name {' and '.join(paths)} with {option}" if paths else "")
+        + (f". Use {options} instead." if available else "")
     )

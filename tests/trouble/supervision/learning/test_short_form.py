@@ -15,6 +15,7 @@ from click.testing import CliRunner, Result
 
 from tests.programs.trouble.series import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
+from tests.support.trouble.remedies import printed_option
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
     expect_no_delayed_outputs,
@@ -283,6 +284,18 @@ def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bo
     assert "another order of records" in Path("runs/search.log").read_text()
     outcome = result.exit_code, "add: --partitions 1" in result.output
     assert outcome == ((0, False) if is_explained else (3, True))
+
+
+@pytest.mark.extended
+def test_printed_partition_count_removes_the_doubt_about_the_order() -> None:
+    # The balance depends on each record's partition, which no baseline in another order shows.
+    step = updating("10 * balance + :id + ' + str(order.partition()) + '") + "commit(order)"
+    options = DATABASE, "--seed=1", "--strict"
+    with forced(kind_named("more partitions")):
+        first = short_form(*options, step=step, source="orders=")
+        added = printed_option(first.output, "--partitions")
+        second = short_form(*options, *added, step=step, source="orders=")
+    assert (first.exit_code, second.exit_code) == (3, 0), second.output
 
 
 @pytest.mark.parametrize(

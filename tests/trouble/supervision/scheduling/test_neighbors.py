@@ -19,6 +19,7 @@ from tests.support.servers import databases
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tests.support.trouble import http_service
+from tests.support.trouble.remedies import printed_option
 from tests.support.trouble.table_service import expect_no_delayed_outputs, service, shorten_runs
 from tidings.cli import main
 from tidings.cli.applications.trouble.transcript import Forecast
@@ -164,6 +165,8 @@ def test_failure_in_parallel_counts_only_if_it_recurs_alone(monkeypatch, alone, 
     result = search(step)
     assert (result.exit_code, "repeated alone" in result.output) == (status, True), result.output
     assert ("did not recur in 2 runs alone" in result.output) == (status == 3)
+    if status == 3:
+        assert search(step, *printed_option(result.output, "--jobs")).exit_code == 0
 
 
 @pytest.mark.extended

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from tidings.cli.output import counted
 from tidings.trouble.cluster.libraries import DELIVERS_MARKERS
 from tidings.trouble.cluster.moments import At
+from tidings.trouble.cluster.scope import OUTAGE_S
 from tidings.trouble.history import What
 from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds import OPTIONAL_KINDS
@@ -114,7 +115,8 @@ def _reasons(
         unkilled = task.input.why_not_restarted(has_commands=bool(task.listings or task.setup))
     yield KilledApplication.name, "Never killed", unkilled
     if has_written and not task.scope.outage_s:
-        yield Outage.name, "No outages", "a test suite may time out in one. Add --outage"
+        reason = f"a test suite may time out in one. Add --outage {OUTAGE_S:g}"
+        yield Outage.name, "No outages", reason
     if not result.is_restarted:
         return
     if has_written:

@@ -7,7 +7,6 @@ shows what it read and wrote, and each kind of mismatch has an option that descr
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from math import ceil
-from pathlib import Path
 
 from tidings.cli.output import counted
 from tidings.trouble.history.events import Event, What, has_client, is_empty_fetch
@@ -18,6 +17,7 @@ from tidings.trouble.promises.names import describes_delivery, is_lease
 from tidings.trouble.promises.verdict import Breach, Doubts
 from tidings.trouble.supervision.guards.written_files import describe_files
 from tidings.trouble.supervision.missing_topics import UNKNOWN_NAME, UNKNOWN_TOPIC
+from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import Result
 from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
@@ -42,14 +42,15 @@ def diagnose_topics(baseline: Result) -> Doubts:
     return {("--topic", name): doubt for name in names}
 
 
-def diagnose_files(inherited: Sequence[Path]) -> str:
+def diagnose_files(resources: Resources) -> str:
     """Name the files that may explain why runs without trouble disagree; empty without any."""
-    if not inherited:
+    if not (inherited := resources.protection.files.inherited):
         return ""
+    other_way = "" if resources.stack else ", or name an SQLite file with --database"
     return (
         f"The cause may be state that one run left for the next, in {describe_files(inherited)}. "
-        f"Let the application keep its state in ${FOLDER_VARIABLE}, or name an SQLite file with "
-        "--database. Remove what the runs have written there first, since Tidings never does."
+        f"Let the application keep its state in ${FOLDER_VARIABLE}{other_way}. Remove what the "
+        "runs have written there first, since Tidings never does."
     )
 
 
@@ -173,8 +174,11 @@ def _unmatched_sinks(flow: Flow) -> Iterator[str]:
         if is_missing(key_of_output(promise, output.content))
     }
     for topic, fields in keyless.items() if any(flow.missing()) else ():
-        examples = f" Their fields are {', '.join(fields)}." if fields else ""
-        yield f"Records in {topic} lack the key: name its field there with --sink-key.{examples}"
+        yield f"Records in {topic} lack the key: name its field there with {_sink_key(fields)}"
+
+
+def _sink_key(fields: Sequence[str]) -> str:
+    return "--sink-key FIELD." + (f" Their fields are {', '.join(fields)}." if fields else "")
 
 
 def _on_missing_outputs(flow: Flow) -> Iterator[str]:
@@ -193,8 +197,7 @@ def _on_missing_outputs(flow: Flow) -> Iterator[str]:
             )
     elif flow.outputs:
         fields = list(fields_of(flow.outputs[0].content))[:TOPICS_MAX]
-        examples = f" Their fields are {', '.join(fields)}." if fields else ""
-        yield f"No output has the key of an input: name its field with --sink-key.{examples}"
+        yield f"No output has the key of an input: name its field with {_sink_key(fields)}"
     elif written := [name for name in _records_written(flow) if name not in read]:
         yield f"If its outputs are in {written[0]}, use --sink {written[0]}."
     elif any(

@@ -60,7 +60,7 @@ class DoubtPrinter:
             self._shown.add(option)
             explanation = diagnose_wait(result)
             if option in of_baselines:
-                explanation = diagnose_files(self._runner.resources.protection.files.inherited)
+                explanation = diagnose_files(self._runner.resources)
             if explanation and explanation not in self._explanations:
                 self._explanations.append(explanation)
                 self._out.say_briefly(f"In doubt: {sentence}.")

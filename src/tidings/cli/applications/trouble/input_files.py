@@ -222,6 +222,11 @@ class _Schemas:
             return SchemaEncoder(schema, registry.parser.parse(schema), message)
         except (RegistryError, ValueError) as error:
             raise InvalidRequest(f"{path}: {error}") from error
+        except click.UsageError as error:  # It offers --type, which only `tidings schemas` has.
+            raise InvalidRequest(
+                f"{path}: cannot detect the schema format. Give an Avro file the suffix .avsc, a "
+                "Protobuf file the suffix .proto, or a JSON schema the keyword $schema."
+            ) from error
 
 
 def input_options(command: Callable[..., Any]) -> Callable[..., Any]:

@@ -63,7 +63,7 @@ _TIMEOUTS = (End.IDLE, End.STALLED, End.NOT_RESTARTED)
 
 _NO_CLIENT = (
     f"No client has connected to the broker. Its address is in {BROKER_VARIABLES[0]} and other "
-    "variables: add one with --variable{}."
+    "variables: add one with --variable NAME{}."
 )
 _SLOW = "If it is only slow, raise --time-limit."
 _NO_TROUBLE = (
@@ -340,7 +340,7 @@ class Session:
         if note == UNSORTED_LISTING:
             return "Add --listed-in-order or --any-order."
         if note.startswith("order") and not all(s.has_keys for s in self._task.input.topics):
-            return "Add --input-key or --any-order."
+            return "Add --input-key FIELD or --any-order."
         if note == SHARED_ROWS:
             other_way = "" if self._runner.resources.stack else ", or use --database,"
             return f"Print each row as a JSON object{other_way} to compare its values."
@@ -419,8 +419,7 @@ class Session:
         elif run.events:
             diagnosis = diagnose_trouble(result)
         else:
-            inherited = self._protection.files.inherited
-            diagnosis = [diagnose_files(inherited), *diagnose_baseline(result)]
+            diagnosis = [diagnose_files(self._runner.resources), *diagnose_baseline(result)]
         explanation = "\n".join(filter(None, (summary, *diagnosis, self._hint(result))))
         self._out.say_briefly("\n".join(filter(None, (result.describe(), explanation))))
         if self._task.promise is None or result.failure == TESTED_NOTHING:
@@ -444,7 +443,7 @@ class Session:
             if verdict.source in self._task.listings and not verdict.inputs:
                 return f"Nothing was listed by {verdict.source}: create the inputs with --setup."
         if hint := self._hint_at_variable(result):
-            return hint
+            return f"{hint}\n{self._hint_at_time_limit(result)}".strip()
         for verdict in result.verdicts:
             if not verdict.inputs:
                 topics = ", ".join(topics_with(What.PRODUCED, result.history))
@@ -453,6 +452,9 @@ class Session:
                     if topics
                     else "Add --input or --input-command."
                 )
+        return self._hint_at_time_limit(result)
+
+    def _hint_at_time_limit(self, result: Result) -> str:
         if result.end is End.TIME_LIMIT and self._task.promise is None:
             return (
                 "A command that never exits needs --source and --sink, so that it can be stopped "

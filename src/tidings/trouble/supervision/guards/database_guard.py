@@ -109,7 +109,8 @@ class DatabaseGuard:
         is_denied = application.unnamed_stores is UnnamedStores.DENIED
         if is_denied or (is_baseline and application.unnamed_stores is UnnamedStores.WARNED):
             self._unnamed = UnnamedStoreGuard(self._run, self._is_own_port)
-            stack.callback(self._protection.list_destinations)
+            taken, has_stack = application.shell_variables(""), bool(self._run.resources.stack)
+            stack.callback(self._protection.list_destinations, taken, has_stack=has_stack)
             stack.callback(self._unnamed.close)
         if self._run.resources.stack is not None:
             # A process can have only one fence, and the published ports need theirs.

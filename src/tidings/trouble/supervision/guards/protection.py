@@ -5,7 +5,7 @@ search gives up only that measure, says what is no longer protected, and begins 
 copies.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn, TypeVar
@@ -15,6 +15,7 @@ from tidings.system.fence import Decision, Target
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.databases.existing_files import ExistingFiles
 from tidings.trouble.relays.gate import Gate
+from tidings.trouble.supervision.guards.remedies import destination_remedy
 from tidings.trouble.supervision.guards.written_files import (
     FILES_SHOWN_MAX,
     WrittenFiles,
@@ -71,13 +72,14 @@ class Protection:
         if len(self._destinations) < DESTINATIONS_MAX:
             self._destinations.setdefault(address, False)
 
-    def list_destinations(self) -> None:
-        """Name the destinations that have not been named yet."""
+    def list_destinations(self, taken: Collection[str], *, has_stack: bool) -> None:
+        """Name the destinations that have not been named yet; see `destination_remedy`."""
         if new := [address for address, is_said in [*self._destinations.items()] if not is_said]:
             self._destinations |= dict.fromkeys(new, True)
             self.say(
                 f"The application also connects to {', '.join(new)}. What it sends there is real, "
-                "and is repeated in every run. To add faults and compare the requests, use --relay."
+                "and is repeated in every run. "
+                + destination_remedy(new, taken, has_stack=has_stack)
             )
 
     def list_files(self) -> None:

@@ -45,13 +45,28 @@ def server_remedy(address: str, store: str, taken: Collection[str], *, has_stack
         options = _options("--database", arguments or unknown)
         sentences.append(f"To give each run a copy, add {options}.")
     if not (has_stack or is_socket):
-        arguments = [own_value(s.variable) for s in servers if is_same_host(s.host, host)]
-        options = _options("--relay", arguments or unknown)
+        options = _options("--relay", _relay_arguments(address, taken) or unknown)
         sentences.append(f"If it may write that server, add {options}.")
     remedy = " ".join(sentences)
     if _PLACEHOLDER.search(remedy):
         remedy += f" {_LEGEND}" + (" Put any login into the address." if protocol else "")
     return remedy
+
+
+def destination_remedy(addresses: Iterable[str], taken: Collection[str], *, has_stack: bool) -> str:
+    """Return the advice for servers that are not stores; see `server_remedy`."""
+    purpose = "To add faults and compare the requests"
+    if has_stack:
+        return f"{purpose}, add such a server in a second --compose file."
+    if arguments := [text for address in addresses for text in _relay_arguments(address, taken)]:
+        return f"{purpose}, add {_options('--relay', dict.fromkeys(arguments))}."
+    return f"{purpose}, add --relay NAME=ADDRESS. {_LEGEND}"
+
+
+def _relay_arguments(address: str, taken: Collection[str]) -> list[str]:
+    host, port = read_address(address)
+    servers = variables_at(host, port, taken)
+    return [own_value(server.variable) for server in servers if is_same_host(server.host, host)]
 
 
 def file_remedy(path: Path, *, can_copy: bool) -> str:
