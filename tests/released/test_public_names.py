@@ -12,6 +12,7 @@ import runpy
 import subprocess
 import sys
 import tomllib
+from enum import EnumType
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -55,7 +56,8 @@ def python_name_exists(name, kind):
         target = pkgutil.resolve_name(dotted)
     except AttributeError:
         return False
-    if not parameter:
+    # The parameters of an enumeration are Python's, and differ between its versions.
+    if not parameter or isinstance(target, EnumType):
         return True
     parameters = list(inspect.signature(target).parameters.values())
     if kind == "keyword":
