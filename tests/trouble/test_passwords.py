@@ -8,6 +8,7 @@ import pytest
 from tests.support.trouble.remedies import shell_words
 from tidings.cli.applications.trouble.transcript import LINE_CHARS_MAX, Transcript
 from tidings.trouble.passwords import masked, shell_line
+from tidings.trouble.report.page import render_report
 
 ADDRESSES = [
     "postgres://shop:{}@localhost/shop?sslmode=disable&x=1",
@@ -94,6 +95,14 @@ def test_line_keeps_an_address_that_differs_from_its_variable(password, monkeypa
 )
 def test_text_without_a_password_is_unchanged(word: str) -> None:
     assert (masked(word), shell_line([word])) == (word, shlex.quote(word))
+
+
+def test_messages_and_the_summary_of_a_report_are_masked(tmp_path, capsys) -> None:
+    text, transcript = "cannot use host=db password=plum", Transcript(tmp_path)
+    transcript.say(text)
+    transcript.warn(text)
+    for written in (*capsys.readouterr(), render_report([], [], text)):
+        assert ("password=…" in written, "plum" in written) == (True, False)
 
 
 def test_long_evidence_is_shortened_only_on_the_terminal(tmp_path, capsys) -> None:

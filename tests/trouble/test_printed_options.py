@@ -31,6 +31,7 @@ from tests.support.trouble.table_service import (
 from tests.trouble.supervision.guards.test_unnamed_stores import needs_fence
 from tidings.cli import main
 from tidings.cli.applications.trouble import command, diagnosis
+from tidings.cli.applications.trouble.transcript import LINE_CHARS_MAX
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.databases import engine
 from tidings.trouble.runs import idle_detection
@@ -59,6 +60,7 @@ def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     shorten_runs(monkeypatch, tmp_path)
     monkeypatch.setattr(phases, "SETTLE_S", 0)
     monkeypatch.setattr(feeder, "PACE_S", 0)
+    monkeypatch.setattr(feeder, "COMMIT_WAITS_MAX_S", 0)
     monkeypatch.setattr(database_guard, "CHECK_INTERVAL_S", 0.3)
     Path("orders").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in (11, 23, 37, 41)))
 
@@ -176,12 +178,6 @@ if len(held) == 4:
         send(held.pop())
     commit(order)"""
 
-UNSTEADY = REVERSED.replace(
-    "send(held.pop())",
-    "p = Producer(common); record = held.pop(-(os.environ['TROUBLE_RUN'] == '1')); "
-    "p.list_topics('invoices'); p.produce('invoices', record.value(), record.key()); p.flush()",
-)
-
 
 @pytest.mark.parametrize(
     ("option", "step", "options"),
@@ -191,7 +187,6 @@ UNSTEADY = REVERSED.replace(
         ("--any-offsets", "commit(order); send(order)", (*PROMISE, "--sink=invoices")),
         ("--any-order", REVERSED, (*PROMISE, "--sink=invoices", "--key-separator=|")),
         ("--any-order", REVERSED, (*SHORT_FORM, "--key-separator=|")),
-        ("--any-order", UNSTEADY, (*SHORT_FORM, "--key-separator=|", "--jobs=1")),
         ("--sink", PUBLISH.format("'orders-dlq'"), SHORT_FORM),
         ("--sink", SEND, (*PROMISE, "--sink=receipts")),
     ],
@@ -201,7 +196,6 @@ UNSTEADY = REVERSED.replace(
         "early commit",
         "order",
         "learned order",
-        "unsteady order",
         "dead letters",
         "other sink",
     ],
@@ -293,7 +287,8 @@ WRITE_ORDER = "echo '{\"id\": 7}' | " + shlex.join([sys.executable, "-m", "tidin
 JOINED = """if not held:
     held.append(prices := Consumer(common | group))
     prices.assign([TopicPartition("prices", 0, 0)])
-    held.append(prices.poll(2))
+    prices.poll(2)
+    held.append(prices.get_watermark_offsets(TopicPartition("prices", 0))[1])
 held[1] and send(order); commit(order)"""
 
 SLOW_STOP = f"__import__('atexit').register(time.sleep, 0.3); {SEND}"
@@ -368,6 +363,20 @@ elif order.offset() == 3:
     Path("due").touch()
     second = search(step, *options, *added)
     assert (second.exit_code, advice in second.output) == (0, False), second.output
+
+
+def test_any_order_lets_baselines_end_with_different_versions_of_a_key() -> None:
+    records = ({"id": user, "state": state} for user in ("ada", "bob") for state in "xy")
+    Path("orders").write_text("".join(json.dumps(record) + "\n" for record in records))
+    step = """held.append(order)
+if len(held) == 4:
+    for record in held[:: -1 if os.environ["TROUBLE_RUN"] == "1" else 1]:
+        send(record)
+    commit(order)"""
+    options = *SHORT_FORM, "--input-key=id", "--jobs=1", "--idle-timeout=2"
+    first = search(step, *options)
+    assert (first.exit_code, "ends with" in first.output) == (3, True), first.output
+    passes_with("--any-order", first, step, *options)
 
 
 def test_input_key_lets_the_order_be_judged() -> None:
@@ -642,6 +651,36 @@ def test_repeat_line_works_and_no_file_has_the_password(redis_address, monkeypat
         (line,) = re.findall(r"(?m)^  tidings trouble (.*)", first.output)
         second = trouble(*shell_words(line))
     assert (second.exit_code, "repeated: " in second.output) == (1, True), second.output
+
+
+def test_report_of_a_failure_has_no_password_and_only_its_files_have_long_lines(monkeypatch):
+    expect_no_delayed_outputs(monkeypatch)
+    monkeypatch.setenv("DSN", "host=db password='plum 4711' dbname=shop")
+    row = {f"column_{number}": "x" * 40 for number in range(30)}
+    Path("orders").write_text("".join(json.dumps({"id": n, **row}) + "\n" for n in (11, 23)))
+    step = "print(os.environ['DSN'], order.value(), flush=True); commit(order); send(order)"
+    with forced(kind_named("killed application", "before", At.PRODUCE)):
+        result = search(step, *SHORT_FORM, "--seed=1", "--idle-timeout=2", "--junit=runs/ci.xml")
+    saved = [Path("runs", name).read_text() for name in ("search.log", "report.html", "ci.xml")]
+    for text in (result.output, *saved):
+        assert ("host=db password=" in text, "plum" in text) == (True, False), text
+    evidence = (re.findall(".*xxx.*", text) for text in (result.output, saved[0]))
+    shown, logged = (max(map(len, lines)) for lines in evidence)
+    assert shown <= LINE_CHARS_MAX < logged, result.output
+
+
+def test_error_of_a_command_has_no_password() -> None:
+    setup = "--setup=echo 'postgres://db/shop?password=plum%264711&ssl=false' >&2; false"
+    output = search(SEND, *INVOICES, setup).output
+    assert "shop?password=…&ssl=false" in output, output
+
+
+@needs_fence
+def test_written_file_is_listed_before_the_first_run_with_trouble() -> None:
+    options = *SHORT_FORM, "--runs=2", "--only=small-batches", "--jobs=1"
+    search(f"open('audit.log', 'a').write('x'); {SEND}", *options)
+    before, after = Path("runs/search.log").read_text().split("seed 1", 1)
+    assert (before.count("audit.log"), after.count("audit.log")) == (1, 0)
 
 
 @needs_fence

@@ -286,7 +286,7 @@ class Api(BaseHTTPRequestHandler):
         sqlite3.connect(os.environ["SHOP"]).execute("create table orders as select 'apples' item")
         threading.Timer(float(sys.argv[2]), send).start()
         self.send_response(204); self.end_headers()
-time.sleep(2 if "late" in sys.argv else 0)
+time.sleep(1 if "late" in sys.argv else 0)
 if "read" in sys.argv:
     threading.Thread(target=read, daemon=True).start()
 HTTPServer(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()
@@ -299,8 +299,8 @@ HTTPServer(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()
     ("advice", "value", "option", "arguments"),
     [
         ("only slow, raise --time-limit", "60", "--time-limit=0.01", ["0"]),
-        ("outbox rarely, raise --idle-timeout", "4", "--idle-timeout=0.1", ["3"]),
-        ("in the file, or raise --idle-timeout", "4", "--idle-timeout=0.1", ["0", "late"]),
+        ("outbox rarely, raise --idle-timeout", "6", "--idle-timeout=0.1", ["2"]),
+        ("in the file, or raise --idle-timeout", "8", "--idle-timeout=0.1", ["0", "late"]),
         ("add: --any-offsets", "", "--idle-timeout=3", ["0", "read"]),
     ],
     ids=["time limit", "outbox", "slow start", "no commits"],
