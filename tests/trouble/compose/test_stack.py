@@ -247,8 +247,9 @@ def test_records_of_a_job_that_writes_too_many_become_the_input(monkeypatch) -> 
 @pytest.mark.sweep
 def test_options_register_a_connector() -> None:
     worker = container(*WORKER, environment={"OFFSET_STORAGE_TOPIC": "at"}, ports=["8083"])
-    services, options = {"billing": BILLING, "connect": worker}, [*UNJUDGED]
+    services, options = {"billing": BILLING, "connect": worker}, [*UNJUDGED, "--setup=true"]
     output = search(services, *options, "--time-limit=0.01").output
+    assert "register a connector" in output, output
     options += printed_option(output.partition("register a connector")[2], "--role")
     register = shlex.quote("curl --noproxy '*' -X POST $CONNECT_8083/connectors")
     options += completed_option(
