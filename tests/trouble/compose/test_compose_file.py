@@ -279,6 +279,13 @@ def test_consumer_waits_for_servers_that_do_not_wait_for_it():
     assert list(needs_of(model, roles, ["consumer"], ["api", "gateway"])["consumer"]) == ["api"]
 
 
+@pytest.mark.parametrize(("chosen", "must_finish"), [({}, True), ({"setup": "service"}, False)])
+def test_supposed_job_need_not_finish_once_it_is_named_a_service(chosen, must_finish):
+    waiting = {"depends_on": {"setup": {"condition": "service_completed_successfully"}}}
+    model = model_of(kafka=KAFKA, setup={}, api=waiting)
+    assert needs_of(model, declared_roles(model, chosen))["api"] == {"setup": must_finish}
+
+
 @pytest.mark.parametrize(
     ("spec", "ports", "role"),
     [

@@ -220,7 +220,9 @@ def test_supposed_job_and_supposed_dependency_become_services(monkeypatch) -> No
     Path("runs").mkdir()
     wait = "while not os.path.exists('/runs/run-1.log'): time.sleep(0.1)"
     script = f"server = socket.create_server(('', 80))\n{wait}\n{WRITE}; time.sleep(600)"
-    services = {"late": python(script, volumes=["./runs:/runs:ro"]), "api": python(LISTEN)}
+    after_api = {"api": {"condition": "service_completed_successfully"}}
+    late = python(script, volumes=["./runs:/runs:ro"], depends_on=after_api)
+    services = {"late": late, "api": python(LISTEN)}
     options = ["--runs=1", "--role=api=job", "--topic=orders"]
     suite = *TIDINGS, "consume", "orders", "--follow", "--count=1"
     with monkeypatch.context() as short:
@@ -322,6 +324,20 @@ def test_service_on_the_host_is_stopped_at_a_database_outside_the_file(monkeypat
     added = second_file(output, "Add that database", cache=cache)
     result = search({}, *added, "--input=orders=orders", "--runs=1", *SERVICE)
     assert (result.exit_code, "orders:set" in result.output) == (0, True), result.output
+
+
+def test_api_outside_the_file_moves_into_a_second_file() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as api:
+        port = api.getsockname()[1]
+        call = f"import socket; socket.create_connection(('127.0.0.1', {port})).close()"
+        service = *SERVICE[:2], f"{call}\n{SERVICE[2]}"
+        words = *UNJUDGED, "env", "STORE=", *service
+        output = search({}, *words).output
+    assert f"also connects to 127.0.0.1:{port}" in output, output
+    added = second_file(output, "add such a server", api=python(LISTEN, ports=[f"{port}:80"]))
+    result = search({}, *added, *words)
+    assert "behind relays (dependency): api" in result.output
+    assert (result.exit_code, "also connects" in result.output) == (0, False), result.output
 
 
 def test_set_up_serves_a_service_and_connect_and_a_database_file_is_a_doubt() -> None:

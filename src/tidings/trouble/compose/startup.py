@@ -55,12 +55,9 @@ def needs_of(
     first have to create the tables.
     """
     started = {definition.name: definition for definition in with_role(model, roles, *STARTED)}
+    # Only a job has to finish, whatever the file's condition: a service would be awaited forever.
     needs = {
-        name: {
-            other: must_finish or roles[other] is Role.JOB
-            for other, must_finish in definition.needs.items()
-            if other in started
-        }
+        name: {other: roles[other] is Role.JOB for other in definition.needs if other in started}
         for name, definition in started.items()
     }
 
