@@ -22,17 +22,9 @@ from typing import NamedTuple
 from tests.programs.trouble.selection import RESULTS, selected_runs
 from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers.dependencies import Missing
-from tidings.cli.applications.trouble.command import trouble
-from tidings.cli.applications.trouble.fault_options import FaultOptions
-from tidings.cli.applications.trouble.input_files import InputOptions
-from tidings.cli.applications.trouble.short_form import ResultOptions
-from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
-from tidings.cli.promise_options import PromiseOptions
 from tidings.trouble.history import Event, save_events
 from tidings.trouble.planning.plan import BASELINE, Plan, read_plan
 from tidings.trouble.runs.search import Run, plans_after
-from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.task import Task
 
 RUNS_PER_TURN = 5
 """Series take turns, so that all have about the same number of runs after an interruption."""
@@ -100,20 +92,6 @@ class Series(NamedTuple):
         counts = Counter(outcome.failure for outcome in failed)
         failures = "; ".join(f"{failure} ({count})" for failure, count in counts.most_common())
         return f"failed in {len(failed)} of {len(outcomes)} runs: {failures}"
-
-
-def task_of_arguments(arguments: list[str]) -> tuple[Task, Resources]:
-    """Return the task that `tidings trouble` builds from its arguments."""
-    values = trouble.make_context("trouble", arguments).params
-    promised = PromiseOptions(*map(values.pop, PromiseOptions._fields))
-    files = InputOptions(*map(values.pop, InputOptions._fields))
-    faults = FaultOptions(*map(values.pop, FaultOptions._fields))
-    results = ResultOptions(*map(values.pop, ResultOptions._fields))
-    for name in ("runs", "plan", "jobs", "keep_going", "no_shrink", "strict", "junit", "port"):
-        del values[name]
-    return task_of(
-        TaskOptions(promised=promised, files=files, faults=faults, results=results, **values)
-    )
 
 
 def run_all(all_series: Sequence[Series], options: argparse.Namespace) -> list[Result]:

@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from confluent_kafka import TopicPartition
 
 from tests import ROOT
-from tests.programs.trouble.series import task_of_arguments
+from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import TABLE_OPTIONS, run_trouble, shorten_runs
 from tests.trouble.kinds.test_kinds import TIMEOUT_S, create_consumer, start_run

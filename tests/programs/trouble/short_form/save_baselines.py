@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from tests.programs.trouble.series import task_of_arguments
 from tests.programs.trouble.short_form.run_short_form import INPUTS
+from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.histories import SAVED_BASELINES
 from tidings.testing import broker
 from tidings.trouble.planning.plan import BASELINE

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from tests.programs.trouble.series import task_of_arguments
+from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import (
     CORRECT_STEP,

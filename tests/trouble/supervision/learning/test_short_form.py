@@ -13,7 +13,7 @@ from unittest.mock import patch
 import pytest
 from click.testing import CliRunner, Result
 
-from tests.programs.trouble.series import task_of_arguments
+from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.remedies import printed_option
 from tests.support.trouble.table_service import (
