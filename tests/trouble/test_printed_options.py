@@ -420,26 +420,52 @@ def test_stricter_option_turns_its_remark_into_a_failure(monkeypatch, advice, st
 
 
 DAEMON = """#!/bin/sh
-setsid "$@" & trap "kill $!" TERM; echo $! >> daemons; wait; wait"""
+setsid "$@" & trap "kill $!" TERM; touch $!.pid; wait; wait; rm $!.pid"""
 
 
-@pytest.mark.parametrize("wrapper", ["", "./docker", "./daemon"])
-def test_service_that_cannot_be_restarted_passes_with_no_restart(monkeypatch, wrapper) -> None:
+ONE_PRODUCER = """if "producer" not in globals():
+    (producer := Producer(common)).list_topics("invoices")
+producer.produce("invoices", order.value()); producer.flush(); commit(order)"""
+
+CLOSES_CONNECTIONS = """import socket
+host, port = common["bootstrap.servers"].split(",")[0].rsplit(":", 1)
+links = [socket.create_connection((host, int(port))) for _ in range(5)]
+send(order); commit(order)
+[link.close() for link in links]"""
+
+
+def search_behind(wrapper: str, step: str, monkeypatch, *options: str) -> Result:
+    """Kill a service that a wrapper has started, and stop the service if it has survived."""
     expect_no_delayed_outputs(monkeypatch)
     monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1)
     for name, script in {"docker": '#!/bin/sh\nexec "$@"', "daemon": DAEMON}.items():
         Path(name).write_text(script)
         Path(name).chmod(0o755)
-    words = [*INVOICES, "--seed=1", "--idle-timeout=2", *wrapper.split()]
-    words += service(SEND) if wrapper else service("send(order)", reset="end")
+    words = [*options, *INVOICES, "--seed=1", "--idle-timeout=2", *wrapper.split()]
+    words += service(step.replace("\n", "\n        "), reset="earliest" if wrapper else "end")
     with forced(kind_named("killed application", "before", At.PRODUCE)):
-        first = trouble(*words)
-        if wrapper == "./daemon":
-            with suppress(ProcessLookupError):
-                os.kill(int(Path("daemons").read_text().split()[-1]), signal.SIGKILL)
-        assert first.exit_code, first.output
-        second = trouble(*printed_option(first.output, "--no-restart"), *words)
+        result = trouble(*words)
+    for path in Path().glob("*.pid"):  # Only a wrapper that was killed leaves its file.
+        path.unlink()
+        with suppress(ProcessLookupError):
+            os.kill(int(path.stem), signal.SIGKILL)
+    return result
+
+
+@pytest.mark.parametrize("wrapper", ["", "./docker", "./daemon"])
+def test_service_that_cannot_be_restarted_passes_with_no_restart(monkeypatch, wrapper) -> None:
+    step = ONE_PRODUCER if wrapper else "send(order)"
+    first = search_behind(wrapper, step, monkeypatch)
+    assert first.exit_code, first.output
+    added = printed_option(first.output, "--no-restart")
+    second = search_behind(wrapper, step, monkeypatch, *added)
     assert second.exit_code == 0, second.output
+
+
+@pytest.mark.sweep
+@pytest.mark.xfail(strict=True, reason="a survivor is recognized only by its number of connections")
+def test_survivor_that_closes_some_connections_stops_the_search(monkeypatch) -> None:
+    assert "stayed open" in search_behind("./daemon", CLOSES_CONNECTIONS, monkeypatch).output
 
 
 def test_options_for_untried_faults_make_them_apply() -> None:
