@@ -423,10 +423,6 @@ DAEMON = """#!/bin/sh
 setsid "$@" & trap "kill $!" TERM; touch $!.pid; wait; wait; rm $!.pid"""
 
 
-ONE_PRODUCER = """if "producer" not in globals():
-    (producer := Producer(common)).list_topics("invoices")
-producer.produce("invoices", order.value()); producer.flush(); commit(order)"""
-
 CLOSES_CONNECTIONS = """import socket
 host, port = common["bootstrap.servers"].split(",")[0].rsplit(":", 1)
 links = [socket.create_connection((host, int(port))) for _ in range(5)]
@@ -454,7 +450,7 @@ def search_behind(wrapper: str, step: str, monkeypatch, *options: str) -> Result
 
 @pytest.mark.parametrize("wrapper", ["", "./docker", "./daemon"])
 def test_service_that_cannot_be_restarted_passes_with_no_restart(monkeypatch, wrapper) -> None:
-    step = ONE_PRODUCER if wrapper else "send(order)"
+    step = SEND if wrapper else "send(order)"
     first = search_behind(wrapper, step, monkeypatch)
     assert first.exit_code, first.output
     added = printed_option(first.output, "--no-restart")
@@ -462,8 +458,6 @@ def test_service_that_cannot_be_restarted_passes_with_no_restart(monkeypatch, wr
     assert second.exit_code == 0, second.output
 
 
-@pytest.mark.sweep
-@pytest.mark.xfail(strict=True, reason="a survivor is recognized only by its number of connections")
 def test_survivor_that_closes_some_connections_stops_the_search(monkeypatch) -> None:
     assert "stayed open" in search_behind("./daemon", CLOSES_CONNECTIONS, monkeypatch).output
 

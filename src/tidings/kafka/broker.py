@@ -344,7 +344,7 @@ class Broker:
 class Turn(Sender):
     """Preserves request order on a connection while a request takes effect in several steps."""
 
-    __slots__ = ("_next", "_wait", "first_partition", "is_hurried", "is_stuck")
+    __slots__ = ("__weakref__", "_next", "_wait", "first_partition", "is_hurried", "is_stuck")
 
     def __init__(self) -> None:
         super().__init__()

@@ -25,7 +25,7 @@ from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.kafka.broker import Broker
+from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.cluster.membership import StandaloneMembership
 from tidings.kafka.declared_topics import create_declared_topics
 from tidings.kafka.serve import working
@@ -177,11 +177,12 @@ class BrokerThread(HostedBroker):
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
         """See `HostedBroker`."""
-        return bool(self._server.connections.count if ports is None else self.count_at(ports))
+        return bool(self._server.connections.count if ports is None else self.turns_at(ports))
 
-    def count_at(self, ports: Sequence[int]) -> int:
+    def turns_at(self, ports: Sequence[int]) -> set[Turn]:
         """See `HostedBroker`."""
-        return sum(map(self._server.connections.count_at, ports))
+        connections = self._server.connections
+        return {entry.peer.turn for port in ports for entry in connections.open_at(port)}
 
     def has_had_clients(self) -> bool:
         """See `HostedBroker`."""

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any, Protocol, TypeVar
 
 from tidings.embedded import EmbeddedLog
-from tidings.kafka.broker import Broker
+from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.guard import WebAddress
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
@@ -54,8 +54,8 @@ class HostedBroker(Protocol):
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
         """Whether a client that is not quarantined is connected, to `ports` if given."""
 
-    def count_at(self, ports: Sequence[int]) -> int:
-        """Return the number of connections to some ports."""
+    def turns_at(self, ports: Sequence[int]) -> set[Turn]:
+        """Return the open connections to some ports, each identified by its `Turn`."""
 
     def has_had_clients(self) -> bool:
         """Whether any client has connected since the broker was last started.

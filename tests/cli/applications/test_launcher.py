@@ -7,11 +7,12 @@ import signal
 import socket
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka import Consumer, TopicPartition
 
 from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import service, shorten_runs
@@ -272,6 +273,35 @@ def test_kill_counts_although_a_client_of_the_test_stays_connected(monkeypatch):
             kafka.supervise(command, env={"TROUBLE_FOLDER": "."})
         assert [event.kind for event in kafka.trouble()] == ["killed application"]
         assert kafka.thread.has_clients()
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@pytest.mark.parametrize(("topic", "is_older"), [("orders", True), ("invoices", False)])
+def test_kill_counts_although_the_test_reads_a_topic(monkeypatch, topic, is_older):
+    monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1.0)
+    with broker() as kafka, forced(kind_named("killed application", "before", At.COMMIT)):
+        kafka.begin_trouble(Plan(1))
+        kafka.reset()
+        kafka.create_topic("orders")
+        kafka.create_topic("invoices")
+        kafka.append("orders", [{"id": 1}])
+        kafka.expect("orders", "invoices", "id", group="billing")
+        config = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "test", "log_level": 0}
+        with closing(Consumer({**config, "enable.auto.commit": False})) as consumer:
+            if is_older:
+                consumer.assign([TopicPartition(topic, 0, 0)])
+                assert consumer.poll(30)
+            else:
+                start = deployment.Deployment.start
+
+                def start_and_read(self, number):
+                    start(self, number)
+                    consumer.assign([TopicPartition(topic, 0, 0)])
+
+                monkeypatch.setattr(deployment.Deployment, "start", start_and_read)
+            kafka.supervise(service("send(order); commit(order)"), env={"TROUBLE_FOLDER": "."})
+        assert [event.kind for event in kafka.trouble()] == ["killed application"]
 
 
 @pytest.mark.extended

@@ -307,9 +307,9 @@ class Connection(asyncio.Protocol):
         return self._principal if self._listener.protocol.has_login else None
 
     @property
-    def port(self) -> int:
+    def peer(self) -> Peer:
         """See `TrackedConnection`."""
-        return self._peer.listener.port
+        return self._peer
 
     def has_partial_request(self) -> bool:
         """See `TrackedConnection`."""

@@ -18,6 +18,7 @@ from typing import Protocol
 
 from tidings.kafka.connection_limits import ConnectionLimits
 from tidings.kafka.server.produce_rounds import ProduceRounds
+from tidings.kafka.server.request_handler import Peer
 from tidings.kafka.settings import BrokerSettings
 from tidings.pacing import slices
 from tidings.system.log_throttle import LogThrottle
@@ -78,8 +79,8 @@ class TrackedConnection(Protocol):
         """The client's principal if it has logged in."""
 
     @property
-    def port(self) -> int:
-        """The broker port that the client connected to."""
+    def peer(self) -> Peer:
+        """The client, and the broker address that it connected to."""
 
     def has_partial_request(self) -> bool:
         """Whether a request has been partially received."""
@@ -335,13 +336,13 @@ class Connections:
         """Close all connections."""
         self._end(list(self._open))
 
-    def count_at(self, port: int) -> int:
-        """Return the number of connections to a port. Any thread may call this."""
-        return sum(connection.port == port for connection in list(self._open))
+    def open_at(self, port: int) -> list[TrackedConnection]:
+        """Return the open connections to a port. Any thread may call this."""
+        return [entry for entry in list(self._open) if entry.peer.listener.port == port]
 
     def end_at(self, port: int) -> int:
         """Close all connections to a port, and return how many were closed."""
-        return self._end([connection for connection in self._open if connection.port == port])
+        return self._end(self.open_at(port))
 
     @staticmethod
     def _end(connections: Sequence[TrackedConnection]) -> int:

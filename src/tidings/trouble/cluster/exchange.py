@@ -64,7 +64,7 @@ class Exchange:
         """Decode a request, which `handler` will execute."""
         self.cluster = cluster
         self.request = messages.read_request(pending)
-        self.port = peer.listener.port
+        self.port, self.turn = peer.listener.port, peer.turn
         self.instance = cluster.nodes.instance_at(self.port)
         self.errors: dict[TopicPartition, ErrorCode] = {}
         """Partitions that get an error instead of being served."""

@@ -1,12 +1,15 @@
 """Tracks what each instance of the application reads, and its group members and transactions."""
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
+from weakref import WeakSet
 
 from tidings.core.state import State
+from tidings.kafka.broker import Turn
 from tidings.protocol.wire.codec import field
 from tidings.trouble.wire import fetches
-from tidings.trouble.wire.messages import ClientRequest
+from tidings.trouble.wire.messages import ClientRequest, requested
 from tidings.types import TopicPartition
 
 OWNERS_MAX = 10_000
@@ -30,6 +33,10 @@ class Instances:
         topic, a connection to a relay counts too."""
         self.working: set[int] = set()
         """The instances whose current process has received or written records."""
+        self.sources: Collection[str] = ()
+        self.sinks: Collection[str] = ()
+        self.working_connections: WeakSet[Turn] = WeakSet()
+        """The connections that have read one of the `sources`, or written to one of the `sinks`."""
         # The instances whose current process has fetched a partition, for all that were fetched.
         self._readers: dict[TopicPartition, set[int]] = {}
         self._read_by_others: set[str] = set()
@@ -47,6 +54,15 @@ class Instances:
         for name in ("member_id", "transactional_id"):
             if (id_ := field(request.body, name, "")) and len(self._owners) < OWNERS_MAX:
                 self._owners[id_] = instance
+
+    def note_connection(self, turn: Turn, request: ClientRequest, state: State) -> None:
+        """Add a connection to `working_connections` if its request qualifies it."""
+        if request.module == "produce":
+            partitions, topics = [name for name, _ in requested(state, request)], self.sinks
+        else:
+            partitions, topics = fetches.partitions_read(state, request), self.sources
+        if any(partition.topic in topics for partition in partitions):
+            self.working_connections.add(turn)
 
     def note_outside_request(self, request: ClientRequest, state: State) -> None:
         """Note the topics that a client outside the application reads."""

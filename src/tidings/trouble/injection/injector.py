@@ -204,19 +204,7 @@ class _Run:
         """Handle a request, applying any trouble that is scheduled for it."""
         cluster, request = self.cluster, exchange.request
         if cluster.is_application(exchange.instance):
-            cluster.instances.note_request(exchange.instance, request, cluster.broker.log.state)
-            await cluster.instances.start_together(exchange.instance, request)
-            if self.creates_topics:
-                await self._create_topics(request)
-            if cluster.recorder is not None and not self.plan.seed:
-                cluster.topic_requests.note(
-                    request,
-                    cluster.broker.log.state.topics,
-                    cluster.recorder.now(),
-                    is_working=exchange.instance in cluster.instances.working,
-                )
-            if request.module == "offset_fetch":
-                await self._position(request)
+            await self._prepare(exchange)
         else:
             cluster.instances.note_outside_request(request, cluster.broker.log.state)
         if request.module == "share_fetch":
@@ -269,6 +257,25 @@ class _Run:
         if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
             cluster.rejoins.expect(request)
         return buffers
+
+    async def _prepare(self, exchange: Exchange) -> None:
+        """Note a request of the application, and set up the topics and offsets that it expects."""
+        cluster, request = self.cluster, exchange.request
+        cluster.instances.note_request(exchange.instance, request, cluster.broker.log.state)
+        if not cluster.scope.exempts_client(request.client_id):
+            cluster.instances.note_connection(exchange.turn, request, cluster.broker.log.state)
+        await cluster.instances.start_together(exchange.instance, request)
+        if self.creates_topics:
+            await self._create_topics(request)
+        if cluster.recorder is not None and not self.plan.seed:
+            cluster.topic_requests.note(
+                request,
+                cluster.broker.log.state.topics,
+                cluster.recorder.now(),
+                is_working=exchange.instance in cluster.instances.working,
+            )
+        if request.module == "offset_fetch":
+            await self._position(request)
 
     async def _admit(self, exchange: Exchange) -> None:
         """Note that an instance is working if its fetch has records, and split a redelivery.

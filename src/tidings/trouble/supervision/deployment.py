@@ -7,6 +7,7 @@ from math import inf
 from typing import IO
 
 from tidings.errors import InvalidRequest
+from tidings.kafka.broker import Turn
 from tidings.system.fair_clock import FairClock
 from tidings.system.process import Process
 from tidings.system.real_time import time
@@ -26,7 +27,7 @@ DISCONNECT_TIMEOUT_S = 5.0
 """How long the broker may take to finish the requests of a process that has ended."""
 
 BUSY_DISCONNECT_TIMEOUT_S = 30.0
-"""How long the broker may take for those requests while trouble delays them."""
+"""How much longer the broker may take for those requests while trouble delays them."""
 
 FIRST_FETCH_WAIT_S = 15.0
 """How long the first run waits to see whether one of several services is a consumer."""
@@ -50,11 +51,19 @@ class Instance:
     """One instance, and its current process."""
 
     def __init__(
-        self, number: int, process: Running, started_s: float, *, is_starting: bool
+        self,
+        number: int,
+        process: Running,
+        started_s: float,
+        earlier_connections: set[Turn],
+        *,
+        is_starting: bool,
     ) -> None:
         self.number = number
         self.process = process
         self.started_s = started_s
+        self.earlier_connections = earlier_connections
+        """The connections at the instance's ports that are older than the process."""
         self.is_interrupted = False
         """Whether trouble has ended the process."""
         self.killed_with: int | None = None
@@ -106,6 +115,9 @@ class Deployment:
         self._is_out_of_reach = not run.resources.services and bool(
             engine_arguments(application.command)
         )
+        instances = self._cluster.instances
+        instances.sources = {name for promise in run.promises for name in promise.sources}
+        instances.sinks = {name for promise in run.promises for name in promise.sinks}
         if run.resources.services:
             thread.call(self._introduce_services)
 
@@ -122,9 +134,10 @@ class Deployment:
         if not service.may_start():
             self._waiting.append(number)
             return
+        connections = self._connections_of(number)
         process = self._launch(partial(service.start, self._variables_of(number), self._output))
         self.instances[number] = Instance(
-            number, process, self.now_s(), is_starting=service.is_consumer is not False
+            number, process, self.now_s(), connections, is_starting=service.is_consumer is not False
         )
 
     def interrupt(self, how: Interruption, number: int) -> None:
@@ -144,7 +157,7 @@ class Deployment:
             self._rolling += [other for other in list(self.instances) if other != number]
         instance.is_interrupted = True
         if how is Interruption.KILL:
-            instance.killed_with = self._connection_count(number)
+            instance.killed_with = len(self._connections_of(number))
             instance.process.kill()
         else:
             instance.process.terminate()
@@ -234,7 +247,7 @@ class Deployment:
         for other in self.instances.values():
             if other.paused_s is not None:
                 self._resume(other)  # It may hold a lock that the stopping process needs.
-        count = self._connection_count(instance.number)
+        count = len(self._connections_of(instance.number))
         if not instance.process.stop(self._application.stop_timeout_s):
             self.was_killed = True
             if self._application.is_restarted and instance.killed_with is None:
@@ -242,28 +255,40 @@ class Deployment:
         del self.instances[instance.number]
         if instance.is_out_of_reach:
             raise InvalidRequest(_OUT_OF_REACH)
-        left_count = self._await_disconnect(instance)
-        # Trouble may have cut one connection itself. Others may belong to a test or its set-up.
-        if left_count and instance.killed_with and left_count >= instance.killed_with - 1:
+        if self._has_survived(instance, self._await_disconnect(instance)):
             name = self._name(instance.number) or "The application"
             raise InvalidRequest(_SURVIVED.format(name=name))
         self._on_stopped(instance.number)
         if self._services[instance.number].is_suite and not instance.is_interrupted:
             self.stop_all()
 
-    def _connection_count(self, number: int) -> int:
-        return self._thread.count_at(self._cluster.nodes.ports_of(number))
+    def _has_survived(self, instance: Instance, left: set[Turn]) -> bool:
+        """Whether the connections that are `left` after a kill must be the service's own.
 
-    def _await_disconnect(self, instance: Instance) -> int:
-        """Return the number of connections that have stayed open."""
-        started_s = time.perf_counter()
-        while count := self._connection_count(instance.number):
-            is_delayed = instance.killed_with and self._cluster.is_busy
-            timeout_s = BUSY_DISCONNECT_TIMEOUT_S if is_delayed else DISCONNECT_TIMEOUT_S
-            if time.perf_counter() > started_s + timeout_s:
+        A test or a user's tool may connect to the same ports, so not every connection counts.
+        """
+        if instance.killed_with is None or not left:
+            return False
+        working = self._cluster.instances.working_connections
+        if any(turn in working for turn in left - instance.earlier_connections):
+            return True
+        # A promise need not name a topic. Trouble may have cut one connection itself.
+        return 0 < instance.killed_with <= len(left) + 1
+
+    def _connections_of(self, number: int) -> set[Turn]:
+        return self._thread.turns_at(self._cluster.nodes.ports_of(number))
+
+    def _await_disconnect(self, instance: Instance) -> set[Turn]:
+        """Return the connections that have stayed open."""
+        started_s = delayed_s = time.perf_counter()
+        while connections := self._connections_of(instance.number):
+            now_s = time.perf_counter()
+            if instance.killed_with and self._cluster.is_busy:
+                delayed_s = min(now_s, started_s + BUSY_DISCONNECT_TIMEOUT_S)
+            if now_s > delayed_s + DISCONNECT_TIMEOUT_S:
                 break
             time.sleep(_POLL_S)
-        return count
+        return connections
 
     def stop_all(self) -> None:
         """Stop all instances gracefully."""
