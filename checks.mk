@@ -128,26 +128,33 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 
 ## Benchmarks
 
-bench: setup  ## Run every benchmark that the manual cites (hours; needs idle cores). The manual has each command.
+# These are exactly the commands that the manual cites. A test compares the two.
+bench: setup  ## Run every benchmark that the manual cites (hours; needs idle cores).
 	tests/support/servers/install_from_debian
-	$(BIN)/python benchmarks/broker
-	$(BIN)/python benchmarks/broker --perf-tools
-	$(BIN)/python benchmarks/broker --grid
-	$(BIN)/python benchmarks/broker --scenarios typical-test typical-test-java
+	$(BIN)/python benchmarks/broker --perf-tools write-6 "write-100*" "read-*" keyed
+	$(BIN)/python benchmarks/broker --peers Tidings "Kafka, flush" Kafka
+	$(BIN)/python benchmarks/broker --peers "Tidings --memory" Kafka kfake --scenarios typical-test typical-test-java
+	$(BIN)/python benchmarks/broker --secured tls --peers Tidings "Kafka, flush" Kafka --scenarios produce-large one-by-one connections-50
 	$(BIN)/python benchmarks/broker/holds.py
-	$(BIN)/python benchmarks/checker.py
+	$(BIN)/python benchmarks/scale
+	$(BIN)/python benchmarks/growth.py --batches 1000000 --kept-every 0
 	$(BIN)/python benchmarks/churn.py
-	$(BIN)/python benchmarks/postgres_cost.py
-	$(BIN)/python benchmarks/data.py
-	$(BIN)/python benchmarks/data.py --schemas --rows 100000
-	$(BIN)/python benchmarks/designs.py
+	$(BIN)/python benchmarks/tables.py --rounds 3
 	$(BIN)/python benchmarks/kafka_copy.py
 	$(BIN)/python benchmarks/kafka_copy.py --pause
+	$(BIN)/python benchmarks/cluster --quick --rounds 3 --scenarios load apart distant failover history roles
+	$(BIN)/python benchmarks/cluster --stores etcd --scenarios zones
+	$(BIN)/python benchmarks/postgres_cost.py
 	$(BIN)/python -m benchmarks.replays
-	$(BIN)/python benchmarks/tables.py
+	$(BIN)/python -m benchmarks.replays --density 0.3 --blobs 420
+	$(BIN)/python -m benchmarks.replays --memory --blobs 100
+	$(BIN)/python benchmarks/deletion.py erase
+	$(BIN)/python benchmarks/deletion.py erase --shared 0.1 --overdue
+	$(BIN)/python benchmarks/data.py
+	$(BIN)/python benchmarks/data.py --schemas --rows 100000
+	$(BIN)/python benchmarks/designs.py --rounds 1 --time-limit 10
+	$(BIN)/python benchmarks/checker.py --sizes 1000,1000000 --shapes kafka
 	$(BIN)/python -m benchmarks.trouble_speed
-	$(BIN)/python benchmarks/workbench.py
-	$(MAKE) --no-print-directory bench-cluster scale
 
 bench-cluster: setup  ## Benchmark clusters on etcd and S3, and on PostgreSQL; OPTIONS=--quick takes minutes.
 	tests/support/servers/install_from_debian
@@ -158,7 +165,5 @@ regressions: setup  ## Fail if a request takes 3 % more instructions than in REL
 	$(BIN)/python benchmarks/broker --peers Tidings --commits $(RELEASED) --scenarios instructions \
 	  --growth-max 3 $(if $(wildcard /dev/shm),--folder /dev/shm) $(OPTIONS)
 
-scale: setup  ## Compare with Apache Kafka at ten times the usual size, and measure growth; OPTIONS=--quick is shorter.
+scale: setup  ## Compare with Apache Kafka at ten times the usual size; OPTIONS=--quick is shorter.
 	$(BIN)/python benchmarks/scale $(OPTIONS)
-	$(BIN)/python benchmarks/growth.py --batches 1000000
-	$(BIN)/python benchmarks/deletion.py erase

@@ -5,7 +5,7 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -44,8 +44,6 @@ class Load:
     """Records that are produced synchronously."""
     seconds: float = 2.0
     """The duration of timed scenarios."""
-    grid_scale: float = 1.0
-    """The factor for the grid's record counts and durations."""
     backlog_mb: int = 2_400
     """The size of the backlogs of the perf tools."""
     read_share: float = 1.0
@@ -54,7 +52,7 @@ class Load:
     """The timeout for the warm-up of one broker in one row."""
 
 
-QUICK = Load(large=100, singles=100, seconds=0.5, grid_scale=0.1, backlog_mb=24, warm_up_s_max=0)
+QUICK = Load(large=100, singles=100, seconds=0.5, backlog_mb=24, warm_up_s_max=0)
 
 _topic_numbers = itertools.count()
 
@@ -66,8 +64,6 @@ class RunningBroker:
     address: str
     process_id: int
     folder: Path
-    backlog_counts: dict[str, int] = field(default_factory=dict)
-    """The record count of each backlog that the grid has written."""
     topics_created_s: dict[str, float] = field(default_factory=dict)
     """When each topic was created, by the clock of the file times."""
 
@@ -76,9 +72,7 @@ class RunningBroker:
         """Create an instance for a started broker, whose data is in `folder`."""
         return cls(broker.address, broker.process.pid, folder)
 
-    def topic(
-        self, name: str, partitions: int = PARTITIONS, configs: Mapping[str, str] | None = None
-    ) -> str:
+    def topic(self, name: str, partitions: int = PARTITIONS) -> str:
         """Return the topic for all rounds of a row.
 
         The first call creates it and writes to every partition, because Kafka lists a topic while
@@ -86,7 +80,7 @@ class RunningBroker:
         """
         topic = f"benchmark-{name}-{partitions}"
         if topic not in self.topics_created_s:
-            clients.create_topic(self.address, topic, partitions, dict(configs or {}))
+            clients.create_topic(self.address, topic, partitions)
             clients.warm_up_partitions(self.address, topic, partitions)
             self.topics_created_s[topic] = time.time()  # noqa: TID251 -- see the attribute
         return topic

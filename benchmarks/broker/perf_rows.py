@@ -10,10 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-import backlogs
 import clients
+import keyed_backlog
 import perf_tools
-from grid_clients import RECORD_BYTES
 from harness import processes
 from harness.session import MeasurementError
 from measures import Figures, Load, RunningBroker, Scenario, latencies
@@ -132,7 +131,7 @@ def _fill(backlog: Backlog, broker: RunningBroker, load: Load) -> list[int]:
         return ends
     if backlog.keyed_batch_records:
         # Kafka's tool cannot write keys.
-        backlogs.write_keyed(address, topic, partitions, missing, backlog.keyed_batch_records)
+        keyed_backlog.write(address, topic, partitions, missing, backlog.keyed_batch_records)
     else:
         perf_tools.produce(address, topic, missing, backlog.record_bytes)
     os.sync()
@@ -196,6 +195,7 @@ def _wall_clock_s() -> float:
 
 
 _SIX, _HUNDRED, _THOUSAND = Backlog(6, 200), Backlog(100, 1024), Backlog(1000, 1024)
+_KEYED = Backlog(100, keyed_backlog.RECORD_BYTES, share=0.2, keyed_batch_records=5)
 
 SLOW_SYNC_ROW = "write-3-slow-sync"
 """This row runs on separate brokers, whose syncs are delayed."""
@@ -208,7 +208,7 @@ ROWS: dict[str, Scenario] = {
     "four-groups": partial(read, _HUNDRED, group_count=4),
     "live": partial(read_beside_live_consumer, _HUNDRED),
     "cold": partial(read, _HUNDRED, is_cold=True),
-    "keyed": partial(read, Backlog(100, RECORD_BYTES, share=0.2, keyed_batch_records=5)),
+    "keyed": partial(read, _KEYED),
     "write-1000": partial(write, _THOUSAND),
     "read-1000": partial(read, _THOUSAND),
     SLOW_SYNC_ROW: partial(write, Backlog(3, 1024, share=0.2)),

@@ -1,10 +1,9 @@
 """Benchmarks Tidings against other brokers: `.venv/bin/python benchmarks/broker --quick`.
 
 Each row is warmed up, and then runs on each broker in turn, for several rounds. The table shows the
-median and the worst round. `--perf-tools` measures throughput with Kafka's own tools instead, and
-`--grid` with tuned clients. All brokers stay up with their default settings, and are idle while
-another is measured. The first run needs Java, Maven and Go, and caches its downloads; see
-`tests/support/servers/dependencies.py`.
+median and the worst round. `--perf-tools` measures throughput with Kafka's own tools instead. All
+brokers stay up with their default settings, and are idle while another is measured. The first run
+needs Java, Maven and Go, and caches its downloads; see `tests/support/servers/dependencies.py`.
 """
 
 import argparse
@@ -18,13 +17,9 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from fnmatch import fnmatch
 from functools import partial
-from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import grid
-import grid_clients
-import grid_run
 import instructions
 import lifetime
 import perf_rows
@@ -37,6 +32,8 @@ from measures import LIMITS, QUICK, SCENARIOS, Figures, Load, RunningBroker, Sce
 from servers import OPTIONAL_PEERS, PEERS, SECURED, with_slow_syncs
 
 from tests.support.servers import dependencies, old_versions
+
+KAFKA, KAFKA_WITH_FLUSH = "Kafka", "Kafka, flush"
 
 LIMIT = "limit"
 """The column for the upper bound that the disk or the load generator imposes."""
@@ -63,8 +60,6 @@ class Benchmark:
         self._load = load
         self._folder: Path | None = options.folder
         self._markdown: Path | None = options.markdown
-        self._grid: Sequence[grid.Row] = [row for row in grid.ROWS if row.name in options.grid]
-        self._grid_clients: Sequence[str] = options.clients
         # The generator's upper bound is measured only without TLS.
         self._limits = {} if options.secured else LIMITS
         self._unsettled: list[str] = []
@@ -109,29 +104,10 @@ class Benchmark:
             slow_peers = [
                 with_slow_syncs(peer)
                 for peer in self._peers
-                if peer.is_tidings or peer.name == grid.KAFKA_WITH_FLUSH
+                if peer.is_tidings or peer.name == KAFKA_WITH_FLUSH
             ]
             with self._running(slow_peers) as running:
                 self.measure_row(name, perf_rows.ROWS[name], running, prefix=f"{name}, ")
-
-    def measure_grid(self) -> None:
-        """Run rows of the grid. Of the two Kafkas, only a row's reference takes part."""
-        with contextlib.ExitStack() as stack:
-            libraries: dict[str, grid_clients.Client] = {
-                name: stack.enter_context(grid_clients.java())
-                if name == grid.JAVA
-                else grid_clients.Librdkafka()
-                for name in self._grid_clients
-            }
-            peers = [
-                peer for peer in self._peers if any(_takes_part(peer, row) for row in self._grid)
-            ]
-            running = stack.enter_context(self._running(peers))
-            for row, (name, library) in product(self._grid, libraries.items()):
-                if name in row.clients:
-                    title, scenario = grid.title(row, name), partial(grid_run.measure, row, library)
-                    brokers = {peer: running[peer] for peer in running if _takes_part(peer, row)}
-                    self.measure_row(title, scenario, brokers, prefix=f"{title}, ")
 
     @contextlib.contextmanager
     def _running(self, peers: Sequence[Peer]) -> Iterator[dict[Peer, RunningBroker]]:
@@ -159,10 +135,8 @@ class Benchmark:
             print(f"  {peer.name}, warm-up: {prefix}{name}: {format_figure(figure)}", flush=True)
             return speed(name, figure)
 
-        # The grid's clients share a JVM, which needs a long warm-up even without Kafka.
-        warming = [peer for peer in running if peer.is_jvm] or (list(running) if self._grid else [])
         for peer in running:
-            is_warm = peer not in warming
+            is_warm = not peer.is_jvm
             with self._attempt(peer.name, title):
                 if is_warm:
                     warm_up_pass(peer, replace(self._load, read_share=SHORT_WARM_UP_READ_SHARE))
@@ -189,9 +163,6 @@ class Benchmark:
         """Return the results so far as Markdown."""
         conditions = f"{self.session.conditions()}, {self._load}. {_describe_python()}."
         page = f"{conditions} Medians, with the worst round in brackets.\n\n{self.table.markdown()}"
-        if self._grid:
-            summary = grid.summary(self.table, TIDINGS)
-            page += f"\nThousands of records per second:\n\n{summary}"
         if self._unsettled:
             page += "\nThese warm-ups did not settle, so the broker may be faster than shown:\n\n"
             page += "".join(f"- {row}\n" for row in self._unsettled)
@@ -199,10 +170,6 @@ class Benchmark:
 
     def _attempt(self, column: str, scenario: str) -> AbstractContextManager[None]:
         return self.session.attempt(column, scenario, self.table.add_failure)
-
-
-def _takes_part(peer: Peer, row: grid.Row) -> bool:
-    return peer.name == row.reference or peer.name not in (grid.KAFKA, grid.KAFKA_WITH_FLUSH)
 
 
 def _describe_python() -> str:
@@ -250,8 +217,6 @@ def _measure(peers: Sequence[Peer], options: argparse.Namespace) -> None:
         benchmark.measure_under_load(names)
     if options.perf_tools:
         benchmark.measure_with_perf_tools(options.perf_tools)
-    if options.grid:
-        benchmark.measure_grid()
     print(f"\n{benchmark.page()}")
     if options.markdown:
         options.markdown.write_text(benchmark.page())
@@ -302,19 +267,6 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--backlog-mb", type=int, help=f"for --perf-tools (default: {Load().backlog_mb})"
     )
-    parser.add_argument(
-        "--grid",
-        nargs="*",
-        metavar="ROW",
-        help="measure these rows of grid.py, such as 'consume-*', or all",
-    )
-    parser.add_argument(
-        "--clients",
-        nargs="+",
-        choices=grid.CLIENTS,
-        default=grid.CLIENTS,
-        help="the clients of the grid",
-    )
     parser.add_argument("--secured", choices=SECURED, help="enable TLS or ACLs")
     parser.add_argument("--folder", type=Path, help="parent folder for the brokers' data")
     parser.add_argument("--markdown", type=Path, help="write the results to this file")
@@ -327,13 +279,10 @@ def _parse_arguments() -> argparse.Namespace:
     options = parser.parse_args()
     try:
         options.perf_tools = select(list(perf_rows.ROWS), options.perf_tools)
-        options.grid = select([row.name for row in grid.ROWS], options.grid)
     except ValueError as error:
         parser.error(str(error))
     if options.perf_tools:
-        names, scenarios = [TIDINGS, grid.KAFKA], []
-    if options.grid:
-        names, scenarios = [TIDINGS, grid.KAFKA, grid.KAFKA_WITH_FLUSH], []
+        names, scenarios = [TIDINGS, KAFKA], []
     options.peers, options.scenarios = options.peers or names, options.scenarios or scenarios
     if options.growth_max is not None and not (
         options.commits and TIDINGS in options.peers and options.scenarios == [INSTRUCTIONS]

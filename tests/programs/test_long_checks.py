@@ -38,8 +38,7 @@ SHORT_RUNS = {
     # These two build an image, which takes minutes, so their tests are only collected.
     "image": f"{COLLECT} tests/programs/image",
     "kubernetes": f"{COLLECT} tests/programs/kubernetes",
-    "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings --scenarios lifetime "
-    "one-by-one --grid produce-16k --clients librdkafka",
+    "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings --scenarios lifetime one-by-one",
     "checker.py": "benchmarks/checker.py --sizes 100",
     "postgres_cost.py": "benchmarks/postgres_cost.py --segments 1 --backlog 60 --rounds 1 "
     "--setups linger+slot+blob --values JSON",
@@ -52,7 +51,6 @@ SHORT_RUNS = {
     "replays.py": "-m benchmarks.replays --blobs 10 --partitions 4",
     "tables.py": "benchmarks/tables.py --records 1000 --rounds 0",
     "trouble_speed.py": "-m benchmarks.trouble_speed --only guide --runs 2",
-    "workbench.py": "benchmarks/workbench.py --rates 100 --time-limit 0.5",
 }
 """The arguments of Python, by the target of a check or the name of a benchmark."""
 
@@ -91,12 +89,14 @@ def test_every_check_is_scheduled_and_listed_in_the_manual():
     assert CHECKS - set(rows) == set()
 
 
-def test_every_benchmark_is_run_by_make_bench_and_cited_in_the_manual():
+def test_make_bench_runs_exactly_the_commands_that_the_manual_cites():
     manual = "".join(path.read_text() for path in (ROOT / "docs").glob("[egr]*/*.md"))
+    recipe = RULES.partition("\nbench:")[2].partition("\n\n")[0]
+    command = r"python (?:-m )?benchmarks[^`\n]*"
+    needs_own_file_system = "python benchmarks/deletion.py full FOLDER"
+    assert {*re.findall(command, recipe), needs_own_file_system} == {*re.findall(command, manual)}
     for name in benchmarks():
-        mention = rf"benchmarks[./]{name.removesuffix('.py')}\b"
-        assert re.search(mention, RULES), name
-        assert re.search(rf"{mention}|make {name}\b", manual), name
+        assert re.search(rf"benchmarks[./]{name.removesuffix('.py')}\b", recipe), name
 
 
 @pytest.mark.extended
