@@ -25,8 +25,9 @@ select name, setting from pg_file_settings order by 1;
 select slot_name, restart_lsn, confirmed_flush_lsn from pg_replication_slots order by 1
 """
 
+# MySQL 8 salts a password with random control characters, which would split its line.
 _MYSQL_STATE = """
-select user, host, authentication_string, super_priv from user order by 1, 2; select * from db;
+select user, host, hex(authentication_string), super_priv from user order by 1, 2; select * from db;
 select * from servers; select @@global.max_connections, @@global.sql_mode, @@global.time_zone
 """
 
