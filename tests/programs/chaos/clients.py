@@ -5,6 +5,7 @@ contains its message number and a checksum.
 """
 
 import logging
+import re
 import threading
 import time
 import zlib
@@ -16,7 +17,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
-from tests.programs.chaos.history import Recorder
+from tests.programs.chaos.history import NEMESIS, RESEND, Recorder
 from tests.programs.chaos.judge import IDEMPOTENT, ONCE, RETRYING
 from tidings.types import Json
 
@@ -181,7 +182,26 @@ def open_producer(context: ClientContext, topic: str, linger_ms: int) -> Produce
         **_PRODUCER_CONFIGS[topic],
         "request.timeout.ms": context.request_timeout_ms,
     }
+    if topic == ONCE:
+        config |= {"debug": "msg", "logger": _ResendLog(context.recorder)}
     return Producer({**config, "linger.ms": linger_ms})
+
+
+class _ResendLog:
+    """A logger for librdkafka, which records the resends that ignore `retries=0`.
+
+    librdkafka gives up the requests to a broker that has disappeared from Metadata, and assumes
+    that they had no effect. Only its debug log shows this.
+    """
+
+    _ABANDONED = re.compile(r"(\S+) \[(\d+)\]: MessageSet .* error: Local: Broker handle destroyed")
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+
+    def log(self, _level: int, template: str, *arguments: object) -> None:
+        if match := self._ABANDONED.search(template % arguments):
+            self._recorder.record_event("info", NEMESIS, RESEND, key_of(match[1], int(match[2])))
 
 
 class _PollRecorder:

@@ -8,6 +8,7 @@ Client events have the format of `tidings.challenge.checker.history`, with one k
     committed                client   {key: offset}, as OffsetFetch returned it
     kill                     nemesis  the phase in which the broker was killed; see `run`
     start-fault, stop-fault  nemesis  see `cluster_figures`
+    resend                   nemesis  the key to which a producer without retries resent a batch
     complaint                nemesis  the description of a violation
 
 A consumer continues as a new process after each assignment. A group member records the assignment
@@ -23,6 +24,8 @@ from tidings.challenge.checker.history import Event, EventType
 from tidings.types import Json
 
 NEMESIS = "nemesis"
+
+RESEND = "resend"
 
 
 class Recorder:

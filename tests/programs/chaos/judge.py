@@ -4,6 +4,7 @@
   to the history as a send with an unknown outcome. A send may have one duplicate for each kill
   while it was in flight. In a cluster, duplicates are also allowed during and shortly after a
   fault. A request timeout, as on a busy machine, counts as a fault.
+- A producer without retries may store a duplicate only if its library reports a resend.
 - Committed offsets never decrease, neither in OffsetFetch responses nor in the positions at which
   group members resume.
 - Every send of a producer with unlimited retries is eventually acknowledged.
@@ -19,7 +20,7 @@ from math import inf
 from msgspec.structs import replace
 
 from tests.programs.chaos.cluster_figures import Period, faults
-from tests.programs.chaos.history import NEMESIS
+from tests.programs.chaos.history import NEMESIS, RESEND
 from tidings.challenge.checker.history import Event
 from tidings.challenge.checker.kafka import check
 from tidings.challenge.checker.operations import MessageValue, Operation, read_operations
@@ -80,7 +81,7 @@ def judge(history: Sequence[Event], request_timeout_s: float = inf) -> Judgement
     violations += misreported
     violations += _unacknowledged(operations)
     violations += _check_commits(operations)
-    duplicates = _find_duplicates(operations)
+    duplicates = _find_duplicates(operations, _resent_messages(history, operations))
     fault_periods = [*faults(history), *_timed_out_sends(operations, request_timeout_s)]
     attempts, unexplained = _explain_duplicates(history, operations, duplicates, fault_periods)
     explained = list(_with_attempts(history, attempts, duplicates))
@@ -156,7 +157,7 @@ def _explain_duplicates(
     fault_periods: Sequence[Period],
 ) -> tuple[dict[int, list[str]], list[str]]:
     """Return the inferred duplicates by the position of their send, and any violations."""
-    kills = [position for position, event in enumerate(history) if event.f == "kill"]
+    kills = [position for position, event in enumerate(history) if event.f in ("kill", RESEND)]
     violations = []
     attempts: dict[int, list[str]] = {}
     for operation in operations:
@@ -182,7 +183,20 @@ def _overlaps_fault(operation: Operation, fault_periods: Sequence[Period]) -> bo
     )
 
 
-def _find_duplicates(operations: Sequence[Operation]) -> dict[MessageId, dict[int, str]]:
+def _resent_messages(history: Sequence[Event], operations: Sequence[Operation]) -> set[MessageId]:
+    """Return the messages that were in flight when a resend to their partition was reported."""
+    resends = [(index, event.value) for index, event in enumerate(history) if event.f == RESEND]
+    return {
+        (key, operation.sends[key].messages[0])
+        for operation in operations
+        for position, key in resends
+        if key in operation.sends and operation.invoked_at < position < operation.completed_at
+    }
+
+
+def _find_duplicates(
+    operations: Sequence[Operation], resent: set[MessageId]
+) -> dict[MessageId, dict[int, str]]:
     """Return a label for each offset of a duplicated message, by key and message.
 
     The acknowledged offset, or else the first one, has the empty label.
@@ -192,8 +206,8 @@ def _find_duplicates(operations: Sequence[Operation]) -> dict[MessageId, dict[in
         if operation.type != "ok":
             continue
         for key, batch in (*operation.sends.items(), *operation.polls.items()):
-            if key.startswith(RETRYING):
-                for offset, message in zip(batch.offsets, batch.messages, strict=True):
+            for offset, message in zip(batch.offsets, batch.messages, strict=True):
+                if key.startswith(RETRYING) or (key, message) in resent:
                     offsets_of[key, message].setdefault(offset)
     acknowledged = {
         (key, batch.messages[0]): batch.offsets[0]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.programs.chaos.copies import copy_errors
-from tests.programs.chaos.history import NEMESIS, Recorder
+from tests.programs.chaos.history import NEMESIS, RESEND, Recorder
 from tests.programs.chaos.judge import judge
 from tests.programs.chaos.load import Load
 from tests.programs.chaos.run import Chaos, Settings
@@ -134,6 +134,17 @@ def test_judge_reports_a_duplicate_with_idempotence_or_without_retries(topic: st
     begin, end = sent(1, topic, 5, 1)
     events = [begin, killed(), end, *polled(7, topic, (0, 5), (1, 5))]
     assert "duplicate" in violations(events)
+
+
+@pytest.mark.parametrize(
+    ("key", "position", "is_valid"),
+    [("once/0", 1, True), ("once/1", 1, False), ("once/0", 0, False), ("once/0", 2, False)],
+    ids=["in flight", "other partition", "before", "after"],
+)
+def test_judge_accepts_a_duplicate_without_retries_only_after_a_resend(key, position, is_valid):
+    events = [*sent(1, "once/0", 5, 1), *polled(7, "once/0", (0, 5), (1, 5))]
+    events.insert(position, ("info", NEMESIS, RESEND, key))
+    assert (violations(events) == []) is is_valid
 
 
 def test_judge_accepts_a_duplicate_explained_by_a_kill() -> None:
