@@ -38,7 +38,8 @@ SHORT_RUNS = {
     # These two build an image, which takes minutes, so their tests are only collected.
     "image": f"{COLLECT} tests/programs/image",
     "kubernetes": f"{COLLECT} tests/programs/kubernetes",
-    "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings --scenarios lifetime one-by-one",
+    "broker": "benchmarks/broker --quick --rounds 1 --peers Tidings "
+    "--scenarios lifetime one-by-one",
     "checker.py": "benchmarks/checker.py --sizes 100",
     "postgres_cost.py": "benchmarks/postgres_cost.py --segments 1 --backlog 60 --rounds 1 "
     "--setups linger+slot+blob --values JSON",
