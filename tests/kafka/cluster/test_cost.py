@@ -115,8 +115,8 @@ def test_tenfold_traffic_barely_increases_store_calls() -> None:
     assert calls_at(1e8).objects < 1.3 * calls_at(1e7).objects
 
 
-def test_performance_page_matches_the_cost_model_limits() -> None:
-    page = (ROOT / "docs" / "explanation" / "performance.md").read_text()
+def test_decision_on_writes_matches_the_cost_model_limits() -> None:
+    page = (ROOT / "docs" / "decisions" / "0003-write-path.md").read_text()
     rows = re.findall(r"^\| (.+?) \| (.+?) \| (.+?) \| .+ \|$", page, re.MULTILINE)
     table = {name: cells for name, *cells in rows}
     for column, limits in enumerate((etcd_limits(3), postgres_limits(3))):
