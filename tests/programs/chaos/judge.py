@@ -157,7 +157,7 @@ def _explain_duplicates(
     fault_periods: Sequence[Period],
 ) -> tuple[dict[int, list[str]], list[str]]:
     """Return the inferred duplicates by the position of their send, and any violations."""
-    kills = [position for position, event in enumerate(history) if event.f in ("kill", RESEND)]
+    kills = [position for position, event in enumerate(history) if event.f == "kill"]
     violations = []
     attempts: dict[int, list[str]] = {}
     for operation in operations:
@@ -167,7 +167,10 @@ def _explain_duplicates(
                 continue
             attempts[operation.invoked_at] = [name for name in labels.values() if name]
             kill_count = sum(operation.invoked_at < kill < operation.completed_at for kill in kills)
-            if len(labels) > 1 + kill_count and not _overlaps_fault(operation, fault_periods):
+            in_flight = history[operation.invoked_at : operation.completed_at]
+            resend_count = sum(event.f == RESEND and event.value == key for event in in_flight)
+            is_explained = len(labels) <= 1 + kill_count + resend_count
+            if not is_explained and not _overlaps_fault(operation, fault_periods):
                 violations.append(
                     f"duplicates: message {batch.messages[0]} of {key} is at offsets "
                     f"{', '.join(map(str, labels))}, with {kill_count} kills while in flight"

@@ -147,6 +147,12 @@ def test_judge_accepts_a_duplicate_without_retries_only_after_a_resend(key, posi
     assert (violations(events) == []) is is_valid
 
 
+def test_resend_explains_no_duplicate_in_another_topic() -> None:
+    begin, end = sent(1, "retrying/0", 5, 1)
+    events = [begin, ("info", NEMESIS, RESEND, "once/0"), end]
+    assert violations([*events, *polled(7, "retrying/0", (0, 5), (1, 5))]) == ["duplicates"]
+
+
 def test_judge_accepts_a_duplicate_explained_by_a_kill() -> None:
     begin, end = sent(1, "retrying/0", 5, 1)
     assert violations([begin, killed(), end, *polled(7, "retrying/0", (0, 5), (1, 5))]) == []
