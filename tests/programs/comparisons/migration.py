@@ -59,6 +59,9 @@ def produce(address: str, numbers: range) -> None:
             TOPIC, b"%d" % number, partition=number % len(PARTITIONS), timestamp=MONTH_AGO_MS
         )
     producer.commit_transaction(TIMEOUT_S)
+    # Kafka writes the markers after it has answered the producer.
+    committed = set(numbers[: -len(PARTITIONS)])
+    wait_until(lambda: committed <= set(read(address, "new")), "the transaction is visible")
     large = {"compression.type": "gzip", "message.max.bytes": 10**7}
     plain = Producer({"bootstrap.servers": address, "log_level": 0, **large})
     for number in numbers[-len(PARTITIONS) :]:

@@ -99,6 +99,8 @@ def fill(address: str, now_ms: int) -> None:
             if outcome == "aborted"
             else transactional.commit_transaction
         )()
+    # Kafka writes a marker after it has answered the producer, so a record could overtake it.
+    wait_until(lambda: bounds(address)[ABORTED] == (0, 12), "the last marker is written")
     send(DISTANT, ["near"])
     for partition in (COMPACTED, TRIMMED, ABORTED):
         send(partition, [f"last-{partition}"], after_s=5)
