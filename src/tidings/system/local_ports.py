@@ -67,14 +67,36 @@ def serving_programs(port: int, names: Collection[str]) -> set[str]:
     return found
 
 
+def own_client_ports(server_port: int) -> set[int]:
+    """Return the ports from which this process is connected to a server. Only Linux shows them."""
+    rows = _sockets_with(server_port) or ()
+    own = set(_open_files(Path("/proc/self"))) if rows else set()
+    return {
+        _port_of(row[1])
+        for row in rows
+        if _port_of(row[2]) == server_port and f"socket:[{row[9]}]" in own
+    }
+
+
 def _listeners(port: int) -> dict[str, int] | None:
     """Return the user of each socket that listens on a port; None where that is unknown."""
+    if (rows := _sockets_with(port)) is None:
+        return None
+    listening = (row for row in rows if _port_of(row[1]) == port and row[3] == _LISTENING)
+    return {f"socket:[{row[9]}]": int(row[7]) for row in listening}
+
+
+def _sockets_with(port: int) -> list[list[str]] | None:
+    """Return the rows of Linux's TCP tables that may name a port; None on other systems."""
     tables = [path.read_text("utf-8") for path in Path("/proc/net").glob("tcp*")]
     # The tables also have thousands of closed connections, which are not worth splitting.
     suffix = f":{port:04X}"
-    rows = (line.split() for table in tables for line in table.splitlines() if suffix in line)
-    listening = (row for row in rows if row[1].endswith(suffix) and row[3] == _LISTENING)
-    return {f"socket:[{row[9]}]": int(row[7]) for row in listening} if tables else None
+    rows = [line.split() for table in tables for line in table.splitlines() if suffix in line]
+    return rows if tables else None
+
+
+def _port_of(address: str) -> int:
+    return int(address.rpartition(":")[2], 16)
 
 
 def _open_files(process: Path) -> Iterator[str]:

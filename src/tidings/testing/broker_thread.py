@@ -39,6 +39,7 @@ from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_
 from tidings.stores.files.ignored_files import remove_folder
 from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
 from tidings.system.event_loop import loop_factory
+from tidings.system.local_ports import own_client_ports
 from tidings.system.loopback import ServerSocket, sockets_of
 from tidings.system.real_time import RealClock
 from tidings.testing.faults import Faults
@@ -183,6 +184,15 @@ class BrokerThread(HostedBroker):
         """See `HostedBroker`."""
         connections = self._server.connections
         return {entry.peer.turn for port in ports for entry in connections.open_at(port)}
+
+    def own_turns_at(self, ports: Sequence[int]) -> set[Turn]:
+        """See `HostedBroker`."""
+        turns: set[Turn] = set()
+        for port in ports:
+            peers = [entry.peer for entry in self._server.connections.open_at(port)]
+            own_ports = own_client_ports(port)
+            turns.update(peer.turn for peer in peers if peer.client_port in own_ports)
+        return turns
 
     def has_had_clients(self) -> bool:
         """See `HostedBroker`."""

@@ -57,6 +57,9 @@ class HostedBroker(Protocol):
     def turns_at(self, ports: Sequence[int]) -> set[Turn]:
         """Return the open connections to some ports, each identified by its `Turn`."""
 
+    def own_turns_at(self, ports: Sequence[int]) -> set[Turn]:
+        """Return those of `turns_at` that are known to come from the broker's own process."""
+
     def has_had_clients(self) -> bool:
         """Whether any client has connected since the broker was last started.
 

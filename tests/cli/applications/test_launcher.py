@@ -7,7 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -22,7 +22,7 @@ from tidings.cli.applications.missing_client import describe_missing_client
 from tidings.cli.applications.procfile import Procfile
 from tidings.cli.applications.search_launcher import advice_on
 from tidings.errors import InvalidRequest
-from tidings.testing import broker
+from tidings.testing import broker, broker_thread
 from tidings.trouble.cluster import instances
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.planning.plan import Plan
@@ -277,10 +277,18 @@ def test_kill_counts_although_a_client_of_the_test_stays_connected(monkeypatch):
 
 @pytest.mark.extended
 @pytest.mark.real
-@pytest.mark.parametrize(("topic", "is_older"), [("orders", True), ("invoices", False)])
-def test_kill_counts_although_the_test_reads_a_topic(monkeypatch, topic, is_older):
+@pytest.mark.parametrize(
+    ("topic", "moment"),
+    [("orders", "before"), ("orders", "start"), ("invoices", "start"), ("invoices", "kill")],
+)
+def test_kill_counts_although_the_test_reads_a_topic(monkeypatch, topic, moment):
+    if moment == "before":  # This case must also work where the owner of a socket is unknown.
+        monkeypatch.setattr(broker_thread, "own_client_ports", lambda _: set())
+    elif not Path("/proc/net").exists():
+        pytest.skip("only Linux shows which connections are the test's")
     monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1.0)
-    with broker() as kafka, forced(kind_named("killed application", "before", At.COMMIT)):
+    kill = kind_named("killed application", "before", At.COMMIT)
+    with broker() as kafka, forced(kill), ExitStack() as consumers:
         kafka.begin_trouble(Plan(1))
         kafka.reset()
         kafka.create_topic("orders")
@@ -288,19 +296,28 @@ def test_kill_counts_although_the_test_reads_a_topic(monkeypatch, topic, is_olde
         kafka.append("orders", [{"id": 1}])
         kafka.expect("orders", "invoices", "id", group="billing")
         config = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "test", "log_level": 0}
-        with closing(Consumer({**config, "enable.auto.commit": False})) as consumer:
-            if is_older:
-                consumer.assign([TopicPartition(topic, 0, 0)])
-                assert consumer.poll(30)
-            else:
-                start = deployment.Deployment.start
 
-                def start_and_read(self, number):
-                    start(self, number)
-                    consumer.assign([TopicPartition(topic, 0, 0)])
+        def read():
+            consumer = Consumer({**config, "enable.auto.commit": False})
+            consumers.enter_context(closing(consumer)).assign([TopicPartition(topic, 0, 0)])
+            assert consumer.committed([TopicPartition(topic, 0)], 30)
+            assert consumer.poll(30)
 
-                monkeypatch.setattr(deployment.Deployment, "start", start_and_read)
-            kafka.supervise(service("send(order); commit(order)"), env={"TROUBLE_FOLDER": "."})
+        def start_and_read(self, number, start=deployment.Deployment.start):
+            start(self, number)
+            read()
+
+        def read_and_stop(self, instance, stop=deployment.Deployment.stop):
+            read()
+            stop(self, instance)
+
+        if moment == "before":
+            read()
+        elif moment == "start":
+            monkeypatch.setattr(deployment.Deployment, "start", start_and_read)
+        else:
+            monkeypatch.setattr(deployment.Deployment, "stop", read_and_stop)
+        kafka.supervise(service("send(order); commit(order)"), env={"TROUBLE_FOLDER": "."})
         assert [event.kind for event in kafka.trouble()] == ["killed application"]
 
 

@@ -192,7 +192,9 @@ class Connection(asyncio.Protocol):
         network = self._settings.container_network
         is_forwarded = network is not None and network.is_forwarded(client.host, reached.host)
         advertised = self._listener.reached_at(reached, is_forwarded=is_forwarded)
-        self._peer = Peer(Client(client.host, self._principal), advertised, self._turn)
+        self._peer = Peer(
+            Client(client.host, self._principal), advertised, self._turn, client_port=client.port
+        )
         limits = self._broker.configs.connection_limits
         delay_s = self._connections.add(self, client.host, limits, descriptor_of(wire))
         if delay_s is None or self._broker.brokers.is_dropped:

@@ -93,6 +93,8 @@ class Peer(msgspec.Struct, frozen=True):
 
     If so, listings also include the items that other brokers coordinate.
     """
+    client_port: int = 0
+    """The client's end of the TCP connection, or 0 if there is none."""
 
 
 class Pending(msgspec.Struct, frozen=True, gc=False):

@@ -66,8 +66,8 @@ class Instance:
         """The connections at the instance's ports that are older than the process."""
         self.is_interrupted = False
         """Whether trouble has ended the process."""
-        self.killed_with: int | None = None
-        """The number of connections at the instance's ports when trouble killed the instance."""
+        self.killed_with: set[Turn] | None = None
+        """The connections at the instance's ports when trouble killed the instance."""
         self.is_out_of_reach = False
         """Whether a kill or pause left the service running, as happens with `docker run`."""
         self.paused_s: float | None = None
@@ -157,7 +157,7 @@ class Deployment:
             self._rolling += [other for other in list(self.instances) if other != number]
         instance.is_interrupted = True
         if how is Interruption.KILL:
-            instance.killed_with = len(self._connections_of(number))
+            instance.killed_with = self._connections_of(number)
             instance.process.kill()
         else:
             instance.process.terminate()
@@ -247,11 +247,11 @@ class Deployment:
         for other in self.instances.values():
             if other.paused_s is not None:
                 self._resume(other)  # It may hold a lock that the stopping process needs.
-        count = len(self._connections_of(instance.number))
+        connections = self._connections_of(instance.number)
         if not instance.process.stop(self._application.stop_timeout_s):
             self.was_killed = True
             if self._application.is_restarted and instance.killed_with is None:
-                instance.killed_with = count
+                instance.killed_with = connections
         del self.instances[instance.number]
         if instance.is_out_of_reach:
             raise InvalidRequest(_OUT_OF_REACH)
@@ -269,11 +269,15 @@ class Deployment:
         """
         if instance.killed_with is None or not left:
             return False
-        working = self._cluster.instances.working_connections
-        if any(turn in working for turn in left - instance.earlier_connections):
+        others = set(instance.earlier_connections)
+        if self._run.resources.stack is None:  # Containers connect through this process.
+            others |= self._thread.own_turns_at(self._cluster.nodes.ports_of(instance.number))
+        # A connection that has just closed no longer shows its owner.
+        left = (left & self._connections_of(instance.number)) - others
+        if any(turn in self._cluster.instances.working_connections for turn in left):
             return True
         # A promise need not name a topic. Trouble may have cut one connection itself.
-        return 0 < instance.killed_with <= len(left) + 1
+        return bool(left) and 0 < len(instance.killed_with - others) <= len(left) + 1
 
     def _connections_of(self, number: int) -> set[Turn]:
         return self._thread.turns_at(self._cluster.nodes.ports_of(number))
