@@ -6,6 +6,7 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer
@@ -46,7 +47,8 @@ def test_broker_survives_the_loads_of_the_benchmark_and_a_restart(project, bench
     project.write(limited(TIDINGS_SERVE_METRICS_PORT="9464"))
     project.up()
     assert "too low" not in project("logs")
-    broker = benchmark.RunningBroker(ADDRESS, state_of(project)["Pid"])
+    process_id = state_of(project)["Pid"]
+    broker = benchmark.RunningBroker(ADDRESS, process_id, Path(f"/proc/{process_id}/root/data"))
     for name, scenario in benchmark.SCENARIOS.items():
         try:
             scenario(broker, benchmark.Load())
