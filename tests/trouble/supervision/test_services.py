@@ -21,7 +21,7 @@ from tidings.errors import InvalidRequest
 from tidings.system.process import Process
 from tidings.testing import broker
 from tidings.trouble.cluster.moments import At
-from tidings.trouble.history import What
+from tidings.trouble.history import What, commit_checks
 from tidings.trouble.kinds import produce
 from tidings.trouble.planning.plan import Plan
 
@@ -40,11 +40,22 @@ def kafka():
 
 
 @pytest.mark.extended
-def test_commit_before_the_insert_fails_without_trouble() -> None:
+def test_commit_before_the_insert_fails_without_trouble(monkeypatch) -> None:
+    monkeypatch.setattr(commit_checks, "DELAY_MAX_S", 30)  # The next test has a slower sink.
     result = run_trouble(*TABLE_OPTIONS, step="commit(order); insert(order)")
     assert "committed offset 1 before id 0 (orders/0 offset 0) had its output" in result.output
     assert "It fails without trouble." in result.output
     assert "the sink command" in Path("runs/report.html").read_text()
+    assert "Not judged: early commits" not in result.output
+
+
+@pytest.mark.extended
+def test_pass_says_that_the_sink_was_too_slow_to_show_early_commits(monkeypatch) -> None:
+    monkeypatch.setattr(commit_checks, "DELAY_MAX_S", 0)
+    *options, sink = TABLE_OPTIONS
+    result = run_trouble(*options, f"sleep 0.2; {sink}", "--seed=0")
+    assert result.exit_code == 0, result.output
+    assert "Not judged: early commits" in result.output
 
 
 @pytest.mark.extended

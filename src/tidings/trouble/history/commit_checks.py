@@ -22,6 +22,11 @@ DELAY_MAX_S = 2.0
 TOTAL_DELAY_MAX_S = 3.0
 """Once the commits of a run have been delayed this long, later ones are not checked."""
 
+NOT_JUDGED = (
+    "Not judged: early commits, because the sinks outside Kafka could not be read within "
+    f"{DELAY_MAX_S:g} s of any commit. Make them quicker to read, or use a less busy machine."
+)
+
 
 class CommitChecks:
     """Delays commits while it reads the sinks. Use it in the broker's thread only."""
@@ -34,6 +39,12 @@ class CommitChecks:
         self._turn = asyncio.Lock()
         self._total_delay_s = 0.0
         self._last_offsets: object = None
+        self._has_tried = self._has_succeeded = False
+
+    @property
+    def have_all_failed(self) -> bool:
+        """Whether commits were due for a check, but none of them got one. Thread-safe."""
+        return self._has_tried and not self._has_succeeded
 
     @asynccontextmanager
     async def around(self, request: ClientRequest) -> AsyncIterator[None]:
@@ -68,4 +79,6 @@ class CommitChecks:
             return False  # The table may be locked. The final reading reports lasting errors.
         finally:
             self._total_delay_s += self._now() - started_s
+            self._has_tried = True
+        self._has_succeeded = True
         return True

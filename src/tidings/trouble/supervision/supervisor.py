@@ -12,7 +12,7 @@ from typing import IO
 
 from tidings.errors import InvalidRequest
 from tidings.system.real_time import time
-from tidings.trouble.history import Event, What
+from tidings.trouble.history import Event, What, commit_checks
 from tidings.trouble.history.listings import UnreadableListing
 from tidings.trouble.promises import Verdict
 from tidings.trouble.promises.progress import Progress
@@ -114,6 +114,9 @@ class Supervisor:
         wiring.guard.check()
         hints = wiring.hints(had_input=self._role.until is None)
         hints += delivery.notes
+        needs_checks = any(promise.forbids_early_commits for promise in run.promises)
+        if needs_checks and thread.record().commit_checks.have_all_failed:
+            hints.append(commit_checks.NOT_JUDGED)
         if fatal_errors.latest:
             hints.append(f"The application reported a fatal error: {fatal_errors.latest}")
         result = Result(
