@@ -41,7 +41,7 @@ def kafka():
 
 @pytest.mark.extended
 def test_commit_before_the_insert_fails_without_trouble(monkeypatch) -> None:
-    monkeypatch.setattr(commit_checks, "DELAY_MAX_S", 30)  # The next test has a slower sink.
+    monkeypatch.setattr(commit_checks, "DELAY_MAX_S", 30)  # A busy machine reads the sink slowly.
     result = run_trouble(*TABLE_OPTIONS, step="commit(order); insert(order)")
     assert "committed offset 1 before id 0 (orders/0 offset 0) had its output" in result.output
     assert "It fails without trouble." in result.output
