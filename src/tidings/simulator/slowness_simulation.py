@@ -52,7 +52,7 @@ THROTTLED_S: Final = 0.9
 LARGE_BYTES: Final = 300
 
 SEND_INTERVAL_S: Final = 0.5
-IMPATIENT_INTERVAL_S: Final = 15.0
+IMPATIENT_INTERVALS_S: Final = (0.1, 1.0, 15.0)
 RETRY_BACKOFF_S: Final = 0.3
 POLL_S: Final = 0.25
 
@@ -212,11 +212,12 @@ async def _watch_starting_brokers(world: ClusterWorld) -> None:
 
 
 async def _give_up_early(world: ClusterWorld, host: str) -> None:
-    """Now and then, send a record to one broker, and disconnect soon if there is no response."""
+    """Keep sending records to one broker, and disconnect soon if there is no response."""
     rng, calls = Random(f"{world.plan.seed}/impatient {host}"), KafkaCaller(QUICK_S)
+    interval_s = rng.choice(IMPATIENT_INTERVALS_S)
     try:
         while True:
-            await asyncio.sleep(rng.uniform(IMPATIENT_INTERVAL_S, 2 * IMPATIENT_INTERVAL_S))
+            await asyncio.sleep(rng.uniform(interval_s, 2 * interval_s))
             try:
                 await _produce(calls, host, 0, 1)
             except NoResponse:

@@ -24,7 +24,7 @@ from tidings.core.levels import FIRST_LEVEL
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
-from tidings.engine.write.publisher import Publisher, emptied
+from tidings.engine.write.publisher import Publisher
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import Trimmed
 from tidings.stores.memory import MemoryOrderStore
@@ -322,15 +322,17 @@ async def test_u5_only_a_fresh_copy_of_a_spread_submission_survives_a_slow_appen
     assert any(forwarded in entry.submissions for entry in order.entries()) == is_published
 
 
+@pytest.mark.parametrize("kept_count", [0, 1])
 @on_virtual_time
-async def test_u5_emptied_copy_replaces_a_spread_submission() -> None:
+async def test_u5_shortened_copy_replaces_a_spread_submission(kept_count) -> None:
     order = WatchedOrder()
-    forwarded = Submission("n1", 1, Slot(9), [append_of(b"x")])
+    forwarded = Submission("n1", 1, Slot(9), [append_of(b"x"), append_of(b"y")])
+    shortened = Submission("n1", 1, Slot(9), forwarded.operations[:kept_count])
     async with running(log := make_log(order, WatchedBlobs(order))):
-        for copy in (forwarded, emptied(forwarded), forwarded):
+        for copy in (forwarded, shortened, forwarded):
             log._parts.publisher.offer(copy, is_spread=True)
         await asyncio.sleep(1)
-    assert [entry.submissions for entry in order.entries()] == [[emptied(forwarded)]]
+    assert [entry.submissions for entry in order.entries()] == [[shortened]]
 
 
 @pytest.mark.parametrize(

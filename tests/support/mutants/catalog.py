@@ -18,7 +18,7 @@ from tidings.simulator.rollback_simulation import RESTORED
 PUBLISHER = "engine/write/publisher.py"
 STATE = "core/state.py"
 LANE = "engine/write/lane.py"
-SUBMITTER = "engine/write/submitter.py"
+CONTENTS = "engine/write/contents.py"
 JOURNAL = "engine/journal.py"
 GOSSIP = "challenge/node/designs/gossip.py"
 LISTS = "challenge/node/designs/offset_list.py"
@@ -192,9 +192,9 @@ MUTANTS = [
     ),
     Mutant(
         "results go to the wrong requests",
-        SUBMITTER,
-        "complete(results[start:end])",
-        "complete(results[len(results) - end : len(results) - start])",
+        CONTENTS,
+        "complete(outcomes[start:end])",
+        "complete(outcomes[len(results) - end : len(results) - start])",
     ),
     Mutant(
         "entries are folded out of order",
@@ -236,8 +236,8 @@ MUTANTS = [
     Mutant(
         "a submission is refused although it was forwarded to another node",
         LANE,
-        "            self._publisher.offer(late, None, is_wanted)\n",
-        "            self._publisher.offer(late, self._refused, is_wanted)\n",
+        "            self._publisher.offer(wanted_part(), None, wanted_part)\n",
+        "            self._publisher.offer(wanted_part(), self._refused, wanted_part)\n",
         PUBLISHING,
     ),
     Mutant(

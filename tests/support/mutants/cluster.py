@@ -22,7 +22,7 @@ CLUSTER_MUTANTS = [
     Mutant(
         "a node never publishes itself while another is preferred",
         LANE,
-        "            self._publisher.offer(late, None, is_wanted)\n",
+        "            self._publisher.offer(wanted_part(), None, wanted_part)\n",
         "            self._gossip.forward(preferred, submission)\n",
         test="tests/engine/write/test_gossip.py::"
         "test_forwarder_appends_directly_if_the_publisher_is_silent",

@@ -3,7 +3,7 @@
 from tests.support.mutants.runner import Mutant
 from tidings.simulator.delivery_simulation import DELIVERY
 
-SUBMITTER = "engine/write/submitter.py"
+CONTENTS = "engine/write/contents.py"
 QUEUE = "engine/write/request_queue.py"
 REFUSED = "engine/write/refused_batches.py"
 BATCH_ORDERS = (
@@ -13,8 +13,8 @@ BATCH_ORDERS = (
 _MUTANTS = [
     Mutant(
         "a queued batch is stored after an earlier one was refused",
-        SUBMITTER,
-        "self._refused_batches.hold_back(requests, operations)",
+        CONTENTS,
+        "refused_batches.hold_back(requests, operations)",
         "[]",
     ),
     Mutant(
@@ -59,9 +59,9 @@ _MUTANTS = [
     ),
     Mutant(
         "held-back results are reinserted in the wrong order",
-        SUBMITTER,
-        "for position in held_back:",
-        "for position in reversed(held_back):",
+        CONTENTS,
+        "for position in sorted(omitted):",
+        "for position in sorted(omitted, reverse=True):",
         test="tests/engine/write/test_refused_batches.py::"
         "test_r5_holdback_is_per_producer_epoch_and_partition",
     ),

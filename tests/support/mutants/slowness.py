@@ -31,6 +31,21 @@ SLOWNESS_MUTANTS = [
         "test_submission_that_misses_a_slot_is_spread_or_emptied",
     ),
     Mutant(
+        "slow store: one abandoned batch withdraws its whole submission",
+        "engine/write/contents.py",
+        "omitted[position] = Unavailable(ABANDONED)",
+        "return []",
+        SLOWNESS,
+    ),
+    Mutant(
+        "slow store: a batch overtakes its abandoned predecessor",
+        "engine/write/contents.py",
+        "omitted[position] = HELD_BACK\n        self._omitted",
+        "pass\n        self._omitted",
+        test="tests/engine/write/test_contents.py::"
+        "test_r5_batches_behind_an_omitted_one_are_held_back",
+    ),
+    Mutant(
         "slow store: one peer's confirmation counts for all",
         "kafka/cluster/roster.py",
         "        return all(\n",

@@ -7,6 +7,7 @@ numbers the submission. `preference` chooses the node that should publish it, an
 there. `publisher` fills a slot.
 
 - `blob_gossip` passes new blobs to the other nodes, within a zone or to all.
+- `contents` leaves abandoned operations out of a late submission, and distributes its results.
 - `early_entries` buffers entries that arrive out of order.
 - `linger` lets the batches of some topics wait for a shared blob, and `handovers` keeps their
   order when a producer moves to another node.

@@ -20,8 +20,8 @@ commit: the slower the store or the higher the load, the more each append carrie
         drop duplicates;
     B4  an offered submission fails only if it definitely had no effect: the journal has passed its
         expiry slot, and its operations form a new submission; or the order store rejected it (U4)
-        and no other node was ever asked to publish it; or an empty submission with the same number
-        was published first (U5);
+        and no other node was ever asked to publish it. An operation also fails if a version of its
+        submission without it was published first (U5);
     B5  a blob name is used only once. If the stores can delete, the blob's number is reserved in
         this node's folded state (X1).
 """
@@ -54,7 +54,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, node_of
 from tidings.engine.write.preference import Preference
-from tidings.engine.write.publisher import SLOW_APPEND_S, Publisher, emptied
+from tidings.engine.write.publisher import SLOW_APPEND_S, Publisher, WantedPart
 from tidings.errors import Indeterminate, Unavailable
 from tidings.types import Slot
 
@@ -63,8 +63,8 @@ _DOOMED = Refused(Reason.BLOB_DOOMED)
 REPEAT_INTERVAL_S = SLOW_APPEND_S / 2
 """How often a slow submission is sent to all peers, which drop older copies (U5)."""
 
-IsWanted = Callable[[], bool]
-"""Returns whether all callers are still waiting for their results."""
+WantedOperations = Callable[[], list[Operation]]
+"""Returns those operations of a submission that should still be published."""
 
 HandOver = Callable[[list[Result]], None]
 """A callback that receives the results of all operations. It runs inside the fold, so it must be
@@ -180,18 +180,19 @@ class Lane:
         self,
         operations: list[Operation],
         blob: StoredBlob | None,
-        is_wanted: IsWanted = lambda: True,
+        wanted: WantedOperations | None = None,
         hand_over: HandOver | None = None,
     ) -> list[Result]:
         """Apply operations atomically and in order, and return the result of each.
 
         They are submitted again whenever they expire, and may refer to this lane's latest `blob`.
-        `hand_over` also receives the results, slightly earlier.
+        `hand_over` also receives the results, slightly earlier. If the submission is late, the
+        applied operations may instead be those that some call of `wanted` has returned.
 
         Raises:
             Unavailable: The entry was rejected. The operations definitely had no effect.
             Indeterminate: It is unknown whether the operations took effect.
-            Abandoned: `is_wanted` returned False before the operations took effect.
+            Abandoned: `wanted` left out some operations, and none of the others took effect.
             BlobDoomed: The data must be stored again.
         """
         blob_number = blob.number if blob else 0
@@ -208,22 +209,22 @@ class Lane:
             outcome: asyncio.Future[list[Result] | None] = self._loop.create_future()
             self._outcome = outcome
             may_forward = self._gossip.has_peers and not _replaces_records(operations)
-            is_awaited = partial(_is_awaited, outcome, is_wanted)
+            wanted_part = partial(_wanted_part, submission, outcome, wanted)
             self._spread = None
             if may_forward and self._settings.spreads_submissions:
-                spread = partial(self._spread_while_waiting, submission, outcome, is_awaited)
+                spread = partial(self._spread_while_waiting, submission, outcome, wanted_part)
                 if self._preference.is_slow:
                     self._loop.call_soon(spread)
                 else:
                     self._spread = spread
-            if not (may_forward and await self._forward(submission, is_awaited)):
-                self._publisher.offer(submission, self._refused, is_awaited)
+            if not (may_forward and await self._forward(submission, wanted_part)):
+                self._publisher.offer(submission, self._refused, wanted_part)
             results = await outcome
             if blob_number and results and results[0] == _DOOMED:
                 raise BlobDoomed
             if results:
                 return results
-            if not is_wanted():
+            if wanted is not None and len(wanted()) < len(operations):
                 raise Abandoned
 
     @property
@@ -277,7 +278,7 @@ class Lane:
         if isinstance(result, Refused):
             raise Unavailable(result.reason.value)
 
-    async def _forward(self, submission: Submission, is_wanted: IsWanted) -> bool:
+    async def _forward(self, submission: Submission, wanted_part: WantedPart) -> bool:
         """Forward a submission to the preferred publisher, and publish it locally on timeout.
 
         Return False, without doing anything, if this node is the preferred publisher.
@@ -292,22 +293,21 @@ class Lane:
         else:
             self._preference.suspect(preferred, self._loop.time())
             # The publisher checks only the offers that it holds during a slow append or a jump.
-            late = submission if is_wanted() else emptied(submission)
-            self._publisher.offer(late, None, is_wanted)
+            self._publisher.offer(wanted_part(), None, wanted_part)
         return True
 
     def _spread_while_waiting(
         self,
         submission: Submission,
         outcome: asyncio.Future[list[Result] | None],
-        is_wanted: IsWanted,
+        wanted_part: WantedPart,
     ) -> None:
-        """Forward a submission to all peers at intervals, emptied once a caller has left (U5)."""
+        """Forward the wanted part of a submission to all peers at intervals (U5)."""
         if not outcome.done():
             self._publisher.note_shared(submission)
-            self._gossip.spread(submission if is_wanted() else emptied(submission))
+            self._gossip.spread(wanted_part())
             self._loop.call_later(
-                REPEAT_INTERVAL_S, self._spread_while_waiting, submission, outcome, is_wanted
+                REPEAT_INTERVAL_S, self._spread_while_waiting, submission, outcome, wanted_part
             )
 
     def _refused(self, error: Unavailable) -> None:
@@ -364,9 +364,26 @@ class Lane:
             )
 
 
-def _is_awaited(outcome: asyncio.Future[list[Result] | None], is_wanted: IsWanted) -> bool:
-    """Whether neither the task that made a submission nor any of its callers was cancelled."""
-    return not outcome.cancelled() and is_wanted()
+def refers_to_blob(operations: list[Operation]) -> bool:
+    """Whether some record batch is stored in a blob."""
+    return any(type(batch) is Append and type(batch.payload) is InBlob for batch in operations)
+
+
+def _wanted_part(
+    submission: Submission,
+    outcome: asyncio.Future[list[Result] | None],
+    wanted: WantedOperations | None,
+) -> Submission:
+    """Return a submission with only those operations for which some caller still waits (U5)."""
+    operations = submission.operations
+    if outcome.done():
+        operations = []
+    elif wanted is not None:
+        operations = wanted()
+    if len(operations) == len(submission.operations):
+        return submission
+    blob_number = submission.blob_number if refers_to_blob(operations) else 0
+    return replace(submission, operations=operations, blob_number=blob_number)
 
 
 def _replaces_records(operations: list[Operation]) -> bool:

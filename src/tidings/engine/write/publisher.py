@@ -22,9 +22,9 @@ learns who has the slot.
     U4  a submission is returned as refused only if no append that contained it can have taken
         effect, on this node or any other;
     U5  after a slow append, nothing is published for callers that have stopped waiting. Their
-        submissions are emptied, which settles them even if another node has a copy. A forwarded
-        submission is dropped, unless its node keeps sending it, has done so within `SLOW_APPEND_S`,
-        and had then folded every slot but the latest;
+        operations are left out, and the rest settles the submission's number even if another node
+        has a full copy. A forwarded submission is dropped, unless its node keeps sending it, has
+        done so within `SLOW_APPEND_S`, and had then folded every slot but the latest;
     U6  if the store can be rolled back, every append names this node's anchor, so it takes effect
         only in the history that this node has folded. A forwarded submission is published only once
         this node has folded its sender's anchor. An append after unread slots is never retried: the
@@ -76,6 +76,9 @@ Refuse = Callable[[Unavailable], None]
 nor a peer.
 """
 
+WantedPart = Callable[[], Submission]
+"""Returns a submission without the operations whose callers have stopped waiting."""
+
 SMOOTHING = 0.2
 """The weight of the latest sample in the moving average of the append latency."""
 
@@ -100,8 +103,8 @@ class _Offer(msgspec.Struct, frozen=True):
     """A callback that returns the submission to its lane. Set only if no other node can have a copy
     (U4).
     """
-    is_wanted: Callable[[], bool] | None
-    """Returns whether all callers are still waiting; None for a submission forwarded by a peer."""
+    wanted_part: WantedPart | None
+    """None for a submission forwarded by a peer."""
     anchor: Anchor | None
     """The anchor of the peer that forwarded the submission, if the peer named one."""
     spread_at: float
@@ -114,15 +117,10 @@ class _Offer(msgspec.Struct, frozen=True):
         return replace(self, submission=submission, encoded=encode_submission(submission))
 
 
-def emptied(submission: Submission) -> Submission:
-    """Return a submission without operations that settles the same number (U5)."""
-    return replace(submission, operations=[], blob_number=0)
-
-
 def _replaces(new: Submission, old: Submission, *, is_spread: bool) -> bool:
-    """Whether a submission replaces the offer of its origin. An emptied one stays empty."""
+    """Whether a submission replaces the offer of its origin. Omitted operations stay omitted."""
     if new.number == old.number:
-        return is_spread and bool(old.operations or not new.operations)
+        return is_spread and len(new.operations) <= len(old.operations)
     return new.number > old.number
 
 
@@ -171,7 +169,7 @@ class Publisher:
         self,
         submission: Submission,
         refuse: Refuse | None = None,
-        is_wanted: Callable[[], bool] | None = None,
+        wanted_part: WantedPart | None = None,
         *,
         encoded: msgspec.Raw | None = None,
         anchor: Anchor | None = None,
@@ -182,9 +180,8 @@ class Publisher:
         If the order store refuses the append, `refuse` is called, and the submission is not tried
         again. Pass `refuse` only if no other node has the submission.
 
-        Once `is_wanted` returns False, an empty submission of the same number may be published
-        instead. Omit `is_wanted` for forwarded submissions: their own nodes publish them if this
-        node does not.
+        After a slow append, the result of `wanted_part` is published instead. Omit `wanted_part`
+        for forwarded submissions: their own nodes publish them if this node does not.
 
         `encoded` is the submission's existing encoding, if there is one. `anchor` is that of the
         node that forwarded it. With `is_spread`, that node keeps sending it while it is wanted.
@@ -196,7 +193,7 @@ class Publisher:
         if waiting is None or _replaces(submission, waiting.submission, is_spread=is_spread):
             encoded = encoded or encode_submission(submission)
             spread_at = self._loop.time() if is_spread else -math.inf
-            offer = _Offer(submission, encoded, refuse, is_wanted, anchor, spread_at)
+            offer = _Offer(submission, encoded, refuse, wanted_part, anchor, spread_at)
             self._offered[submission.origin] = offer
             self._wakeup.set()
 
@@ -337,16 +334,16 @@ class Publisher:
         return entry, encode_entry(entry, encoded)
 
     def _drop_abandoned(self, slot: Slot) -> None:
-        """Drop or empty the submissions whose callers have stopped waiting (U5)."""
+        """Drop or shorten the submissions whose callers have stopped waiting (U5)."""
         for origin, offer in list(self._offered.items()):
-            if offer.is_wanted is None:
+            if offer.wanted_part is None:
                 # A copy that has waited in a socket during a pause is recent, but not current.
                 is_recent = self._loop.time() - offer.spread_at <= SLOW_APPEND_S
                 is_current = offer.anchor is not None and offer.anchor.slot >= slot - 2
                 if not (is_recent and is_current):
                     del self._offered[origin]
-            elif not offer.is_wanted():
-                self._offered[origin] = offer.with_submission(emptied(offer.submission))
+            elif len((part := offer.wanted_part()).operations) < len(offer.submission.operations):
+                self._offered[origin] = offer.with_submission(part)
 
     def _withdraw(self, submission: Submission) -> None:
         if self._offer_of(submission) is not None:

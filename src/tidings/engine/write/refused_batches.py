@@ -52,9 +52,7 @@ batch is folded.
 
 HELD_BACK: Final = Refused(Reason.EARLIER_BATCH_REFUSED)
 
-_ABANDONED: Final = Unavailable(
-    "the batch was still waiting when its connection was closed: send it again"
-)
+ABANDONED: Final = "the batch was still waiting when its connection was closed: send it again"
 
 _GAP: Final = Refused(Reason.OUT_OF_ORDER_SEQUENCE)
 
@@ -140,7 +138,7 @@ class RefusedBatches:
             return request
         abandoned, remaining = request.split(is_abandoned)
         assert abandoned is not None
-        self.refuse(abandoned, _ABANDONED)
+        self.refuse(abandoned, Unavailable(ABANDONED))
         return remaining
 
     def review(self, requests: Sequence[Request], results: list[Result]) -> list[Result]:

@@ -15,10 +15,9 @@ import asyncio
 import math
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial
 from typing import cast
 
-from tidings.core.entry import Append, InBlob, Inline, Operation, check_operation, operation_size
+from tidings.core.entry import Append, Inline, Operation, check_operation, operation_size
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
 from tidings.core.results import Result
@@ -26,12 +25,13 @@ from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
 from tidings.engine.write.blob_writer import BlobWriter
+from tidings.engine.write.contents import Contents
 from tidings.engine.write.handovers import UPLOAD_WAIT_S, Handovers
-from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane
+from tidings.engine.write.lane import Abandoned, BlobDoomed, Lane, refers_to_blob
 from tidings.engine.write.linger import TIMEOUT_SHARE, LingerTimes
 from tidings.engine.write.link import UPLOAD_S
 from tidings.engine.write.places import Places
-from tidings.engine.write.refused_batches import HELD_BACK, RefusedBatches
+from tidings.engine.write.refused_batches import RefusedBatches
 from tidings.engine.write.request import OnProgress, Outcome, Request, Sender
 from tidings.engine.write.request_queue import RequestQueue, Waiting
 from tidings.engine.write.reserve import Reserve
@@ -114,7 +114,7 @@ class Submitter:
                 f"the request is too large: send at most {self._settings.queued_bytes_max} bytes "
                 "at once"
             )
-        # Only a request that is split can have errors among its outcomes.
+        # Only a request with senders can have errors among its outcomes.
         return cast("list[Result]", await self._enqueue(request, math.inf, None))
 
     def submit_soon(
@@ -353,19 +353,16 @@ class Submitter:
             admitted = {*await self._admit([item for item in items if type(item) is Request])}
             items = [item for item in items if type(item) is Upload or item in admitted]
         items, upload, requests, operations = self._wanted(items)
-        held_back = self._refused_batches.hold_back(requests, operations)
-        for position in reversed(held_back):
-            del operations[position]
+        contents = Contents(requests, operations, self._refused_batches)
+        operations = contents.operations()
         blob = None
-        if upload is not None and any(map(_is_in_blob, operations)):
+        if upload is not None and refers_to_blob(operations):
             lane, blob = upload.lane, upload.blob
-        is_wanted = partial(_is_wanted, requests)
-        hand_over = partial(self._hand_over, requests, held_back)
         try:
             if operations:
-                await lane.settle(operations, blob, is_wanted, hand_over)
+                await lane.settle(operations, blob, contents.wanted, contents.hand_over)
             else:
-                hand_over([])
+                contents.hand_over([])
         except (Abandoned, BlobDoomed) as interruption:
             self._queue.put_back(items)
             if upload is not None and isinstance(interruption, BlobDoomed):
@@ -377,6 +374,13 @@ class Submitter:
             if isinstance(error, Unavailable):
                 # No other node has the submission, so no entry will refer to the blob.
                 blob = None
+        else:
+            if upload and blob and not refers_to_blob(contents.operations()):
+                # The blob's batches were abandoned, and their resends can take it over.
+                upload.retain(lambda _request: None)
+                self._queue.spare_uploads.append(upload)
+                self._uploader.wake()
+                return
         if upload is not None:
             upload.end(Fate.UNUSED if blob is None else Fate.USED)
 
@@ -407,21 +411,6 @@ class Submitter:
                 operations += upload.stored(request)
         return wanted, upload, requests, operations
 
-    def _hand_over(
-        self, requests: list[Request], held_back: list[int], results: list[Result]
-    ) -> None:
-        """Give each caller the results of its operations, including those that were held back."""
-        if held_back:
-            results = list(results)
-            for position in held_back:
-                results.insert(position, HELD_BACK)
-        results = self._refused_batches.review(requests, results)
-        start = 0
-        for request in requests:
-            end = start + len(request.operations)
-            request.complete(results[start:end])
-            start = end
-
     async def _with_room(self, requests: list[Request], size_bytes: int) -> list[Request]:
         """Reject the requests for which there is no disk space, and return the remaining ones."""
         if self._reserve.has_room_for(size_bytes):
@@ -445,12 +434,3 @@ class Submitter:
 def _deadline_s(now_s: float, timeout_s: float) -> float:
     """Return `Request.deadline_s` for a request that has just arrived."""
     return now_s + max(timeout_s / 2, timeout_s - UPLOAD_MARGIN_S)
-
-
-def _is_wanted(requests: list[Request]) -> bool:
-    """Whether a submission that is late should still be published as it is."""
-    return not any(request.abandoned(is_late=True) for request in requests)
-
-
-def _is_in_blob(operation: Operation) -> bool:
-    return type(operation) is Append and type(operation.payload) is InBlob
