@@ -65,6 +65,9 @@ OLD_TOKEN = ("invalid auth token", "revision of auth store is old")
 ROUNDS = 2
 """Attempts per member for a retriable request, if its deadline allows."""
 
+PAUSE_S_MIN = 0.25
+"""If a timer is this late, the process was paused or lacked CPU time."""
+
 _NO_SERIALIZER: Any = None
 """Requests and responses are already encoded, so gRPC needs no serializer."""
 
@@ -94,6 +97,7 @@ class EtcdClient:
         self._timeout_s = timeout_s
         self._channels = Channels(address, timeout_s=timeout_s)
         self._now = asyncio.get_running_loop().time
+        self._call_at = asyncio.get_running_loop().call_at
         self._members = EtcdMembers(len(self._channels), timeout_s=timeout_s, now=self._now)
         self._token: str | None = None
 
@@ -139,7 +143,7 @@ class EtcdClient:
     async def _request(self, index: int, method: str, request: bytes, deadline: float) -> bytes:
         sent_at = self._now()
         try:
-            async with asyncio.timeout_at(self._until(index, deadline)):
+            async with self._member_timeout(index, deadline):
                 response = await self._send(index, method, request)
         except TimeoutError:
             self._members.note_timeout(index, sent_at)
@@ -148,9 +152,31 @@ class EtcdClient:
         self._members.note_response(index, sent_at)
         return response
 
-    def _until(self, index: int, deadline: float) -> float:
-        """Return the loop time at which a call to a member times out."""
-        return min(self._now() + self._members.timeout_s(index), deadline)
+    @asynccontextmanager
+    async def _member_timeout(self, index: int, deadline: float) -> AsyncIterator[None]:
+        """Raise TimeoutError after a member's timeout, or at the loop time `deadline`.
+
+        The member's timeout begins again if it ends while this process is paused, because the
+        response may be waiting in the socket.
+        """
+
+        def start_timer() -> asyncio.TimerHandle:
+            due_at = min(self._now() + self._members.timeout_s(index), deadline)
+            return self._call_at(due_at, expire, due_at)
+
+        def expire(due_at: float) -> None:
+            nonlocal timer
+            if due_at + PAUSE_S_MIN < self._now() < deadline:
+                timer = start_timer()
+            else:
+                timeout.reschedule(0)
+
+        async with asyncio.timeout(None) as timeout:
+            timer = start_timer()
+            try:
+                yield
+            finally:
+                timer.cancel()
 
     async def _send(self, index: int, method: str, request: bytes) -> bytes:
         try:
@@ -194,7 +220,7 @@ class EtcdClient:
         for index in self._members.in_order():
             sent_at = self._now()
             try:
-                async with asyncio.timeout_at(self._until(index, deadline)):
+                async with self._member_timeout(index, deadline):
                     is_ready = await self._log_in(index)
             except TimeoutError:
                 self._members.note_timeout(index, sent_at)
