@@ -148,7 +148,8 @@ async def test_peer_heartbeats_do_not_delay_a_takeover(fault, round_trip_s) -> N
 @on_virtual_time
 async def test_broker_refuses_records_unless_every_peer_confirms() -> None:
     async with cluster(3, 0.01) as brokers:
-        brokers[0].loses_races = brokers[2].is_deaf = True
+        # The third broker is also mute, or it would report that it has dropped the first.
+        brokers[0].loses_races = brokers[2].is_deaf = brokers[2].is_mute = True
         assert (False, True) in await observe(brokers, 30)
         assert 1 in brokers[1].presence.node_ids
 

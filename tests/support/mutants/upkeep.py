@@ -180,7 +180,8 @@ UPKEEP_MUTANTS = [
         "core/collection.py",
         "size is None or page in self.unswept or ",
         "size is None or ",
-        UPKEEP,
+        # The rewriter checks this too, so no simulation reaches the check of the fold.
+        test="tests/core/test_rewriting.py::test_e3_stale_rewrite_changes_nothing",
     ),
     Mutant(
         "a rewritten page gets the bytes of the wrong batch",
