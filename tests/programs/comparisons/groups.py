@@ -233,9 +233,9 @@ async def share_groups(caller: Caller) -> None:
         topics = [{"name": "t", "partition_data": [{"index": 0, "records": data}]}]
         await caller.send("", "produce", 11, acks=-1, timeout=5000, topic_data=topics)
 
-    async def heartbeat(label: str, **values: Any) -> None:
+    async def heartbeat(label: str, **values: Any) -> Any:
         defaults = {"group_id": "q", "member_id": "m", "member_epoch": 0}
-        await caller.send(label, "share_group_heartbeat", 1, **{**defaults, **values})
+        return await caller.send(label, "share_group_heartbeat", 1, **{**defaults, **values})
 
     async def send_share_request(
         module: str, epoch: int, *acknowledgements: Acknowledgement, **values: Any
@@ -261,11 +261,16 @@ async def share_groups(caller: Caller) -> None:
         await send_share_request("share_acknowledge", epoch, *acknowledgements, **values)
 
     await heartbeat("joins without topics", subscribed_topic_names=[])
-    await heartbeat("joins", subscribed_topic_names=["t"])
+    joined = await heartbeat("joins", subscribed_topic_names=["t"])
+    # Apache Kafka assigns the partitions once it has stored their state.
+    async with asyncio.timeout(WAIT_TIMEOUT_S):
+        while not (joined.assignment and joined.assignment.topic_partitions):
+            await asyncio.sleep(RETRY_INTERVAL_S)
+            joined = await heartbeat("", member_epoch=joined.member_epoch)
     await heartbeat("has a wrong epoch", member_epoch=9)
     await fetch(1)
     await fetch(0, (0, 0, ACCEPT))
-    await fetch(0, share_acquire_mode=1, max_records=7)
+    await fetch(0, share_acquire_mode=1, max_records=7, max_wait=10_000)
     await fetch(7)
     await acknowledge(1, (0, 0, ACCEPT), (1, 1, RELEASE), (2, 2, REJECT))
     await acknowledge(2, (0, 0, ACCEPT))
@@ -310,6 +315,8 @@ async def run_scenarios(address: str) -> list[tuple[str, list[object]]]:
     """Return a broker's responses in all scenarios."""
     host, port = address.split(":")
     caller = Caller(Client(*await asyncio.open_connection(host, int(port))))
+    # Apache Kafka starts its coordinator only when a client looks for it.
+    await caller.send("", "find_coordinator", 3, key="g", key_type=0)
     await caller.create_topic()
     for scenario in SCENARIOS:
         await scenario(caller)
