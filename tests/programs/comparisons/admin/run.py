@@ -23,7 +23,15 @@ from tests.programs.comparisons.admin.cluster import (
     tidings_brokers,
 )
 from tests.programs.comparisons.admin.state import PLACEMENT, State, describe
-from tests.programs.comparisons.admin.steps import ANY_ACL, BROKER, TIMEOUT_MS, Step, Steps
+from tests.programs.comparisons.admin.steps import (
+    ANY_ACL,
+    APPEND,
+    BROKER,
+    SUBTRACT,
+    TIMEOUT_MS,
+    Step,
+    Steps,
+)
 
 LOOKS_MAX = 15
 """How often differing states are described. Kafka applies some changes in the background."""
@@ -56,8 +64,14 @@ def is_known_to_differ(step: Step, state: State) -> bool:
     """Whether a step meets a difference that docs/reference/differences.md lists.
 
     One broker's cleanup policy applies on all Tidings brokers. And of mixed replica counts, Kafka
-    takes any one for new partitions.
+    takes any one for new partitions. Kafka has an internal error if a rate is treated as a list.
     """
+    if step.api == "incremental_alter_configs":
+        return any(
+            config["name"] == "leader.replication.throttled.rate"
+            and config["config_operation"] in (APPEND, SUBTRACT)
+            for config in step.values["resources"][0]["configs"]
+        )
     if step.api == "delete_records":
         return any(("broker config", node, "log.cleanup.policy") in state for node in NODE_IDS)
     if step.api != "create_partitions":
