@@ -121,7 +121,8 @@ async def _append_mixed_sizes(world: NodeWorld) -> None:
 
     async with asyncio.TaskGroup() as tasks:
         clients = [tasks.create_task(send_large()) for _ in range(3)]
-        pace_s = _pace_s(world)
+        # A small record follows the large ones (B6), whose upload is tried a second time.
+        pace_s = _pace_s(world) + world.plan.settings.retry_min_s
         async with within(
             APPENDS_S + APPENDS * pace_s, f"{APPENDS} small appends beside large ones"
         ):
