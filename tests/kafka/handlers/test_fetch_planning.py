@@ -187,3 +187,15 @@ async def test_reader_that_does_not_join_gets_each_batch_as_bytes():
             batches = await broker.log.fetch(TopicPartition("a", 0), 0, size_bytes)
             assert [batch.data for batch in batches] == BATCHES[:count]
             assert {type(batch.data) for batch in batches} == {bytes}
+
+
+@on_virtual_time
+async def test_response_from_a_slow_disk_leaves_partitions_for_the_next_one(monkeypatch):
+    async with broker_with_backlog() as (broker, _):
+        monkeypatch.setitem(globals(), "READ_S", fetch_planning.READING_S_MAX)
+        consumer = Consumer(broker, max_bytes=50 * MIB)
+        first, second = await consumer.fetch(), await consumer.fetch()
+        assert 0 < len(first) < PARTITIONS
+        assert set(second) - set(first)
+        await consumer.replay()
+        assert consumer.offsets == [OFFSETS] * PARTITIONS

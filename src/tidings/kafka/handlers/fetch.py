@@ -34,7 +34,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
-from tidings.kafka.handlers.fetch_planning import ends_response, plan_next_fetch
+from tidings.kafka.handlers.fetch_planning import READING_S_MAX, ends_response, plan_next_fetch
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
@@ -382,6 +382,8 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     ordered = (*places[first:], *places[:first])
     announced = 0
     has_begun = False
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + READING_S_MAX
     for count, place in enumerate(ordered, 1):
         item = turn.wanted[place]
         if item.topic is not topic:
@@ -412,7 +414,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
             if has_batch and not log.background_reads.is_enabled:
-                is_full = ends_response(
+                is_full = loop.time() > deadline_s or ends_response(
                     partition,
                     turn.size_bytes_max - left_bytes,
                     len(turn.wanted),

@@ -24,6 +24,9 @@ faster.
 BYTES_PER_PARTITION = 32 * KIB
 """A response may also have this size for each of its partitions, which every request must check."""
 
+READING_S_MAX = 2.0
+"""A response from a slow disk ends after this time, or the client might keep timing out."""
+
 
 def ends_response(
     result: FetchedPartition, size_bytes: int, partition_count: int, *, lacked_room: bool
