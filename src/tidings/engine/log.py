@@ -16,9 +16,10 @@ from tidings.engine.calls.records import NewBatch, RecordCalls
 from tidings.engine.calls.topics import TopicCalls
 from tidings.engine.calls.transactions import TransactionCalls
 from tidings.engine.parts import Parts
-from tidings.engine.retries import Retries, RetryingBlobStore
+from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.delete_delay import ConfirmingBlobStore
 from tidings.inputs.topic_configs import TopicConfig
 from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
@@ -65,7 +66,8 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls, Depr
         """
         has_segments = store.can_trim and blobs.can_delete
         settings = settings or Settings()
-        self.blobs = RetryingBlobStore(blobs, Retries(settings, random.Random(peers.node_id)))
+        retries = Retries(settings, random.Random(peers.node_id))
+        self.blobs = ConfirmingBlobStore(blobs, retries, self.barrier)
         """The blob store with retries, also for blobs that are not part of the log."""
         parts = Parts(
             store,

@@ -7,12 +7,13 @@ from random import Random
 import pytest
 
 from tests.support.engine.single_node import A, RecordingPeers, running
-from tests.support.stores.scripted import ScriptedOrder
+from tests.support.stores.scripted import ScriptedBlobs, ScriptedOrder
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.delete_delay import GarbageAges
+from tidings.errors import Unavailable
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.simulator.faults.copy_faults import MemoryStores
@@ -130,3 +131,20 @@ async def test_v6_delay_starts_again_after_a_jump_to_a_checkpoint() -> None:
     assert ages.due(["page"]) == []
     await asyncio.sleep(DELAY_S)
     assert ages.due(["page"]) == ["page"]
+
+
+@pytest.mark.parametrize("failing", ["delete", "get"])
+@on_virtual_time
+async def test_v6_deletion_after_a_failure_waits_for_the_order_store(failing) -> None:
+    order, blobs = ScriptedOrder(), ScriptedBlobs()
+    async with running(log := new_log(order, blobs)):
+        await log.blobs.put("garbage", b"x")
+        order.is_down = True
+        blobs.refuse(failing, times=1)
+        assert await log.blobs.get("garbage") == b"x"
+        with pytest.raises(Unavailable):
+            await log.blobs.delete("garbage")
+        assert await blobs.get("garbage") == b"x"
+        order.is_down = False
+        await log.blobs.delete("garbage")
+        assert await blobs.get("garbage") is None
