@@ -110,17 +110,20 @@ async def test_backlog_of_pages_is_stored_although_every_fifth_put_fails():
         assert await read_all(log) == records
 
 
+@pytest.mark.parametrize("is_silent", [False, True], ids=["a put fails", "joint store"])
 @on_virtual_time
-async def test_k6_blobs_that_a_failover_lost_are_put_again():
-    blobs = FlakyBlobs()
+async def test_k6_blobs_that_a_failover_lost_are_put_again(is_silent):
+    order, blobs = WatchedOrder(), FlakyBlobs()
+    if is_silent:
+        order.append_with_blobs = lambda slot, entry, *_: order.append(slot, entry)
 
     def fail_over(_name):
         if blobs.calls.total() == 4:
             blobs._blobs.clear()
-        return blobs.calls.total() == 4
+        return blobs.calls.total() == 4 and not is_silent
 
     settings = Settings(linger_s=0, index_entries_max=0, entry_cache_bytes=1, fresh_blob_bytes=0)
-    log = make_log(WatchedOrder(), blobs, settings=settings, page_format=FORMAT)
+    log = make_log(order, blobs, settings=settings, page_format=FORMAT)
     async with running(log):
         records = await pile_up(log, blobs, 40)
         blobs.refuses = fail_over

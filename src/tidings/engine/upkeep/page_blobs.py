@@ -4,7 +4,8 @@ Going on after a failure has two risks. The failure may have been a failover to 
 the earlier blobs. And the delay may have let other nodes write the page, use it up and delete it.
 
     K6  a blob that was put before a call failed is looked up again before its page is marked as
-        durable. The mark itself checks only the newest page (`lost_blobs`), so pages are put in
+        durable. In a joint store, every blob is, because a failover between two puts may fail
+        neither. The mark itself checks only the newest page (`lost_blobs`), so pages are put in
         order;
     K7  a blob whose page was durable before its put ended is deleted again, once the page is
         forgotten.
@@ -64,9 +65,10 @@ class PageBlobs:
         if journal.state.page_format.has_segments and not journal.store.is_exclusive:
             await journal.barrier()
             self.find_late()
+        is_joint = hasattr(journal.store, "append_with_blobs")
         # The newest blob is checked by the mark.
         for name in list(self._stored)[:-1]:
-            if self._stored[name] == self._blobs.retries.failure_count:
+            if not is_joint and self._stored[name] == self._blobs.retries.failure_count:
                 continue
             if await self._blobs.get_range(name, 0, 1) is None:
                 self._stored.clear()
