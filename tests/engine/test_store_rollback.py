@@ -361,6 +361,34 @@ async def test_u6_append_after_unread_slots_is_made_once_and_then_read(loses_res
         assert await read_all(behind) == [b"first", b"unread", b"last"]
 
 
+@on_virtual_time
+async def test_submission_is_published_again_if_its_unread_entry_is_lost() -> None:
+    store, blobs = MemoryOrderStore(), MemoryBlobStore()
+    behind, other = make_log(link := ScriptedOrder(store), blobs), make_log(store, blobs, life=2)
+
+    async def replace_entry(_request, _outcome) -> None:
+        roll_back(store, 1)
+        await other.append(A, b"rival")
+
+    async with running(behind, other):
+        await behind.append(A, b"first", create_topic=True)
+        await other.append(A, b"unread")
+        behind.journal.note_filled(Slot(store._end - 1))
+        link.after("append", replace_entry, times=1)
+        assert await behind.append(A, b"last") == 3
+        assert await read_all(behind) == [b"first", b"unread", b"rival", b"last"]
+
+
+@on_virtual_time
+async def test_j2_node_stops_if_a_slot_that_it_has_heard_of_is_empty() -> None:
+    log = new_node(store := MemoryOrderStore(), MemoryBlobStore(), "n1")
+    async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
+        run_task = tasks.create_task(run_until_corrupt(log))
+        await log.append(A, b"kept", create_topic=True)
+        log.journal.note_filled(store._end)
+        assert f"has lost slot {store._end}" in await run_task
+
+
 @pytest.mark.parametrize("is_at_the_end", [False, True])
 @on_virtual_time
 async def test_node_that_starts_from_a_checkpoint_has_an_anchor(is_at_the_end: bool) -> None:

@@ -337,7 +337,7 @@ class Journal:
             Unavailable: The store did not respond.
             Corrupt: An entry cannot be decoded, or the store was rolled back.
         """
-        start, anchor = self.state.next_slot, self.anchor
+        start, anchor, filled = self.state.next_slot, self.anchor, self.filled
         first = start if anchor is None else anchor.slot
         entries = await self.store.read(first, count + start - first)
         self.reachability.record_response()
@@ -346,6 +346,9 @@ class Journal:
             return await self._read_past_trimmed(start, count)
         if anchor is not None and (not entries or mark_of(entries.pop(0)) != anchor.mark):
             raise RolledBack(anchor.slot)
+        if anchor is not None and not entries and start < filled:
+            # J2 no longer holds, and a submission may be waiting for that slot to be folded.
+            raise RolledBack(start)
         self.learn(start, entries, is_stored=True)
         return len(entries)
 

@@ -428,11 +428,16 @@ class Publisher:
                 self._pause.reset()
                 self._outage.note_success()
                 self._journal.note_filled(slot)
+                self._offer_again(entry, (), is_refusable=False)
             case Trimmed():
                 pass
         # J3: only the store can tell what the entry follows.
         await self._find_end()
-        return isinstance(outcome, Appended)
+        # The store may have gone back before this node has read its own entry.
+        is_settled = self._journal.state.is_settled
+        return isinstance(outcome, Appended) and all(
+            is_settled(submission.origin, submission.number) for submission in entry.submissions
+        )
 
     async def _after_rejection(
         self, entry: Entry, error: Unavailable, *, is_refusable: bool
