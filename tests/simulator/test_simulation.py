@@ -15,6 +15,12 @@ from tidings.simulator.plan import CORRECT_DESIGNS
 REGRESSION_SEEDS_FILE = Path(__file__).with_name("seeds.txt")
 SEEDS_PER_TEST = sample(2, sweep=6)
 
+PROGRESS_EVENTS = {
+    "delivery": ("delivery acknowledged", "consumer judged"),
+    "restored": ("append acknowledged", "store went back"),
+}
+"""The events that show that a run did its work, for the designs that have their own clients."""
+
 
 def assert_valid(design: str, seeds: list[int]) -> None:
     batch = run_seeds(design, seeds)
@@ -23,8 +29,8 @@ def assert_valid(design: str, seeds: list[int]) -> None:
         for seed, failure in batch.failures.items()
     ]
     assert not reports, "\n\n".join(reports)
-    assert batch.counts["send ok"]
-    assert batch.counts["poll ok"]
+    for event in PROGRESS_EVENTS.get(design, ("send ok", "poll ok")):
+        assert batch.counts[event]
 
 
 @pytest.mark.parametrize("first", sample([0], sweep=[0, SEEDS_PER_TEST]))
