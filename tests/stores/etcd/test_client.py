@@ -17,15 +17,17 @@ class PausedClient(EtcdClient):
 
     def __init__(self, lateness_s: float, response_s: float) -> None:
         super().__init__(EtcdAddress.parse("etcd://127.0.0.1:1,127.0.0.1:2"), timeout_s=TIMEOUT_S)
-        call_at = self._call_at
-        self._call_at = lambda due_at, *callback: call_at(due_at + lateness_s, *callback)
-        self._response_s = response_s
+        loop = asyncio.get_running_loop()
+        self._has_response = asyncio.Event()
+        loop.call_later(response_s, self._has_response.set)
+        call_at = loop.call_at
+        loop.call_at = lambda due_at, *rest, **named: call_at(due_at + lateness_s, *rest, **named)
 
     async def _log_in(self, _index: int) -> bool:
         return True
 
     async def _send_once(self, *_request) -> bytes:
-        await asyncio.sleep(self._response_s)
+        await self._has_response.wait()
         return b"response"
 
 

@@ -80,6 +80,35 @@ class _IsLearner(Exception):
     """The member is a learner, and did nothing."""
 
 
+class _MemberTimer:
+    """Ends a timeout after `timeout_s`, and at the latest at the loop time `deadline`.
+
+    It begins again if it ends while this process is paused, because the response may be waiting in
+    the socket.
+    """
+
+    def __init__(self, timeout: asyncio.Timeout, timeout_s: float, deadline: float) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._timeout = timeout
+        self._timeout_s = timeout_s
+        self._deadline = deadline
+        self._start()
+
+    def cancel(self) -> None:
+        self._handle.cancel()
+
+    def _start(self) -> None:
+        due_at = min(self._loop.time() + self._timeout_s, self._deadline)
+        self._handle = self._loop.call_at(due_at, self._expire, due_at)
+
+    def _expire(self, due_at: float) -> None:
+        now = self._loop.time()
+        if due_at + PAUSE_S_MIN < now < self._deadline:
+            self._start()
+        else:
+            self._timeout.reschedule(now)
+
+
 class EtcdClient:
     """A client of one cluster. Create it in the event loop that uses it, and close it after use."""
 
@@ -97,7 +126,6 @@ class EtcdClient:
         self._timeout_s = timeout_s
         self._channels = Channels(address, timeout_s=timeout_s)
         self._now = asyncio.get_running_loop().time
-        self._call_at = asyncio.get_running_loop().call_at
         self._members = EtcdMembers(len(self._channels), timeout_s=timeout_s, now=self._now)
         self._token: str | None = None
 
@@ -154,25 +182,9 @@ class EtcdClient:
 
     @asynccontextmanager
     async def _member_timeout(self, index: int, deadline: float) -> AsyncIterator[None]:
-        """Raise TimeoutError after a member's timeout, or at the loop time `deadline`.
-
-        The member's timeout begins again if it ends while this process is paused, because the
-        response may be waiting in the socket.
-        """
-
-        def start_timer() -> asyncio.TimerHandle:
-            due_at = min(self._now() + self._members.timeout_s(index), deadline)
-            return self._call_at(due_at, expire, due_at)
-
-        def expire(due_at: float) -> None:
-            nonlocal timer
-            if due_at + PAUSE_S_MIN < self._now() < deadline:
-                timer = start_timer()
-            else:
-                timeout.reschedule(0)
-
+        """Raise TimeoutError after a member's timeout, or at the loop time `deadline`."""
         async with asyncio.timeout(None) as timeout:
-            timer = start_timer()
+            timer = _MemberTimer(timeout, self._members.timeout_s(index), deadline)
             try:
                 yield
             finally:
