@@ -17,6 +17,7 @@ SEEDS_PER_TEST = sample(2, sweep=6)
 
 PROGRESS_EVENTS = {
     "delivery": ("delivery acknowledged", "consumer judged"),
+    "mistakes": ("append acknowledged",),
     "restored": ("append acknowledged", "store went back"),
 }
 """The events that show that a run did its work, for the designs that have their own clients."""

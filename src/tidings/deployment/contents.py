@@ -97,7 +97,7 @@ async def _inspect_page(state: State, blobs: BlobStore) -> Contents:
         if tree.page < state.durable_pages
     ]
     if not roots:
-        return Contents() if state.open_page else await _inspect_first_page(state, blobs)
+        return await (_inspect_live_page if state.open_page else _inspect_first_page)(state, blobs)
     tree, name = max(roots, key=lambda root: root[0].page)
     document = state.collection.document_of(tree.page)
     try:
@@ -109,6 +109,18 @@ async def _inspect_page(state: State, blobs: BlobStore) -> Contents:
     if any(part.partition == name and tree.refers_to(part.section) for part in page.sections):
         return Contents(Blobs.FOUND, has_own=True)
     return _foreign(blob_of(document))
+
+
+async def _inspect_live_page(state: State, blobs: BlobStore) -> Contents:
+    """Look for the newest durable page in use, which only unwritten pages refer to.
+
+    Its presence proves nothing, because pages of earlier format levels are named by number alone.
+    """
+    pages = [page for page in state.collection.live_sections if page < state.durable_pages]
+    if not pages:
+        return Contents()
+    name = blob_of(state.collection.document_of(max(pages)))
+    return _missing(name) if await blobs.get_range(name, 0, 1) is None else Contents()
 
 
 async def _inspect_first_page(state: State, blobs: BlobStore) -> Contents:
