@@ -3,11 +3,9 @@
 Nothing fails, except that a broker restarts in some periods. Two librdkafka producers, one of them
 idempotent, write to every partition of a topic of their own. No partition may wait longer than ten
 times the delay plus five seconds, and writes must be quick again five seconds after the delay.
-`FAILOVER_FACTOR` has the exception.
 """
 
 import gc
-import math
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -44,12 +42,6 @@ HOLD_UP_S = 6.0
 """Longer than the order store's timeout, so that brokers must open new connections."""
 
 RESTART_AFTER_S = 10.0
-
-FAILOVER_FACTOR = 2
-"""A wait that includes a kill may miss the goal by this factor if the order store is slow.
-
-The client waits for the lost request, for Metadata behind its other requests, and for the resend.
-"""
 
 CALM_S = 10.0
 """How long writes are watched after the recovery."""
@@ -123,8 +115,6 @@ class SlowPeriods:
         self._nemesis = nemesis
         self._recorder = recorder
         self._print_line = print_line
-        # When a broker was last killed while the order store was slow.
-        self._slow_failover_s = -math.inf
         # The time of the latest acknowledgement, by idempotence and partition.
         self._acknowledged_s = {
             (is_idempotent, partition): 0.0
@@ -166,8 +156,6 @@ class SlowPeriods:
         broker = self._cluster.members[-1].broker
         if period.restarts and not is_over.wait(RESTART_AFTER_S):
             broker.kill()
-            if period.order_s:
-                self._slow_failover_s = time.perf_counter()
             broker.start()
         while period.is_throttled and not is_over.wait(1 - THROTTLED_S):
             broker.pause()
@@ -177,27 +165,21 @@ class SlowPeriods:
     @_without_collecting_history()
     def _check_waits(self, name: str, duration_s: float, wait_s_max: float) -> None:
         """Watch for `duration_s`. A wait counts from now at the earliest."""
-        begun_s = time.perf_counter()
-        # The longest waits, by whether they include a failover on a slow order store.
-        longest: dict[bool, tuple[float, tuple[bool, int], float]] = {}
+        begun_s, longest = time.perf_counter(), (0.0, (False, 0))
         while (now_s := time.perf_counter()) < begun_s + duration_s:
-            for key, acknowledged_s in self._acknowledged_s.items():
-                since_s = max(acknowledged_s, begun_s)
-                is_failover = since_s <= self._slow_failover_s <= now_s
-                wait = now_s - since_s, key, now_s - begun_s
-                longest[is_failover] = max(wait, longest.get(is_failover, wait))
+            waits = [
+                (now_s - max(at_s, begun_s), key) for key, at_s in self._acknowledged_s.items()
+            ]
+            longest = max(longest, *waits)
             time.sleep(CHECK_INTERVAL_S)
-        for is_failover, (wait_s, (is_idempotent, partition), ended_s) in longest.items():
-            limit_s = wait_s_max * (FAILOVER_FACTOR if is_failover else 1)
-            summary = (
-                f"{name}: partition {partition} waited {wait_s:.1f} s"
-                f" {'with' if is_idempotent else 'without'} idempotence"
-                f"{' across the kill' if is_failover else ''}, until second {ended_s:.0f}"
-                f" (limit: {limit_s:g} s)"
-            )
-            self._print_line(summary)
-            if wait_s > limit_s:
-                self._recorder.report_violation(summary)
+        longest_s, (is_idempotent, partition) = longest
+        summary = (
+            f"{name}: partition {partition} waited {longest_s:.1f} s"
+            f" {'with' if is_idempotent else 'without'} idempotence (limit: {wait_s_max:g} s)"
+        )
+        self._print_line(summary)
+        if longest_s > wait_s_max:
+            self._recorder.report_violation(summary)
 
     def _produce(self, is_idempotent: bool, is_over: threading.Event) -> None:
         """Keep one record in flight for each partition."""

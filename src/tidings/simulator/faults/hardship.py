@@ -121,8 +121,7 @@ async def _append_mixed_sizes(world: NodeWorld) -> None:
 
     async with asyncio.TaskGroup() as tasks:
         clients = [tasks.create_task(send_large()) for _ in range(3)]
-        # A small record follows the large ones (B6), whose upload is tried a second time.
-        pace_s = _pace_s(world) + world.plan.settings.retry_min_s
+        pace_s = _pace_s(world)
         async with within(
             APPENDS_S + APPENDS * pace_s, f"{APPENDS} small appends beside large ones"
         ):
