@@ -64,20 +64,26 @@ def is_known_to_differ(step: Step, state: State) -> bool:
     """Whether a step meets a difference that docs/reference/differences.md lists.
 
     One broker's cleanup policy applies on all Tidings brokers. And of mixed replica counts, Kafka
-    takes any one for new partitions. Kafka has an internal error if a rate is treated as a list.
+    takes any one for new partitions.
     """
-    if step.api == "incremental_alter_configs":
-        return any(
-            config["name"] == "leader.replication.throttled.rate"
-            and config["config_operation"] in (APPEND, SUBTRACT)
-            for config in step.values["resources"][0]["configs"]
-        )
     if step.api == "delete_records":
         return any(("broker config", node, "log.cleanup.policy") in state for node in NODE_IDS)
     if step.api != "create_partitions":
         return False
     kind = "replica count", step.values["topics"][0]["name"]
     return len({count for key, count in state.items() if key[:2] == kind}) > 1
+
+
+def expected_codes(step: Step, kafka_codes: list[str]) -> list[str]:
+    """Return the codes that Tidings must give. differences.md lists the one exception."""
+    treats_rate_as_list = step.api == "incremental_alter_configs" and any(
+        config["name"] == "leader.replication.throttled.rate"
+        and config["config_operation"] in (APPEND, SUBTRACT)
+        for config in step.values["resources"][0]["configs"]
+    )
+    if treats_rate_as_list and kafka_codes == [ErrorCode.unknown_server_error.name]:
+        return [ErrorCode.invalid_config.name]
+    return kafka_codes
 
 
 def comparable(state: State, before: State, assigned: State) -> State:
@@ -115,7 +121,7 @@ async def compare_sequence(
             continue
         codes = await on_each(clusters, take_step, step)
         label = f"seed {seed}, step {number}: {step.api} {step.values}"
-        if codes[0] != codes[1]:
+        if expected_codes(step, codes[0]) != codes[1]:
             agrees = False
             print_line(f"{label}\n  errors: Apache Kafka {codes[0]}, Tidings {codes[1]}")
         # A reassignment may also name partitions that do not exist.
