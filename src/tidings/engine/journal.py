@@ -88,7 +88,7 @@ class RolledBack(Corrupt):
 
     def __init__(self, slot: Slot) -> None:
         super().__init__(
-            f"the order store has lost slot {slot}, which this node has read: the store was "
+            f"the order store has lost slot {slot}, which was filled before: the store was "
             "rolled back. Was a backup restored, or did a lagging replica take over? Restart this "
             "node: it continues with what the store holds now"
         )

@@ -4,9 +4,9 @@ Going on after a failure has two risks. The failure may have been a failover to 
 the earlier blobs. And the delay may have let other nodes write the page, use it up and delete it.
 
     K6  a blob that was put before a call failed is looked up again before its page is marked as
-        durable. In a joint store, every blob is, because a failover between two puts may fail
-        neither. The mark itself checks only the newest page (`lost_blobs`), so pages are put in
-        order;
+        durable. In a joint store, blobs are always looked up, because a failover between two puts
+        can go unnoticed. The mark itself checks only the newest page (`lost_blobs`), so pages are
+        put in order;
     K7  a blob whose page was durable before its put ended is deleted again, once the page is
         forgotten.
 """
