@@ -43,12 +43,15 @@ class Retries:
         """The number of failed attempts so far, of all calls."""
 
     async def call(
-        self, request: Callable[[], Awaitable[T]], may_retry: MayRetry = lambda *_: True
+        self,
+        request: Callable[[], Awaitable[T]],
+        may_retry: MayRetry = lambda *_: True,
+        is_hurried: Callable[[], bool] | None = None,
     ) -> T:
         """Send a request until it succeeds, and return its result.
 
         Retries end `blob_timeout_s` after the first failure, so a request that hung until the
-        store's own timeout is retried too.
+        store's own timeout is retried too. For `is_hurried`, see `Backoff.pause`.
 
         Raises:
             Unavailable, Indeterminate: The error of the last attempt.
@@ -68,7 +71,7 @@ class Retries:
                 deadline_s = min(deadline_s, now_s + self._settings.blob_timeout_s)
                 if now_s >= deadline_s or not may_retry(next(attempts), error):
                     raise
-            await backoff.pause()
+            await backoff.pause(is_hurried)
 
     def around(self, call: Call, send: Send[T]) -> Pending[T]:
         """Retry a call to a wrapped store, unless it is an append, which its caller must settle."""

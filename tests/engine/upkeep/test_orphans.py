@@ -105,6 +105,9 @@ async def test_blob_of_unacknowledged_put_is_deleted() -> None:
             await log.append(A, b"lost")
         blobs.lost_puts = 0
         await log.append(A, b"third")
+        first, _third = blobs.names()
+        # An attempt reaches the store after the writer has deleted the blob.
+        await blobs.put(first.removesuffix("1") + "2", b"lost")
         assert len(blobs.names()) == 3
         await asyncio.sleep(PAST_ORPHAN_AGE_S)
         assert len(blobs.names()) == 2

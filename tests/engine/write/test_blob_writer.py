@@ -49,6 +49,41 @@ async def test_urgent_put_has_few_attempts():
         assert len(blobs.put_sizes) == total
 
 
+@on_virtual_time
+async def test_backoff_in_an_outage_ends_when_a_put_becomes_urgent():
+    blobs = DistantBlobs(latency_s=0)
+    blobs.is_refusing = True
+    writer = writer_of(blobs, Settings(retry_min_s=10, retry_max_s=10))
+    with pytest.raises(NotStored):
+        await timed_put(writer)
+    loop = asyncio.get_running_loop()
+    urgent_s = loop.time() + 1
+    with pytest.raises(NotStored):
+        await writer.put("data/a", b"a", lambda: loop.time() >= urgent_s)
+    assert urgent_s <= loop.time() < urgent_s + 0.1
+
+
+@pytest.mark.parametrize("outage_s", [40, 7200])
+@on_virtual_time
+async def test_blob_of_a_failed_put_is_deleted_after_the_outage(outage_s):
+    blobs = DistantBlobs()
+    # This stands for an attempt that was stored, but not confirmed.
+    await blobs.put("data/a", b"a")
+    blobs.refuse("delete", "503 Slow Down", when=lambda _request: blobs.is_refusing)
+    blobs.is_refusing = True
+    writer = writer_of(blobs, HEDGING)
+    async with asyncio.TaskGroup() as tasks:
+        deleting = tasks.create_task(writer.delete_discarded())
+        with pytest.raises(NotStored):
+            await writer.put("data/a", b"a", lambda: False)
+        await asyncio.sleep(outage_s)
+        assert blobs.names() == ["data/a"]
+        blobs.is_refusing = False
+        await asyncio.sleep(10)
+        assert blobs.names() == []
+        deleting.cancel()
+
+
 @pytest.mark.parametrize("hung_count", [0, 1, 2, 3])
 @on_virtual_time
 async def test_hung_puts_are_hedged_and_then_cancelled(hung_count):

@@ -1,9 +1,13 @@
 """Exponential backoff with an upper bound."""
 
 import asyncio
+from collections.abc import Callable
 from random import Random
 
 from tidings.engine.settings import Settings
+
+HURRIED_PAUSE_S = 0.05
+"""How long a pause may continue once its caller is in a hurry."""
 
 
 class Backoff:
@@ -15,11 +19,16 @@ class Backoff:
         self._settings = settings
         self._next_s = settings.retry_min_s
 
-    async def pause(self) -> None:
-        """Sleep, and double the next pause."""
+    async def pause(self, is_hurried: Callable[[], bool] | None = None) -> None:
+        """Sleep, and double the next pause. The sleep ends early once `is_hurried` is true."""
         pause_s = self._next_s
         self._next_s = min(2 * pause_s, self._settings.retry_max_s)
-        await asyncio.sleep(pause_s * self._rng.uniform(0.5, 1) if self._rng else pause_s)
+        if self._rng:
+            pause_s *= self._rng.uniform(0.5, 1)
+        while is_hurried and pause_s > HURRIED_PAUSE_S:
+            await asyncio.sleep(HURRIED_PAUSE_S)
+            pause_s = 0 if is_hurried() else pause_s - HURRIED_PAUSE_S
+        await asyncio.sleep(pause_s)
 
     def reset(self) -> None:
         """Reset the pause to its minimum."""

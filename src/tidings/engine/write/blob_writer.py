@@ -15,6 +15,7 @@ from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
 from tidings.engine.write.link import STALL_S_MIN, BlobStoreLink
 from tidings.errors import Unavailable
+from tidings.ports import AccessDenied
 from tidings.system.outage_log import OutageLog
 
 logger = logging.getLogger(__name__)
@@ -24,8 +25,11 @@ HEDGES_MAX: Final = 4
 
 URGENT_ATTEMPTS_MAX: Final = 4
 """The number of attempts to store a blob while requests that need none wait for it. After an upload
-has failed, there are only two.
+has failed, there are only two, with a short pause.
 """
+
+DELETIONS_MAX: Final = 1000
+"""The number of unused blobs that may wait for their deletion before uploads wait too."""
 
 
 class NotStored(Unavailable):
@@ -42,13 +46,14 @@ class BlobWriter:
         self._stalls = OutageLog(logger, "gave up on blob uploads", "uploads complete again")
         self._hedges = asyncio.Semaphore(HEDGES_MAX)
         self._urgent_attempts_max = URGENT_ATTEMPTS_MAX
+        self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
         self.link = BlobStoreLink()
 
     async def put(self, name: str, data: bytes, is_urgent: Callable[[], bool]) -> None:
         """Store a blob, with fewer retries while `is_urgent` is true.
 
         Raises:
-            NotStored: The blob is not stored yet; a put may still be in progress.
+            NotStored: The blob may be stored, now or later, but no entry may refer to it.
         """
         # An attempt that takes longer has timed out, in spite of its hedges.
         deadline_s = self._loop.time() + self._settings.blob_timeout_s
@@ -58,11 +63,14 @@ class BlobWriter:
             has_attempts = failure_count < self._urgent_attempts_max or not is_urgent()
             return has_attempts and self._loop.time() < deadline_s
 
+        is_hurried = is_urgent if self._urgent_attempts_max < URGENT_ATTEMPTS_MAX else None
         self.link.flying_bytes += len(data)
         try:
-            await self._blobs.retries.call(lambda: put(name, data), may_retry)
+            await self._blobs.retries.call(lambda: put(name, data), may_retry, is_hurried)
         except Unavailable as error:
             self._urgent_attempts_max = 2
+            # If this node is cut off from the journal, the number may have been collected already.
+            self._delete_later(name)
             raise NotStored(f"record bytes could not be stored: {error}") from error
         finally:
             self.link.flying_bytes -= len(data)
@@ -70,11 +78,27 @@ class BlobWriter:
         self._urgent_attempts_max = URGENT_ATTEMPTS_MAX
 
     async def delete(self, name: str) -> None:
-        """Delete a blob that no entry will refer to. If that fails, the blob may remain."""
+        """Delete a blob that no entry will refer to. In an outage, it is deleted later."""
         try:
             await self._blobs.delete(name)
         except Unavailable as error:
             logger.warning("could not delete the unused blob %s yet: %s", name, error)
+            if not isinstance(error, AccessDenied):
+                self._delete_later(name)
+
+    async def discard(self, name: str) -> None:
+        """Have a blob deleted in the background: after a crash, deletions wait half a minute."""
+        await self._unused.put(name)
+
+    async def delete_discarded(self) -> None:
+        """Delete unused blobs until cancelled."""
+        while True:
+            await self.delete(await self._unused.get())
+
+    def _delete_later(self, name: str) -> None:
+        # Writes must not wait for a store that fails. The collector finds nearly all such blobs.
+        with suppress(asyncio.QueueFull):
+            self._unused.put_nowait(name)
 
     async def _put_once(self, name: str, data: bytes) -> None:
         stored_before, begun_s = self.link.stored_bytes, self._loop.time()

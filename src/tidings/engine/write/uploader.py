@@ -41,9 +41,6 @@ SPARE_S = 10.0
 LINGER_RETRY_S = 0.025
 """The interval between attempts while lingering requests are due, but cannot all be uploaded."""
 
-DELETIONS_MAX = 1000
-"""The number of unused blobs that may wait for their deletion before uploads wait too."""
-
 BACKLOG_S = 2.0
 """No upload begins if the submissions of the pending ones would outlast its put by this much."""
 
@@ -106,7 +103,6 @@ class Uploader:
         self._lingering_begun_s = -math.inf
         # The loop time at which lingering requests are uploaded even if they are not due.
         self._early_s = math.inf
-        self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
 
     def wake(self) -> None:
         """Check whether an upload can begin."""
@@ -161,7 +157,7 @@ class Uploader:
     async def run(self) -> None:
         """Begin uploads until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._delete_unused())
+            tasks.create_task(self._writer.delete_discarded())
             tasks.create_task(self._upload_lingering(tasks))
             while True:
                 await self._until_due()
@@ -204,11 +200,6 @@ class Uploader:
         self._pending[upload.lane] = upload
         self._flying_bytes += upload.size_bytes
         tasks.create_task(self._carry_out(upload))
-
-    async def _delete_unused(self) -> None:
-        """Delete blobs apart from the uploads: after a crash, deletions wait for half a minute."""
-        while True:
-            await self._writer.delete(await self._unused.get())
 
     async def _until_woken(self) -> None:
         await self._wakeup.wait()
@@ -320,7 +311,7 @@ class Uploader:
             fate = await self._fate_of(upload)
             if fate is not Fate.USED:
                 # A doomed blob may have been stored after the collector had deleted it.
-                await self._unused.put(name)
+                await self._writer.discard(name)
             if fate is not Fate.DOOMED:
                 break
             self._flying_bytes += upload.size_bytes
