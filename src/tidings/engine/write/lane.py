@@ -327,6 +327,10 @@ class Lane:
                 await asyncio.shield(self._outcome)
         except TimeoutError:
             return False
+        except asyncio.CancelledError:
+            # The shield is only for the timeout. Nobody waits for this submission any more.
+            self._outcome.cancel()
+            raise
         return True
 
     def _observe(self, slot: Slot, entry: Entry, applied: list[Applied]) -> None:
