@@ -99,8 +99,9 @@ async def measure_memory(history: History) -> None:
         print(f"{activity} {history.size_bytes / 1e6:,.0f} MB: {peak_bytes / 1e6:.0f} MB of memory")
 
     with TemporaryDirectory() as folder:
-        vars(history.blobs)["_blobs"] = Files(Path(folder))
+        files = vars(history.blobs.inner)["_blobs"] = Files(Path(folder))
         await history.write()
+        assert files, "the blobs are in memory, where they would count as the broker's"
         async with traced("replaying") as broker:
             assert await replay(broker, history.partition_count) == history.size_bytes
         async with traced("merging") as broker:
