@@ -1,6 +1,7 @@
 """The virtual clock advances only when the loop is idle, and runs are deterministic."""
 
 import asyncio
+import itertools
 import re
 import subprocess
 import sys
@@ -78,6 +79,22 @@ def test_livelock_is_an_error() -> None:
     loop.call_later(1.0, spin)
     with pytest.raises(LivelockError, match=r"time stands still at 1\.0 s"):
         loop.run_until_complete(asyncio.sleep(2))
+    loop.close()
+
+
+def test_task_can_be_cancelled_after_its_livelock() -> None:
+    loop = new_loop()
+
+    async def spin() -> None:
+        for _ in itertools.count():
+            await asyncio.sleep(0)
+
+    task = loop.create_task(spin())
+    with pytest.raises(LivelockError):
+        loop.run_until_complete(task)
+    task.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        loop.run_until_complete(task)
     loop.close()
 
 

@@ -139,6 +139,9 @@ class SimLoop(asyncio.AbstractEventLoop):
             handle = ready.popleft() if ready else self._next_timer()
             self._steps += 1
             if self._steps > STEPS_MAX:
+                # The tasks must still be able to end when they are cancelled.
+                ready.appendleft(handle)
+                self._steps = 0
                 raise LivelockError(f"time stands still at {self._now} s; next {handle!r}")
             if handle.is_cancelled or self._holds_back(handle):
                 continue
