@@ -77,14 +77,19 @@ class BlobWriter:
         self._stalls.note_success()
         self._urgent_attempts_max = URGENT_ATTEMPTS_MAX
 
-    async def delete(self, name: str) -> None:
-        """Delete a blob that no entry will refer to. In an outage, it is deleted later."""
+    async def delete(self, name: str) -> bool:
+        """Delete a blob that no entry will refer to, and return whether that succeeded.
+
+        In an outage, the blob is deleted later.
+        """
         try:
             await self._blobs.delete(name)
         except Unavailable as error:
             logger.warning("could not delete the unused blob %s yet: %s", name, error)
             if not isinstance(error, AccessDenied):
                 self._delete_later(name)
+            return False
+        return True
 
     async def discard(self, name: str) -> None:
         """Have a blob deleted in the background: after a crash, deletions wait half a minute."""
@@ -93,7 +98,8 @@ class BlobWriter:
     async def delete_discarded(self) -> None:
         """Delete unused blobs until cancelled."""
         while True:
-            await self.delete(await self._unused.get())
+            if not await self.delete(await self._unused.get()):
+                await asyncio.sleep(self._settings.retry_max_s)
 
     def _delete_later(self, name: str) -> None:
         # Writes must not wait for a store that fails. The collector finds nearly all such blobs.
