@@ -65,7 +65,7 @@ async def test_backoff_in_an_outage_ends_when_a_put_becomes_urgent():
 
 @pytest.mark.parametrize("outage_s", [40, 7200])
 @on_virtual_time
-async def test_blob_of_a_failed_put_is_deleted_after_the_outage(outage_s):
+async def test_blob_of_a_failed_put_is_deleted_after_the_outage(outage_s, caplog):
     blobs = DistantBlobs()
     # This stands for an attempt that was stored, but not confirmed.
     await blobs.put("data/a", b"a")
@@ -78,6 +78,7 @@ async def test_blob_of_a_failed_put_is_deleted_after_the_outage(outage_s):
             await writer.put("data/a", b"a", lambda: False)
         await asyncio.sleep(outage_s)
         assert blobs.names() == ["data/a"]
+        assert 1 <= caplog.text.count("could not delete") <= 1 + outage_s / 60
         blobs.is_refusing = False
         await asyncio.sleep(10)
         assert blobs.names() == []

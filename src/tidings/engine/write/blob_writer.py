@@ -44,6 +44,9 @@ class BlobWriter:
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._stalls = OutageLog(logger, "gave up on blob uploads", "uploads complete again")
+        self._failed_deletions = OutageLog(
+            logger, "could not delete unused blobs yet", "unused blobs are deleted again"
+        )
         self._hedges = asyncio.Semaphore(HEDGES_MAX)
         self._urgent_attempts_max = URGENT_ATTEMPTS_MAX
         self._unused: asyncio.Queue[str] = asyncio.Queue(DELETIONS_MAX)
@@ -85,10 +88,11 @@ class BlobWriter:
         try:
             await self._blobs.delete(name)
         except Unavailable as error:
-            logger.warning("could not delete the unused blob %s yet: %s", name, error)
+            self._failed_deletions.note_failure(error)
             if not isinstance(error, AccessDenied):
                 self._delete_later(name)
             return False
+        self._failed_deletions.note_success()
         return True
 
     async def discard(self, name: str) -> None:
