@@ -59,7 +59,7 @@ chaos: setup  ## Kill a broker repeatedly under real clients (a few minutes).
 
 MINUTES := 60
 # The weekly run leaves out the incidents that docs/reference/cluster.md lists as missing their goal.
-MET_INCIDENTS := ^(?!.*(host disappears|is paused|alone loses the blob store|slow by 1.5 s))
+MET_INCIDENTS := ^(?!.*(host disappears|is paused|slow by 1.5 s))
 
 chaos-cluster: setup  ## Inject faults into three brokers and their stores under real clients (an hour).
 	tests/support/servers/install_from_debian
