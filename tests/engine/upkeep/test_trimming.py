@@ -20,7 +20,7 @@ from tidings.engine.journal import CHECKPOINT_CELL, RolledBack
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.trimming import EVICTIONS_PER_ENTRY
-from tidings.errors import Corrupt
+from tidings.errors import Corrupt, Unavailable
 from tidings.ports import Trimmed
 from tidings.types import Offset, Slot
 
@@ -143,6 +143,27 @@ async def test_j3_checkpoint_is_not_published_if_store_rolls_back_during_read_ba
     assert raised.group_contains(RolledBack)
     assert await order.inner.read_cell(CHECKPOINT_CELL) is None
     assert await trimmed_slots(order) == 0
+
+
+@pytest.mark.parametrize("call", ["read", "read_cell"])
+@on_virtual_time
+async def test_busy_journal_is_trimmed_if_one_request_fails_after_each_checkpoint(call) -> None:
+    order = WatchedOrder()
+    log = new_log_with_trimming(order, WatchedBlobs(order))
+    failures = 0
+
+    def refuse(_request) -> None:
+        nonlocal failures
+        failures += 1
+        raise Unavailable("connection refused")
+
+    order.before(call, refuse, when=lambda _: order.calls.count("put checkpoint") > failures)
+    async with running(log):
+        for _ in range(300):
+            await log.append(A, b"record", create_topic=True)
+            await asyncio.sleep(0.001)
+        assert failures > 1
+        assert await trimmed_slots(order) >= 100
 
 
 @on_virtual_time

@@ -309,13 +309,16 @@ class Upkeep:
             await with_pauses(checkpoint.steps, self._builder.end_step)
             await self._put(name.blob, name.history, bytes(checkpoint), decode_checkpoint)
             self._put_slot = slot
+        # The next round would begin with newer pages and a newer checkpoint, and could fail here
+        # again. Meanwhile nothing would be trimmed.
+        retries = self._blobs.retries
         # J3: other nodes start from this checkpoint and trim, so the store must still have its
         # entries.
-        await self._journal.barrier()
+        await retries.call(self._journal.barrier)
         # A checkpoint may be ahead of the durable pages. The next round then trims the rest.
         state = self._journal.state
         is_ahead = state.page_format.has_segments and state.durable_slot < slot
-        self._named_slot = await self._name_and_trim(name)
+        self._named_slot = await retries.call(lambda: self._name_and_trim(name))
         self._has_old_checkpoints.set()
         if self._checkpoint == (name, checkpoint) and not is_ahead:
             self._checkpoint = None
