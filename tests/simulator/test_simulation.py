@@ -17,6 +17,7 @@ SEEDS_PER_TEST = sample(2, sweep=6)
 
 PROGRESS_EVENTS = {
     "delivery": ("delivery acknowledged", "consumer judged"),
+    "liveness": ("consumer judged", "garbage deleted"),
     "mistakes": ("append acknowledged",),
     "restored": ("append acknowledged", "store went back"),
 }
