@@ -366,3 +366,20 @@ async def test_append_in_a_trimmed_slot_is_indeterminate_and_not_repeated(
         with pytest.raises(Indeterminate, match=message):
             await results
         assert await read_all(lagging) == [b"x"]
+
+
+@on_virtual_time
+async def test_u1_append_is_not_retried_once_its_slot_is_folded() -> None:
+    """After a rollback, a retry would fill the slot with an entry whose blob may be deleted."""
+    order = WatchedOrder()
+    async with running(log := make_log(order, WatchedBlobs(order))):
+        attempts = []
+        order.before("append", attempts.append)
+        order.lose_response("append")
+        appending = asyncio.create_task(log.append(A, b"record", create_topic=True))
+        await asyncio.sleep(0.5)
+        await log.journal.barrier()
+        await appending
+        attempt_count = len(attempts)
+        await asyncio.sleep(10)
+        assert len(attempts) == attempt_count > 0

@@ -365,10 +365,12 @@ class Publisher:
     async def _fill(self, slot: Slot, data: bytes, entry: Entry) -> bool:
         """Write `data` to `slot`, retrying until the outcome is known.
 
-        Return whether the slot now contains `data`.
+        Return whether the slot is known to contain `data`.
         """
         ambiguous = False
-        while True:
+        # Once the slot is folded, the state shows the outcome. A retry could then succeed only
+        # after a rollback, and would name blobs that this node may have deleted as unused.
+        while slot >= self._journal.state.next_slot:
             try:
                 outcome = await self._append(slot, data, entry)
             except Unavailable as error:
@@ -402,6 +404,7 @@ class Publisher:
                 case BlobsLost(names):
                     self._offer_again(entry, names, is_refusable=not ambiguous)
                     return False
+        return False
 
     async def _fill_after_unread(
         self, slot: Slot, data: bytes, entry: Entry, anchor: Anchor
