@@ -376,10 +376,10 @@ async def test_u1_append_is_not_retried_once_its_slot_is_folded() -> None:
         attempts = []
         order.before("append", attempts.append)
         order.lose_response("append")
-        appending = asyncio.create_task(log.append(A, b"record", create_topic=True))
-        await asyncio.sleep(0.5)
-        await log.journal.barrier()
-        await appending
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(log.append(A, b"record", create_topic=True))
+            await asyncio.sleep(0.5)
+            await log.journal.barrier()
         attempt_count = len(attempts)
         await asyncio.sleep(10)
         assert len(attempts) == attempt_count > 0
