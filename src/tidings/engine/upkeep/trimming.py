@@ -309,8 +309,8 @@ class Upkeep:
             await with_pauses(checkpoint.steps, self._builder.end_step)
             await self._put(name.blob, name.history, bytes(checkpoint), decode_checkpoint)
             self._put_slot = slot
-        # The next round would begin with newer pages and a newer checkpoint, and could fail here
-        # again. Meanwhile nothing would be trimmed.
+        # These requests are retried, because a new round would begin with newer pages and a newer
+        # checkpoint, and could fail here again. Meanwhile nothing would be trimmed.
         retries = self._blobs.retries
         # J3: other nodes start from this checkpoint and trim, so the store must still have its
         # entries.
