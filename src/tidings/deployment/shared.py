@@ -42,6 +42,7 @@ ENGINE = Settings(
     queued_bytes_max=128 * MIB,
     uploads_max=32,
     hedges_uploads=True,
+    hedges_barriers=True,
     read_ahead_share=0.75,
     has_remote_blobs=True,
 )

@@ -37,6 +37,7 @@ from tidings.core.levels import FENCED_LEVEL
 from tidings.core.pages import IN_PLACE, PageFormat
 from tidings.core.salvage import salvage_entry
 from tidings.core.state import Applied, State
+from tidings.engine.barriers import Barriers
 from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
@@ -150,8 +151,7 @@ class Journal:
         self._urgent = False
         # How many slots beyond the gap to read with it, in case they are also filled.
         self._look_ahead_slots = 0
-        self._barrier_waiters: list[asyncio.Future[None]] = []
-        self._barrier_wanted = asyncio.Event()
+        self._barriers = Barriers(self.catch_up, settings)
 
     # Learning -----------------------------------------------------------------------------------
 
@@ -257,7 +257,7 @@ class Journal:
         """Recover, then follow the journal until cancelled."""
         await self._recover()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._serve_barriers())
+            tasks.create_task(self._barriers.serve(tasks))
             tasks.create_task(self._follow())
 
     async def _recover(self) -> None:
@@ -469,24 +469,4 @@ class Journal:
         """
         if self.store.is_exclusive and self.recovered.is_set():
             return
-        waiter = asyncio.get_running_loop().create_future()
-        self._barrier_waiters.append(waiter)
-        self._barrier_wanted.set()
-        await waiter
-
-    async def _serve_barriers(self) -> None:
-        while True:
-            await self._barrier_wanted.wait()
-            self._barrier_wanted.clear()
-            # Later callers wait for the next read: this one may miss entries that they need.
-            waiters, self._barrier_waiters = self._barrier_waiters, []
-            try:
-                await self.catch_up()
-            except Unavailable as error:
-                for waiter in waiters:
-                    if not waiter.done():
-                        waiter.set_exception(Unavailable(str(error)))
-            else:
-                for waiter in waiters:
-                    if not waiter.done():
-                        waiter.set_result(None)
+        await self._barriers.wait()

@@ -122,6 +122,8 @@ class Settings:
     """The number of slots that a node reads past the known end of the journal when it repeatedly
     loses the race for a slot.
     """
+    hedges_barriers: bool = False
+    """Whether the overdue read of a barrier is repeated while it is still in flight."""
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
     """The initial and maximum backoff before retrying an unresponsive store. The backoff doubles

@@ -218,6 +218,7 @@ def _draw_settings(rng: Random) -> Settings:
         uploads_max=rng.choice((1, 3, 32, 32)),
         upload_interval_s=rng.choice((0.0, 0.0, 0.025)),
         read_ahead_share=0.75,
+        hedges_barriers=True,
         has_remote_blobs=rng.random() < 0.7,
         hedges_uploads=rng.random() < 0.7,
     )

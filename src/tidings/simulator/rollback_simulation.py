@@ -115,6 +115,7 @@ def draw_failover(seed: int) -> Plan:
         latency_s=rng.choice((0.001, 0.005)),
         chances={name: 0.02 for name in faults if rng.random() < 0.4},
         settings=Settings(
+            hedges_barriers=True,
             gossip=rng.random() < 0.7,
             checkpoint_pages=rng.choice((1, 4)),
             retention_interval_s=0.2,

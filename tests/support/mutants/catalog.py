@@ -210,9 +210,9 @@ MUTANTS = [
     ),
     Mutant(
         "a barrier does not read the store",
-        JOURNAL,
-        "_barrier_waiters, []\n            try:\n                await self.catch_up()\n",
-        "_barrier_waiters, []\n            try:\n                pass\n",
+        "engine/barriers.py",
+        "            await self._catch_up()\n",
+        "            pass\n",
     ),
     Mutant(
         "a gap is never closed",
