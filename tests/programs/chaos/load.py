@@ -1,7 +1,9 @@
 """Starts and stops the clients of a chaos run."""
 
+import sys
 import threading
 import time
+import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -55,8 +57,13 @@ def running_clients(
         end_s = time.perf_counter() + WAIT_TIMEOUT_S
         for thread in threads:
             thread.join(max(0.0, end_s - time.perf_counter()))
-    if any(thread.is_alive() for thread in threads):
-        context.recorder.report_violation(f"a client did not stop within {WAIT_TIMEOUT_S} s")
+    frames = sys._current_frames()
+    for thread in threads:
+        if thread.is_alive():
+            stack = "".join(traceback.format_stack(frames[thread.ident]))
+            context.recorder.report_violation(
+                f"a client did not stop within {WAIT_TIMEOUT_S} s:\n{stack}"
+            )
 
 
 def _clients(context: ClientContext, load: Load) -> Iterator[Client]:
