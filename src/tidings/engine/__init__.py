@@ -8,5 +8,6 @@ in slot order. The engine does not depend on any particular store.
 - `upkeep` bounds memory use, disk use and startup time.
 
 `parts` wires up the components of a log. `settings` defines all limits and intervals. `retries`
-repeats failed calls to the blob store. `wakeup` wakes background tasks.
+repeats failed calls to the blob store. `wakeup` wakes background tasks. `barriers` shares reads of
+the order store among the callers that need the newest state.
 """
