@@ -344,7 +344,15 @@ class Broker:
 class Turn(Sender):
     """Preserves request order on a connection while a request takes effect in several steps."""
 
-    __slots__ = ("__weakref__", "_next", "_wait", "first_partition", "is_hurried", "is_stuck")
+    __slots__ = (
+        "__weakref__",
+        "_next",
+        "_wait",
+        "first_partition",
+        "is_hurried",
+        "is_librdkafka",
+        "is_stuck",
+    )
 
     def __init__(self) -> None:
         super().__init__()
@@ -356,6 +364,8 @@ class Turn(Sender):
         """The partition at which the client's last Fetch response was full, and the next begins."""
         self.is_stuck: Callable[[], bool] | None = None
         """Returns whether the client, if it stays silent, needs a disconnect to continue."""
+        self.is_librdkafka = False
+        """Whether the client's ApiVersions request named librdkafka, or a binding of it."""
 
     @asynccontextmanager
     async def waiting(self, timeout_s: float) -> AsyncIterator[None]:

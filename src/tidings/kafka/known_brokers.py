@@ -56,6 +56,10 @@ class KnownBrokers(Protocol):
     def older_ids(self) -> Sequence[int]:
         """The node ids of the registered brokers that run version 0.3.0 or older."""
 
+    @property
+    def hides_leader_epochs(self) -> bool:
+        """Whether this is a cluster in which every broker can hide leader epochs from a client."""
+
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the addresses of the live brokers that have this listener, sorted by node id."""
 
@@ -90,6 +94,7 @@ class OneBroker:
     is_dropped = False
     lowest_level = NEWEST_LEVEL
     older_ids = ()
+    hides_leader_epochs = False
 
     def __init__(self, node_id: int, rack: str | None = None) -> None:
         self._node_id = node_id

@@ -1,6 +1,8 @@
 """Two brokers with SASL and TLS, which share users and encrypt their peer traffic."""
 
 import contextlib
+import logging
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -100,6 +102,15 @@ def test_clients_get_the_addresses_of_secure_listeners(
 
     for index in range(2):
         wait_until(lambda index=index: advertised(index) == sorted(cluster.addresses))
+
+
+def test_librdkafka_gets_no_leader_epoch_after_its_login(cluster: SecureCluster, caplog) -> None:
+    caplog.set_level(logging.DEBUG, "librdkafka")
+    config = client_config(cluster, 0, "admin", "secret") | {"debug": "topic", "log_level": 7}
+    producer = Producer(config, logger=logging.getLogger("librdkafka"))
+    producer.produce("epochs", b"hello")
+    assert producer.flush(WAIT_TIMEOUT_S) == 0
+    assert set(re.findall(r"Leader \d+ Epoch (-?\d+)", caplog.text)) == {"-1"}
 
 
 def test_user_added_on_one_broker_can_authenticate_on_the_other(

@@ -25,6 +25,7 @@ class ThreeBrokers:
     node_ids = (1, 2, 3)
     absent_ids: tuple[int, ...] = (4,)
     older_ids: tuple[int, ...] = ()
+    hides_leader_epochs: bool = False
 
     def live(self, _listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(node_id, f"host{node_id}", 9092) for node_id in self.node_ids]

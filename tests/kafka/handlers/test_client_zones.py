@@ -39,6 +39,7 @@ class Brokers:
 
     absent_ids = ()
     older_ids = ()
+    hides_leader_epochs = False
     may_count_as_dead = False
     is_dropped = False
     lowest_level = NEWEST_LEVEL

@@ -29,6 +29,7 @@ class TwoBrokers:
     node_ids = (1, 2)
     absent_ids = (4,)
     older_ids = ()
+    hides_leader_epochs = False
     may_count_as_dead = False
     is_dropped = False
     lowest_level = NEWEST_LEVEL

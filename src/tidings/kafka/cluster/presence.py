@@ -159,9 +159,12 @@ class Presence:
     @property
     def older_ids(self) -> Sequence[int]:
         """See `KnownBrokers`. All newer versions have peer heartbeats."""
-        return [
-            broker.node_id for broker in self._roster.registered if not broker.has_peer_heartbeats
-        ]
+        return [broker.node_id for broker in self._roster.members if not broker.has_peer_heartbeats]
+
+    @property
+    def hides_leader_epochs(self) -> bool:
+        """See `KnownBrokers`. The versions that can are those that test the blob store."""
+        return all(broker.tests_blob_store for broker in self._roster.members)
 
     def _is_confirmed(self) -> bool:
         return self._roster.is_confirmed(self.peer_heartbeats.confirmed_at, self._loop.time())

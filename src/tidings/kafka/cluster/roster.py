@@ -98,6 +98,11 @@ class Roster:
 
     # The other brokers --------------------------------------------------------------------------
 
+    @property
+    def members(self) -> list[Registration]:
+        """The registrations without the placeholders, which say nothing about a version."""
+        return [broker for broker in self.registered if not broker.is_unregistered]
+
     def alive(self, brokers: Sequence[Registration], *, is_new: bool) -> list[Registration]:
         """Return those brokers whose session lasts, by node id. For `is_new`, see `NEW`."""
 

@@ -28,6 +28,9 @@ from tidings.protocol.wire.schema import Entity
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 """Matches valid client software names and versions, as in Kafka."""
 
+_SOFTWARE_FIELDS = ("client_software_name", "client_software_version")
+_LIBRDKAFKA = re.compile(r"rdkafka|confluent-kafka|kcat", re.IGNORECASE)
+
 _FEATURE_LEVEL_0_SINCE = 4
 _NO_NODE = -1
 
@@ -63,10 +66,19 @@ def body(
     }
 
 
+def software_of(request: Entity) -> str:
+    """Return the name and version of the client's software; blank if the request has none."""
+    return " ".join(field(request, name, "") for name in _SOFTWARE_FIELDS)
+
+
+def is_librdkafka(software: str) -> bool:
+    """Whether a result of `software_of` names librdkafka, or a binding of it."""
+    return _LIBRDKAFKA.search(software) is not None
+
+
 def check(request: Entity, cluster_id: str) -> ErrorCode:
     """Validate an ApiVersions request and return its error code."""
-    names = ("client_software_name", "client_software_version")
-    if not all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in names):
+    if not all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in _SOFTWARE_FIELDS):
         return ErrorCode.invalid_request
     expected_cluster_id: str | None = field(request, "cluster_id", None)
     names_cluster = expected_cluster_id is not None

@@ -23,6 +23,7 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.known_brokers import broker_count, partition_key, replicas
+from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.kafka.security.rights import (
     CREATE_ON_CLUSTER,
     CREATE_TOPIC,
@@ -31,15 +32,13 @@ from tidings.kafka.security.rights import (
 )
 from tidings.kafka.state.assignments import DOCUMENTS
 from tidings.pacing import slices
+from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import encode_item_paced, field
 from tidings.protocol.wire.paced_encoding import EncodingPace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
-
-LEADER_EPOCH = 0
-"""The leader epoch of all partitions. It never changes, because every broker can append to them."""
 
 OPERATIONS_NOT_REQUESTED = -(2**31)
 """The sentinel value for authorized operations that the client did not request."""
@@ -130,6 +129,7 @@ class _Topics:
         self._broker = broker
         self._near_ids = near_ids
         self._context = context
+        self._leader_epoch = _leader_epoch(broker, context)
         self._may_create = broker.configs.auto_create_topics and field(
             request, "allow_auto_topic_creation", default=True
         )
@@ -163,6 +163,7 @@ class _Topics:
             context.api_version,
             context.listener.name,
             self._near_ids,
+            self._leader_epoch,
             tuple(node.node_id for node in brokers.live(context.listener)),
             tuple(brokers.node_ids),
             tuple(brokers.absent_ids),
@@ -180,6 +181,7 @@ class _Topics:
                 partition_row(
                     self._broker, self._context, name, topic, partition, near_ids=self._near_ids
                 )
+                | {"leader_epoch": self._leader_epoch}
                 for partition in range(topic.partition_count)
             ),
         }
@@ -242,6 +244,18 @@ async def _create_topic(broker: Broker, name: str) -> None:
     factor = min(broker.configs.replication_factor, broker_count(broker.brokers))
     configs = stored_configs({}, factor)
     await broker.log.create_topic(name, broker.configs.num_partitions, configs=configs)
+
+
+def _leader_epoch(broker: Broker, context: Context) -> int:
+    """Return the leader epoch to report. It never rises, because every broker can append.
+
+    When a broker leaves the cluster, librdkafka forgets the epoch of that broker's partitions. It
+    takes the next epoch for a rise, and validates its offsets. It can deadlock if a broker leaves
+    during the validation (its issue 5476). A new leader never truncates the log, so librdkafka gets
+    no epoch. All brokers must agree on that, or each response with an epoch would be a rise.
+    """
+    is_hidden = context.turn.is_librdkafka and broker.brokers.hides_leader_epochs
+    return NO_LEADER_EPOCH if is_hidden else LEADER_EPOCH
 
 
 def partition_row(

@@ -138,11 +138,12 @@ class Connection(asyncio.Protocol):
         listener: ListenerSettings | None = None,
         *,
         principal: str = ANONYMOUS,
+        turn: Turn | None = None,
     ) -> None:
         """Run request tasks in the task group `tasks`, and register with `connections`.
 
         `listener` is the listener that accepted the client, and defaults to the broker's first
-        listener. The client has authenticated as `principal`.
+        listener. The client has authenticated as `principal`, with requests that used `turn`.
         """
         self._broker = broker
         self._request_handler = request_handler
@@ -159,7 +160,7 @@ class Connection(asyncio.Protocol):
         # Requests that have begun, in order. Only Produce and Metadata requests are ever mixed.
         self._slots: deque[PendingResponse] = deque()
         # Held by the last in-flight request until its position in the order is fixed.
-        self._turn = Turn()
+        self._turn = turn or Turn()
         # The bytes of all requests without a response, in the three queues above.
         self._received_bytes = 0
         # The bytes that the client has yet to read; 0 if the transport can accept more.

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from tidings.errors import InvalidRequest
-from tidings.kafka.broker import Broker
+from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.security.authenticator import LOGIN_OUTCOMES, Authenticator
 from tidings.kafka.security.certificate_names import distinguished_name
 from tidings.kafka.security.login import Login
@@ -55,10 +55,11 @@ _REASONS = {
 }
 """Explanations of OpenSSL's reason codes."""
 
-Admit = Callable[[Guest, ListenerSettings, str, Login | None], None]
+Admit = Callable[[Guest, ListenerSettings, str, Login | None, Turn], None]
 """A callback that admits an authenticated guest.
 
-It receives the guest, its listener, its principal, and its login if the session expires.
+It receives the guest, its listener, its principal, its login if the session expires, and the
+turn of its requests so far.
 """
 
 
@@ -237,9 +238,9 @@ class Entrance:
                     assert login.session is not None, "the login succeeded"
                     ends = login.session.ends_s is not None
                     owner = user(login.session.user)
-                    self._admit(guest, listener, owner, login if ends else None)
+                    self._admit(guest, listener, owner, login if ends else None, peer.turn)
                 else:
-                    self._admit(guest, listener, self._owner_of(guest, listener), None)
+                    self._admit(guest, listener, self._owner_of(guest, listener), None, peer.turn)
         except LoginRefused as error:
             self.complaints.say(peer.client.host, "login", str(error))
             # Close gracefully, so that the client can read the error.

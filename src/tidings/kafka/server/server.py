@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tidings.engine.calls.base import submitter_of
-from tidings.kafka.broker import Broker
+from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.listeners import BACKLOG, Listening
@@ -108,16 +108,21 @@ class Server:
         self._entrance.open(listening)
 
     def _admit(
-        self, guest: "Guest", listener: ListenerSettings, principal: str, login: "Login | None"
+        self,
+        guest: "Guest",
+        listener: ListenerSettings,
+        principal: str,
+        login: "Login | None",
+        turn: Turn,
     ) -> None:
         """Hand a guest over to a `Connection`. `login` is given only if the session expires."""
         if login is None:
-            guest.hand_over(self._connection(listener, principal))
+            guest.hand_over(self._connection(listener, principal, turn=turn))
             return
         from tidings.kafka.server.authentication import Renewals  # noqa: PLC0415 -- see above
 
         renewals = Renewals(login, self._request_handler)
-        connection = self._connection(listener, principal, renewals.request_handler)
+        connection = self._connection(listener, principal, renewals.request_handler, turn=turn)
         renewals.stop = connection.stop
         guest.hand_over(connection)
 
@@ -126,6 +131,8 @@ class Server:
         listener: ListenerSettings,
         principal: str = ANONYMOUS,
         request_handler: RequestHandler | None = None,
+        *,
+        turn: Turn | None = None,
     ) -> Connection:
         return Connection(
             self._broker,
@@ -134,6 +141,7 @@ class Server:
             request_handler or self._request_handler,
             listener,
             principal=principal,
+            turn=turn,
         )
 
     def renew_certificate(self) -> None:

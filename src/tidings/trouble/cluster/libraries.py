@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 from kio.schema.errors import ErrorCode
 
-from tidings.protocol.wire.codec import field
+from tidings.kafka.handlers.api_versions import is_librdkafka, software_of
 from tidings.trouble.history.events import Event
 from tidings.trouble.history.recorder import OTHER_RECORDS
 from tidings.trouble.wire.messages import ClientRequest
@@ -22,7 +22,6 @@ from tidings.trouble.wire.messages import ClientRequest
 CLIENTS_MAX = 10_000
 """The most client ids whose library is remembered."""
 
-_LIBRDKAFKA = re.compile(r"rdkafka|confluent-kafka|kcat", re.IGNORECASE)
 _NEVER_RETRIED = (ErrorCode.not_coordinator, ErrorCode.coordinator_not_available)
 
 _OUT_OF_ORDER = "Produce: OUT_OF_ORDER_SEQUENCE_NUMBER"
@@ -139,8 +138,8 @@ class Libraries:
             request
         ):
             return AIOKAFKA_IGNORES_ERROR
-        is_librdkafka = _LIBRDKAFKA.search(self._software(request))
-        return LIBRDKAFKA_HANGS if is_librdkafka and code in _NEVER_RETRIED else ""
+        hangs = is_librdkafka(self._software(request)) and code in _NEVER_RETRIED
+        return LIBRDKAFKA_HANGS if hangs else ""
 
     def _handshake_version(self, client_id: str) -> int | None:
         handshake = self._handshakes.get(client_id)
@@ -153,7 +152,4 @@ class Libraries:
     def _software(self, request: ClientRequest) -> str:
         """Return the name and version of a client's library; blank if it sent none."""
         handshake = self._handshakes.get(request.client_id)
-        if handshake is None:
-            return ""
-        names = ("client_software_name", "client_software_version")
-        return " ".join(field(handshake.body, name, "") for name in names)
+        return "" if handshake is None else software_of(handshake.body)

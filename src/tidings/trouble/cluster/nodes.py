@@ -39,6 +39,7 @@ class ThreeNodes:
     is_dropped = False
     lowest_level = NEWEST_LEVEL
     older_ids = ()
+    hides_leader_epochs = False
 
     def __init__(self) -> None:
         self._first_id = 0

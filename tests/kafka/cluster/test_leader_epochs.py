@@ -1,0 +1,75 @@
+"""Which clients get a leader epoch in Metadata responses."""
+
+import asyncio
+from functools import partial
+
+import pytest
+
+from tests.support.cluster.started_brokers import Cluster, run
+from tests.support.kafka.broker_in_memory import (
+    PEER,
+    broker_on,
+    read_response,
+    request_frame,
+    response_bytes,
+)
+from tests.support.kafka.topics_log import TopicsLog
+from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.registrations import Registration
+from tidings.kafka.cluster import joining
+from tidings.kafka.server.request_handler import Peer
+
+SETTLING_S = 10
+
+
+async def epochs_for(broker, software="librdkafka") -> set[int]:
+    peer = Peer(PEER.client, PEER.listener)
+    handshake = {"client_software_name": software, "client_software_version": "2"}
+    await response_bytes(broker, request_frame("api_versions", 3, handshake), peer)
+    data = await response_bytes(broker, request_frame("metadata", 12, {"topics": None}), peer)
+    topics = read_response("metadata", 12, data).topics
+    return {partition.leader_epoch for topic in topics for partition in topic.partitions}
+
+
+@pytest.mark.parametrize("software", ["librdkafka", "confluent-kafka-go", "kcat"])
+def test_cluster_hides_the_epoch_only_from_librdkafka(monkeypatch, software):
+    async def main():
+        async with Cluster(monkeypatch).broker("one") as serving:
+            # The second round is served from the cache of encoded topics.
+            for _ in range(2):
+                assert await epochs_for(serving.broker, software) == {-1}
+                assert await epochs_for(serving.broker, "apache-kafka-java") == {0}
+
+    run(main())
+
+
+@on_virtual_time
+async def test_broker_outside_a_cluster_reports_the_epoch():
+    assert await epochs_for(broker_on(TopicsLog(news=1))) == {0}
+
+
+def test_epoch_is_reported_while_an_older_broker_reports_it(monkeypatch):
+    def of_older_version(*fields, **named):
+        return partial(Registration, *fields, **named)(tests_blob_store=False)
+
+    async def main():
+        cluster = Cluster(monkeypatch)
+        async with cluster.broker("upgraded") as upgraded:
+            monkeypatch.setattr(joining, "Registration", of_older_version)
+            async with cluster.broker("older"):
+                await asyncio.sleep(SETTLING_S)
+                assert await epochs_for(upgraded.broker) == {0}
+            await asyncio.sleep(SETTLING_S)
+            assert await epochs_for(upgraded.broker) == {-1}
+
+    run(main())
+
+
+def test_unregistered_broker_does_not_count_as_an_older_version(monkeypatch):
+    async def main():
+        async with Cluster(monkeypatch).broker("one") as serving:
+            await serving.broker.brokers.unregister(7)
+            assert serving.broker.brokers.older_ids == []
+            assert await epochs_for(serving.broker) == {-1}
+
+    run(main())
