@@ -138,7 +138,7 @@ async def _api_versions(broker: Broker, context: Context, request: Entity) -> Re
         return api_versions.body((), error)
     software_name = field(request, "client_software_name", "")
     broker.early_joiners.note(context.client.host, context.client_id, software_name)
-    context.turn.is_librdkafka = api_versions.is_librdkafka(api_versions.software_of(request))
+    context.turn.librdkafka = api_versions.librdkafka_release(api_versions.software_of(request))
     ranges = ((api.key, advertised(api), api.highest) for api in APIS)
     return api_versions.body(ranges, version=context.api_version)
 

@@ -350,8 +350,8 @@ class Turn(Sender):
         "_wait",
         "first_partition",
         "is_hurried",
-        "is_librdkafka",
         "is_stuck",
+        "librdkafka",
     )
 
     def __init__(self) -> None:
@@ -364,8 +364,8 @@ class Turn(Sender):
         """The partition at which the client's last Fetch response was full, and the next begins."""
         self.is_stuck: Callable[[], bool] | None = None
         """Returns whether the client, if it stays silent, needs a disconnect to continue."""
-        self.is_librdkafka = False
-        """Whether the client's ApiVersions request named librdkafka, or a binding of it."""
+        self.librdkafka: tuple[int, ...] = ()
+        """The release of librdkafka that the client's ApiVersions request named, if any."""
 
     @asynccontextmanager
     async def waiting(self, timeout_s: float) -> AsyncIterator[None]:

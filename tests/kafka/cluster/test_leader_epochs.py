@@ -3,8 +3,6 @@
 import asyncio
 from functools import partial
 
-import pytest
-
 from tests.support.cluster.started_brokers import Cluster, run
 from tests.support.kafka.broker_in_memory import (
     PEER,
@@ -21,24 +19,35 @@ from tidings.kafka.server.request_handler import Peer
 
 SETTLING_S = 10
 
+EPOCHS = {
+    "librdkafka 2.4.0": -1,
+    "librdkafka 2.3.0": 0,
+    "confluent-kafka-go 2.10.0-RC1": -1,
+    "confluent-kafka-python 2.3.0-rdkafka-2.6.1": -1,
+    "confluent-kafka-python 2.6.1-rdkafka-2.3.0": 0,
+    "confluent-kafka-javascript 1.0.0-librdkafka-2.8.0": -1,
+    "karafka v2.4.0-rdkafka-ruby-v0.15.1-librdkafka-v2.3.0": 0,
+    "librdkafka unknown": 0,
+    "apache-kafka-java 4.2.0": 0,
+}
 
-async def epochs_for(broker, software="librdkafka") -> set[int]:
+
+async def epochs_for(broker, software="librdkafka 2.16.0") -> set[int]:
     peer = Peer(PEER.client, PEER.listener)
-    handshake = {"client_software_name": software, "client_software_version": "2"}
+    name, version = software.split()
+    handshake = {"client_software_name": name, "client_software_version": version}
     await response_bytes(broker, request_frame("api_versions", 3, handshake), peer)
     data = await response_bytes(broker, request_frame("metadata", 12, {"topics": None}), peer)
     topics = read_response("metadata", 12, data).topics
     return {partition.leader_epoch for topic in topics for partition in topic.partitions}
 
 
-@pytest.mark.parametrize("software", ["librdkafka", "confluent-kafka-go", "kcat"])
-def test_cluster_hides_the_epoch_only_from_librdkafka(monkeypatch, software):
+def test_cluster_hides_the_epoch_only_from_librdkafka_2_4_and_later(monkeypatch):
     async def main():
         async with Cluster(monkeypatch).broker("one") as serving:
             # The second round is served from the cache of encoded topics.
-            for _ in range(2):
-                assert await epochs_for(serving.broker, software) == {-1}
-                assert await epochs_for(serving.broker, "apache-kafka-java") == {0}
+            for software in [*EPOCHS] * 2:
+                assert await epochs_for(serving.broker, software) == {EPOCHS[software]}, software
 
     run(main())
 

@@ -40,6 +40,12 @@ from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 
+_NO_EPOCH_SINCE = (2, 4)
+"""The first release of librdkafka that gets no leader epoch.
+
+Consumers of 2.1 to 2.3 that have once seen an epoch ignore every new leader without one.
+"""
+
 OPERATIONS_NOT_REQUESTED = -(2**31)
 """The sentinel value for authorized operations that the client did not request."""
 
@@ -249,12 +255,10 @@ async def _create_topic(broker: Broker, name: str) -> None:
 def _leader_epoch(broker: Broker, context: Context) -> int:
     """Return the leader epoch to report. It never rises, because every broker can append.
 
-    When a broker leaves the cluster, librdkafka forgets the epoch of that broker's partitions. It
-    takes the next epoch for a rise, and validates its offsets. It can deadlock if a broker leaves
-    during the validation (its issue 5476). A new leader never truncates the log, so librdkafka gets
-    no epoch. All brokers must agree on that, or each response with an epoch would be a rise.
+    Most releases of librdkafka follow a new leader reliably only if they get no epoch. All brokers
+    must agree on that, or each response with an epoch would be a rise. See decision 0019.
     """
-    is_hidden = context.turn.is_librdkafka and broker.brokers.hides_leader_epochs
+    is_hidden = context.turn.librdkafka >= _NO_EPOCH_SINCE and broker.brokers.hides_leader_epochs
     return NO_LEADER_EPOCH if is_hidden else LEADER_EPOCH
 
 
