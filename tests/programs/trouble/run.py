@@ -68,7 +68,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def totals_of(results: Sequence[Result]) -> str:
-    """Return the figures for a row of docs/explanation/trouble-results.md."""
+    """Return how many bugs of a collection were found, and how many sound variants passed."""
     faulty = Counter(result.verdict for result in results if result.is_faulty)
     sound = Counter(result.verdict for result in results if not result.is_faulty)
     return (
