@@ -421,10 +421,13 @@ def read_all_partitions(context: ClientContext) -> None:
         if time.perf_counter() > end_s:
             recorder.report_violation(f"the final read stopped at {polls.positions}, before {ends}")
             break
+        positions = dict(polls.positions)
         polls.begin()
         for record in consumer.consume(POLL_RECORDS_MAX, 1.0):
             polls.add(record)
         polls.end()
+        if polls.positions != positions:
+            end_s = time.perf_counter() + WAIT_TIMEOUT_S
     if not fetch_committed(recorder, _open(context, GROUP), WAIT_TIMEOUT_S):
         recorder.report_violation("the group's committed offsets could not be fetched")
     consumer.close()

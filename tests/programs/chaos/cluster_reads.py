@@ -42,21 +42,28 @@ def read_through_broker(name: str, address: str, recorder: Recorder) -> None:
 
 
 def read_all_topics(address: str) -> RecordsByKey:
-    """Return the records of `TOPICS` from the broker at an address."""
+    """Return the records of `TOPICS` from the broker at an address.
+
+    Raises:
+        TimeoutError: No record arrived for `WAIT_TIMEOUT_S`. The whole read has no limit, because
+            it grows with the run.
+    """
     return asyncio.run(_read_all_topics(address))
 
 
 async def _read_all_topics(address: str) -> RecordsByKey:
-    async with asyncio.timeout(WAIT_TIMEOUT_S):
+    async with asyncio.timeout(WAIT_TIMEOUT_S) as deadline:
         host, _, port = address.rpartition(":")
         async with join((host, int(port))) as cluster:
             returned: RecordsByKey = {}
             for topic in TOPICS:
-                returned |= await _read(cluster, topic, (host, int(port)))
+                returned |= await _read(cluster, topic, (host, int(port)), deadline)
             return returned
 
 
-async def _read(cluster: Cluster, topic: str, address: tuple[str, int]) -> RecordsByKey:
+async def _read(
+    cluster: Cluster, topic: str, address: tuple[str, int], deadline: asyncio.Timeout
+) -> RecordsByKey:
     metadata = await cluster.metadata([topic])
     (node_id,) = (item.node_id for item in metadata.brokers if (item.host, item.port) == address)
     (topic_metadata,) = metadata.topics
@@ -65,6 +72,7 @@ async def _read(cluster: Cluster, topic: str, address: tuple[str, int]) -> Recor
     returned: RecordsByKey = {key_of(topic, partition): [] for partition in leaders}
     positions = dict.fromkeys(leaders, 0)
     async for record in consume(cluster, topic, leaders, positions, ends):
+        deadline.reschedule(asyncio.get_running_loop().time() + WAIT_TIMEOUT_S)
         returned[key_of(topic, record.partition)].append(
             (record.offset, to_message(record.fields.value))
         )

@@ -1,5 +1,6 @@
 """Backs up a cluster under load with `tidings copy`, and restores it into new stores."""
 
+import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -15,6 +16,9 @@ from tidings.challenge.checker.history import Event
 
 RESTORED = "restored"
 """The zone of the restored cluster's broker, and the suffix of its journal's name."""
+
+COMMAND_TIMEOUT_S = 900
+"""A safety timeout for a command that reads an hour's records, while the clients keep writing."""
 
 
 class Backup(NamedTuple):
@@ -52,7 +56,11 @@ def check_restore(servers: Cluster, backup: Backup, context: ClientContext) -> N
 
 
 def _run(recorder: Recorder, *arguments: str) -> bool:
-    status, output = tidings(*arguments)
+    try:
+        status, output = tidings(*arguments, timeout_s=COMMAND_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        # The history of the run must still be checked.
+        status, output = 1, f"it did not end within {COMMAND_TIMEOUT_S} s"
     if status:
         recorder.report_violation(f"tidings {' '.join(arguments)} failed: {output}")
     return not status

@@ -26,7 +26,7 @@ Records = dict[int, bytes]
 """Values by offset."""
 
 
-def tidings(*arguments: str) -> tuple[int, str]:
+def tidings(*arguments: str, timeout_s: float = WAIT_TIMEOUT_S) -> tuple[int, str]:
     """Run a command; return its exit status and all of its output."""
     result = subprocess.run(
         [sys.executable, "-m", "tidings", *arguments],
@@ -34,7 +34,7 @@ def tidings(*arguments: str) -> tuple[int, str]:
         stderr=subprocess.STDOUT,
         env=os.environ | databases.S3_ENVIRONMENT,
         text=True,
-        timeout=WAIT_TIMEOUT_S,
+        timeout=timeout_s,
         check=False,
     )
     return result.returncode, result.stdout
