@@ -147,9 +147,9 @@ def _use_principals(listeners) -> None:
     principals = {listener["name"].upper(): listener["principal"] for listener in listeners}
     connection = Server._connection
 
-    def connection_with_principal(self, listener, *arguments):
+    def connection_with_principal(self, listener, *arguments, **options):
         principal = principals.get(listener.name.upper())
-        return connection(self, listener, *([principal] if principal else arguments))
+        return connection(self, listener, *([principal] if principal else arguments), **options)
 
     Server._connection = connection_with_principal
 
