@@ -29,7 +29,8 @@ SHORT_RUNS = {
     "restores": "-m tests.programs.restores copy_through_a_folder",
     "lakehouse": "-m tests.programs.lakehouse.run --records 500 --kills 1 --engines ClickHouse",
     "clients": "-m tests.programs.comparisons.configs",
-    "kafka-tests": "-m tests.programs.kafka_suite.run --results {folder} ListGroupsRequestTest",
+    "kafka-tests": "-m tests.programs.kafka_suite.run --results {folder} ListGroupsRequestTest "
+    "SaslClientsWithInvalidCredentialsTest",
     "recipes": "-m tests.programs.recipes node",
     "migration": "-m tests.programs.kafka_copy.gaps confluent-kafka-2.16.2",
     "queries": "-m tests.programs.cdc.run --changes 12 --format plain",
