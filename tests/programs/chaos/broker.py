@@ -5,6 +5,7 @@ import select
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -90,6 +91,20 @@ class BrokerProcess:
     def resume(self) -> None:
         """Send SIGCONT."""
         self._started_process().send_signal(signal.SIGCONT)
+
+    def let_run(self, seconds: float) -> None:
+        """Sleep for `seconds`, plus the time for which the broker waits for a core meanwhile.
+
+        The clients keep the cores busy, so the broker would otherwise get a fraction of the time.
+        """
+        end_s = time.perf_counter() - self._core_wait_s() + seconds
+        while (left_s := end_s + self._core_wait_s() - time.perf_counter()) > 0:
+            time.sleep(left_s)
+
+    def _core_wait_s(self) -> float:
+        """Return for how long the event loop's thread has waited for a core. Needs Linux."""
+        statistics = Path(f"/proc/{self._started_process().pid}/schedstat").read_text()
+        return int(statistics.split()[1]) / 1e9
 
     def _started_process(self) -> subprocess.Popen[bytes]:
         assert self._process is not None, "the broker was not started"

@@ -34,7 +34,10 @@ TOPIC = "slowness"
 PARTITIONS = 6
 
 LARGE_BYTES = 100_000
-"""The size of the records of every other partition, which need a blob."""
+"""The size of the records that need a blob.
+
+Each partition gets them from one of the producers, so that every leader has to upload.
+"""
 
 SEND_INTERVAL_S = 0.5
 
@@ -157,7 +160,8 @@ class SlowPeriods:
         if period.restarts and not is_over.wait(RESTART_AFTER_S):
             broker.kill()
             broker.start()
-        while period.is_throttled and not is_over.wait(1 - THROTTLED_S):
+        while period.is_throttled and not is_over.is_set():
+            broker.let_run(1 - THROTTLED_S)
             broker.pause()
             time.sleep(THROTTLED_S)
             broker.resume()
@@ -195,7 +199,7 @@ class SlowPeriods:
         while not is_over.is_set():
             for partition in sorted(set(range(PARTITIONS)) - in_flight):
                 in_flight.add(partition)
-                value = bytes(LARGE_BYTES if partition % 2 else 1)
+                value = bytes(LARGE_BYTES if partition % 2 == is_idempotent else 1)
                 producer.produce(TOPIC, value, partition=partition, on_delivery=on_delivery)
             due_s = time.perf_counter() + SEND_INTERVAL_S
             while time.perf_counter() < due_s:
