@@ -23,11 +23,17 @@ SIM_CLUSTER_SEEDS := 500
 # Each run tries fresh seeds. To repeat one, set the first seed that it printed.
 SIM_FROM := $(shell date +%s)0000
 
+# All kinds together take over two hours, so the nightly workflow alternates between two halves.
+SIM_HALF_0 := $(SIM_DESIGNS) cluster delivery zones publishing upkeep resends mistakes clones
+SIM_HALF_1 := liveness slowness erasure groups transactions compaction restored failover
+SIM_TONIGHT := $(SIM_HALF_$(shell echo $$(($$(date +%s) / 86400 % 2))))
+SIM_KINDS := $(SIM_HALF_0) $(SIM_HALF_1)
+
 sim: setup  ## Simulate the designs and clusters with thousands of fresh seeds, and model-check producer ordering.
-	for design in $(SIM_DESIGNS); do \
+	for design in $(filter $(SIM_DESIGNS),$(SIM_KINDS)); do \
 	  $(BIN)/tidings sim --design $$design --from $(SIM_FROM) --seeds $(SIM_SEEDS) || exit 1; \
 	done
-	for kind in cluster delivery zones liveness slowness publishing upkeep erasure groups transactions compaction restored failover resends mistakes clones; do \
+	for kind in $(filter-out $(SIM_DESIGNS),$(SIM_KINDS)); do \
 	  $(BIN)/tidings sim --design $$kind --from $(SIM_FROM) --seeds $(SIM_CLUSTER_SEEDS) || exit 1; \
 	done
 	$(BIN)/python -m tests.programs.batch_orders

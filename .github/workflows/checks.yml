@@ -18,7 +18,7 @@ jobs:
       matrix:
         command:
           - make sweeps
-          - make sim
+          - make sim SIM_KINDS='$(SIM_TONIGHT)'
           - make sim-mutants
           - make fuzz
           - make chaos
