@@ -12,6 +12,8 @@ import pytest
 from tests import ROOT
 from tests.support.servers import dependencies
 from tests.support.servers.skipping import skip_if_missing
+from tidings.simulator.plan import CORRECT_DESIGNS
+from tidings.simulator.runs import KINDS
 
 RULES = (ROOT / "checks.mk").read_text()
 BENCHMARK_TARGETS = {"bench", "bench-cluster", "scale"}
@@ -89,6 +91,11 @@ def test_every_check_is_scheduled_and_listed_in_the_manual():
     assert CHECKS - set(re.findall(r'(?:"|make )([a-z-]+)', scheduled)) == set()
     rows = re.findall(r"^\| `([a-z-]+)` \|", (ROOT / "docs/testing.md").read_text(), re.MULTILINE)
     assert CHECKS - set(rows) == set()
+
+
+def test_two_nights_simulate_every_correct_design_and_every_kind_once():
+    lists = " ".join(re.findall(r"^SIM_(?:DESIGNS|HALF_[01]) := (.*)", RULES, re.MULTILINE))
+    assert sorted(lists.split()) == sorted(["$(SIM_DESIGNS)", *CORRECT_DESIGNS, *KINDS])
 
 
 def test_make_bench_runs_exactly_the_commands_that_the_manual_cites():
