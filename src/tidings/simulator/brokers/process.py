@@ -77,6 +77,13 @@ class ProcessLoop(SimLoop):
         process.held.append(handle)
         return True
 
+    def note_progress(self) -> None:
+        """Begin the count of callbacks toward a `LivelockError` again.
+
+        Call this for a step of work that must end, and that may take no virtual time.
+        """
+        self._steps = 0
+
     def resume(self, process: SimulatedProcess) -> None:
         """Resume a paused process: run the callbacks that are due."""
         process.is_stopped = False

@@ -165,4 +165,7 @@ class WaitingConsumer:
             (record.offset, RecordId.decode(record.fields.value or b""))
             for record in records_of(partition, data, aborted_batches(data, transactions))
         ]
-        self.positions[partition] = max(self.positions[partition], end_of(data))
+        if (end_offset := end_of(data)) > self.positions[partition]:
+            self.positions[partition] = end_offset
+            # Without latency, a consumer reads its whole backlog at one instant.
+            self._world.loop.note_progress()
