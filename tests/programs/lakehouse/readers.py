@@ -34,6 +34,9 @@ REQUEST_TIMEOUT_S = 30.0
 STARTING = "SERVER_STARTING_UP"
 """Until it reports this state, Trino refuses or drops connections."""
 
+NO_NODES = "NO_NODES_AVAILABLE"
+"""Trino can accept a query before its only node is ready to run it."""
+
 TRINO_JAVA_MIN = 24
 
 CHDB = "chdb-core==26.11.1"
@@ -168,7 +171,7 @@ def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes])
             page = {"error": {"errorName": STARTING}}
         rows += page.get("data", [])
         if "error" in page:
-            assert page["error"]["errorName"] == STARTING, page["error"]["message"]
+            assert page["error"]["errorName"] in (STARTING, NO_NODES), page["error"]["message"]
             time.sleep(1)
             request, rows = first_request, []
         elif "nextUri" in page:
