@@ -6,7 +6,7 @@ Nodes write and are killed, the operator makes a mistake, and a new node reads e
          be unreadable only if a blob was lost or damaged after it was written, and `tidings verify`
          lists exactly the unreadable records;
     A18  a blob store that is not the cluster's is refused and left unchanged, and a clone of the
-         order store deletes nothing.
+         order store deletes nothing. A cluster that needs no blob yet accepts an empty store.
 """
 
 import asyncio
@@ -21,6 +21,8 @@ from typing import Final
 from tidings.core.blob_names import named_checkpoint
 from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL, VERIFIED_LEVEL
 from tidings.deployment.admission import Admission, is_admission_blob
+from tidings.deployment.contents import inspect_contents
+from tidings.deployment.decision import Blobs
 from tidings.deployment.ownership import Owner, StorePair, WrongBlobStore
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
@@ -34,7 +36,7 @@ from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.simulator.faults.bucket import CALL_S_MAX, Bucket
 from tidings.simulator.plan import Plan, draw_settings
 from tidings.simulator.simulation import Outcome
-from tidings.stores.memory import MemoryOrderStore
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, TopicPartition
@@ -245,7 +247,16 @@ class _Operator:
         bucket = self._new_bucket()
         if self._rng.random() < 0.5:
             await self._serve(self._new_history(), bucket, _staging())
+        elif await self._needs_no_blobs():
+            # This is the same as an expiry rule in its own bucket. It must lose nothing (A17).
+            self._bucket = bucket
+            return
         await self._check_refused(self._history, bucket, self._owner)
+
+    async def _needs_no_blobs(self) -> bool:
+        order, page_format = self._history.order, self._plan.page_format
+        contents = await inspect_contents(order, MemoryBlobStore(), page_format)
+        return contents.kind is Blobs.NONE_NEEDED
 
     async def _start_second_cluster(self) -> None:
         await self._check_refused(self._new_history(), self._bucket, _staging())
