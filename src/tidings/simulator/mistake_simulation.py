@@ -6,7 +6,8 @@ Nodes write and are killed, the operator makes a mistake, and a new node reads e
          be unreadable only if a blob was lost or damaged after it was written, and `tidings verify`
          lists exactly the unreadable records;
     A18  a blob store that is not the cluster's is refused and left unchanged, and a clone of the
-         order store deletes nothing. A cluster that needs no blob yet accepts an empty store.
+         order store deletes nothing. A cluster that needs no blob yet accepts an empty store at
+         its usual address.
 """
 
 import asyncio

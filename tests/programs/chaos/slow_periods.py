@@ -73,7 +73,7 @@ class Period:
         return ROUND_TRIPS_MAX * delay_s + SLACK_S + (HOLD_UP_S if self.begins_with_hold_up else 0)
 
 
-_THROTTLED = Period("a broker runs for 0.1 s of every second", is_throttled=True)
+_THROTTLED = Period("a broker alternately runs for 0.1 s and pauses for 0.9 s", is_throttled=True)
 
 PERIODS = {
     POSTGRES: (

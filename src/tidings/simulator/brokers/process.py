@@ -78,7 +78,7 @@ class ProcessLoop(SimLoop):
         return True
 
     def note_progress(self) -> None:
-        """Begin the count of callbacks toward a `LivelockError` again.
+        """Reset the count of callbacks that leads to a `LivelockError`.
 
         Call this for a step of work that must end, and that may take no virtual time.
         """
