@@ -7,10 +7,12 @@ recorded before its command and completed after its reply, so the history's inte
 import base64
 import contextlib
 import queue
+import re
 import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -23,7 +25,7 @@ from tests.programs.chaos.clients import (
     ProducerClient,
     ReaderClient,
 )
-from tests.programs.chaos.judge import IDEMPOTENT, ONCE, RETRYING
+from tests.programs.chaos.judge import BLOCKED, IDEMPOTENT, ONCE, RETRYING
 from tests.programs.chaos.load import Load
 from tests.support.servers import dependencies
 
@@ -39,6 +41,11 @@ LIFETIME_S = 60.0
 
 CLOSE_TIMEOUT_S = 15.0
 """The timeout for closing a client."""
+
+REMEMBERED_BATCHES = 5
+"""The number of batches of a producer whose resends a partition recognizes, as in Kafka."""
+
+_SEQUENCE_ERROR = re.compile(rb"topic-partition (\S+), retrying .* OUT_OF_ORDER_SEQUENCE_NUMBER")
 
 DeliveryCallback = Callable[[Any, Any], None]
 
@@ -67,7 +74,7 @@ def java_aborter() -> list[str]:
 class JavaRecord(NamedTuple):
     """A record or an error, with confluent-kafka's interface."""
 
-    position: tuple[str, int, int]
+    position: tuple[str, int, int | None]
     data: bytes = b""
     failure: "JavaError | None" = None
 
@@ -83,8 +90,8 @@ class JavaRecord(NamedTuple):
         """Return the partition."""
         return self.position[1]
 
-    def offset(self) -> int:
-        """Return the offset."""
+    def offset(self) -> int | None:
+        """Return the offset, or None if the delivery was inferred."""
         return self.position[2]
 
     def value(self) -> bytes:
@@ -150,13 +157,24 @@ class _Process:
         return self._process.returncode == 0
 
 
+@dataclass(slots=True)
+class _PendingRecord:
+    partition: str
+    """The topic and the partition number, as the Java client logs them."""
+    on_delivery: DeliveryCallback
+    overtaken_count: int = 0
+    """How many later records of this partition were acknowledged."""
+
+
 class JavaProducer:
     """A Java `KafkaProducer` with confluent-kafka's interface."""
 
     def __init__(self, config: Mapping[str, Any], error_log: Path) -> None:
         """`config` has Java client properties. The client's stderr goes to `error_log`."""
+        self._error_log = error_log
+        self._log_start = error_log.stat().st_size if error_log.exists() else 0
         self._process = _Process("producer", config, error_log)
-        self._pending: dict[str, DeliveryCallback] = {}
+        self._pending: dict[str, _PendingRecord] = {}
         self._count = 0
 
     def produce(
@@ -165,7 +183,7 @@ class JavaProducer:
         """Send a record; `poll` and `flush` deliver the result."""
         token = str(self._count)
         self._count += 1
-        self._pending[token] = on_delivery
+        self._pending[token] = _PendingRecord(f"{topic}-{partition}", on_delivery)
         encoded = base64.b64encode(value).decode()
         self._process.send(f"{token} {topic} {partition} {encoded}")
 
@@ -179,20 +197,50 @@ class JavaProducer:
 
     def _handle_reply(self, reply: str) -> None:
         outcome, token, detail = reply.split(" ", 2)
-        on_delivery = self._pending.pop(token, None)
-        if on_delivery is None:
+        record = self._pending.pop(token, None)
+        if record is None:
             return
-        if outcome == "ok":
-            on_delivery(None, JavaRecord(("", 0, int(detail))))
-        else:
-            on_delivery(JavaError(detail), None)
+        if outcome != "ok":
+            record.on_delivery(JavaError(detail), None)
+            return
+        for other_token, other in self._pending.items():
+            if other.partition == record.partition and int(other_token) < int(token):
+                other.overtaken_count += 1
+        record.on_delivery(None, JavaRecord(("", 0, int(detail))))
 
     def flush(self, seconds: float) -> None:
         """Wait for all delivery reports, and stop the process."""
         end_s = time.perf_counter() + seconds
         while self._pending and (remaining_s := end_s - time.perf_counter()) > 0:
-            self.poll(remaining_s)
+            if not self.poll(min(remaining_s, 1.0)):
+                self._give_up_stuck_partitions()
         self._process.close(CLOSE_TIMEOUT_S)
+
+    def _give_up_stuck_partitions(self) -> None:
+        """Complete the records of each partition that has forgotten an unacknowledged batch.
+
+        The Java client writes to a new leader without waiting for the former one's response. If it
+        then resends a batch that five others have overtaken, Kafka too answers with a sequence
+        error, until the batch expires. The success of the later batches implies that this batch was
+        stored, which the judge verifies. The records behind it may never be sent.
+        """
+        partitions = {
+            record.partition
+            for record in self._pending.values()
+            if record.overtaken_count >= REMEMBERED_BATCHES
+        }
+        if not partitions:
+            return
+        with self._error_log.open("rb") as log:
+            log.seek(self._log_start)
+            partitions &= {name.decode() for name in _SEQUENCE_ERROR.findall(log.read())}
+        for token, record in list(self._pending.items()):
+            if record.partition in partitions:
+                del self._pending[token]
+                if record.overtaken_count:
+                    record.on_delivery(None, JavaRecord(("", 0, None)))
+                else:
+                    record.on_delivery(JavaError(BLOCKED), None)
 
 
 class JavaConsumer:

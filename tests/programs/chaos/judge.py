@@ -7,9 +7,10 @@
 - A producer without retries may store a duplicate only if its library reports a resend.
 - Committed offsets never decrease, neither in OffsetFetch responses nor in the positions at which
   group members resume.
-- Every send of a producer with unlimited retries is eventually acknowledged.
-- Each record is at the offset in its delivery report. librdkafka reports no offset if it infers
-  delivery from the success of a later batch; such a record must still be stored.
+- Every send of a producer with unlimited retries is eventually acknowledged, unless the Java client
+  keeps it behind a batch that later ones have overtaken (`java_clients`).
+- Each record is at the offset in its delivery report. A report has no offset if the delivery is
+  inferred from the success of a later batch; such a record must still be stored.
 """
 
 from collections import Counter, defaultdict
@@ -35,6 +36,9 @@ RETRYING = "retrying"
 
 ONCE = "once"
 """The topic of producers without retries."""
+
+BLOCKED = "the Java client is resending a batch that later ones have overtaken"
+"""The only error with which a producer with unlimited retries may give up a send."""
 
 RECOVERY_S = 30.0
 """The time after a cluster fault during which requests may time out and be retried."""
@@ -134,6 +138,7 @@ def _unacknowledged(operations: Sequence[Operation]) -> list[str]:
         f"{operation.completion.error or 'no result'}"
         for operation in operations
         if operation.type != "ok"
+        and operation.completion.error != BLOCKED
         and any(key.startswith((IDEMPOTENT, RETRYING)) for key in operation.sends)
     ]
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.programs.chaos.copies import copy_errors
 from tests.programs.chaos.history import NEMESIS, RESEND, Recorder
-from tests.programs.chaos.judge import judge
+from tests.programs.chaos.judge import BLOCKED, judge
 from tests.programs.chaos.load import Load
 from tests.programs.chaos.run import Chaos, Settings
 from tidings.challenge.checker.history import load_history
@@ -177,6 +177,14 @@ def test_judge_reports_an_unacknowledged_send_with_unlimited_retries(
     begin, _ = sent(1, topic, 5, 1)
     assert violations([begin, ("info", 1, "send", begin[3])]) == ["unacknowledged"]
     assert violations([begin]) == ["unacknowledged"]
+
+
+@pytest.mark.parametrize(("error", "is_valid"), [(BLOCKED, True), ("TimeoutException", False)])
+def test_judge_accepts_only_one_error_with_unlimited_retries(error, is_valid):
+    recorder, value = Recorder(now_ns=lambda: 0), [["send", "idempotent/0", 5]]
+    recorder.record_event("invoke", 1, "send", value)
+    recorder.record_event("info", 1, "send", value, error)
+    assert judge(recorder.events()).is_valid is is_valid
 
 
 def test_judge_accepts_an_unacknowledged_send_without_retries() -> None:

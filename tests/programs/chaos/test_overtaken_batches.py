@@ -1,0 +1,141 @@
+"""The Java client resends a stored batch after it has written later ones to a new leader."""
+
+import asyncio
+from contextlib import ExitStack
+
+import pytest
+
+from tests.programs.chaos import java_clients
+from tests.programs.chaos.judge import BLOCKED, IDEMPOTENT
+from tests.support.cluster.real_cluster import (
+    WAIT_TIMEOUT_S,
+    RealCluster,
+    all_know_broker_count,
+    create_topic,
+    leaders_of,
+    wait_until,
+)
+from tests.support.servers import databases
+from tests.support.servers.members import cluster_member
+from tests.support.servers.ports import free_port
+from tests.support.servers.relay import CHUNK_BYTES, Relay
+from tests.support.servers.skipping import skip_if_missing, start_or_skip
+from tests.support.trouble.scenarios import in_thread
+
+
+class SilentRelay(Relay):
+    """Drops responses while `is_silent` is set, and hides the end of the server."""
+
+    is_silent = False
+    has_dropped_response = False
+
+    async def carry(self, connection):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.carry_requests(connection))
+            while data := await connection.responses.read(CHUNK_BYTES):
+                if self.is_silent:
+                    self.has_dropped_response = True
+                else:
+                    connection.client.write(data)
+
+
+class Deliveries:
+    """A Java producer of one partition, and the offset or error of each record."""
+
+    def __init__(self, address, partition, log):
+        config = {"bootstrap.servers": address, "delivery.timeout.ms": 900_000}
+        config |= {"request.timeout.ms": 600_000, "enable.metrics.push": False}
+        self.producer = java_clients.JavaProducer(config, log)
+        self.partition = partition
+        self.results = {}
+
+    def send(self, name, topic=IDEMPOTENT, partition=None):
+        def on_delivery(error, record):
+            self.results[name] = str(error) if error else record.offset()
+
+        partition = self.partition if partition is None else partition
+        self.producer.produce(topic, name.encode(), partition, on_delivery)
+
+    def deliver(self, name, **destination):
+        self.send(name, **destination)
+        self.wait_for(name)
+
+    def wait_for(self, name):
+        wait_until(lambda: self.producer.poll(0.1) >= 0 and name in self.results)
+
+
+def overtake(deliveries, relay, cluster, batch_count):
+    """Lose the response to a stored batch, and write later batches to the next leader."""
+    leader, successor = cluster.brokers
+    # The client asks only connected brokers for metadata, so it needs a connection to both.
+    leaders = leaders_of(cluster, IDEMPOTENT)
+    elsewhere = next(number for number in leaders if leaders[number] == successor.address)
+    deliveries.deliver("elsewhere", partition=elsewhere)
+    deliveries.deliver("first")
+    relay.is_silent = True
+    deliveries.send("overtaken")
+    wait_until(lambda: relay.has_dropped_response)
+    leader.kill()
+    cluster.brokers.remove(leader)
+    wait_until(lambda: set(leaders_of(cluster, IDEMPOTENT).values()) == {successor.address})
+    # The client asks for the metadata of a new topic, and so learns about the new leader.
+    create_topic(cluster, "other")
+    deliveries.deliver("refresh", topic="other", partition=0)
+    for number in range(batch_count):
+        deliveries.deliver(f"later {number}")
+
+
+def start_cluster(stack, store, port):
+    """Start two brokers, the first of which advertises the relay's port."""
+    options = ["--store", databases.postgres_url(store.address)]
+    brokers = [
+        cluster_member(stack, [*options, "--advertise", f"127.0.0.1:{port}"]),
+        cluster_member(stack, options),
+    ]
+    for broker in brokers:
+        broker.start()
+    return RealCluster(store, store, brokers, [])
+
+
+def partition_led_by(cluster, address):
+    wait_until(lambda: all_know_broker_count(cluster.brokers, 2))
+    create_topic(cluster, IDEMPOTENT)
+    wait_until(lambda: len(set(leaders_of(cluster, IDEMPOTENT).values())) == 2)
+    leaders = leaders_of(cluster, IDEMPOTENT)
+    return next(partition for partition, leader in leaders.items() if leader == address)
+
+
+async def results_after(batch_count, cluster, port, log):
+    successor = cluster.brokers[1]
+    async with SilentRelay(cluster.brokers[0].address).listening(f"127.0.0.1:{port}") as relay:
+        partition = await in_thread(partition_led_by, cluster, relay.address)
+        deliveries = Deliveries(successor.address, partition, log)
+        try:
+            await in_thread(overtake, deliveries, relay, cluster, batch_count)
+            relay.close_connections()
+            await asyncio.sleep(0)
+            if batch_count < java_clients.REMEMBERED_BATCHES:
+                deliveries.wait_for("overtaken")
+            else:
+                wait_until(lambda: b"OUT_OF_ORDER_SEQUENCE_NUMBER" in log.read_bytes())
+                successor.pause()
+            deliveries.send("last")
+        finally:
+            deliveries.producer.flush(WAIT_TIMEOUT_S)
+    return deliveries.results["overtaken"], deliveries.results["last"]
+
+
+@pytest.mark.extended
+@pytest.mark.real
+@pytest.mark.parametrize(("batch_count", "expected"), [(4, (1, 6)), (5, (None, BLOCKED))])
+def test_delivery_is_inferred_only_for_a_batch_that_five_others_have_overtaken(
+    batch_count, expected, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(java_clients, "CLOSE_TIMEOUT_S", 1.0)
+    with skip_if_missing():
+        java_clients.java_command()
+    port = free_port()
+    with start_or_skip(databases.postgres) as store, ExitStack() as stack:
+        cluster = start_cluster(stack, store, port)
+        results = asyncio.run(results_after(batch_count, cluster, port, tmp_path / "java.log"))
+    assert results == expected
