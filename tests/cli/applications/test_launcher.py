@@ -26,7 +26,7 @@ from tidings.testing import broker, broker_thread
 from tidings.trouble.cluster import instances
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.planning.plan import Plan
-from tidings.trouble.supervision import deployment
+from tidings.trouble.supervision import deployment, supervisor
 from tidings.trouble.supervision.learning import sources
 
 PYTHON = shlex.quote(sys.executable)
@@ -395,6 +395,8 @@ def test_later_service_that_starts_slowly_and_at_the_end_misses_nothing(
 
 @pytest.mark.real
 def test_source_is_not_chosen_before_all_services_read(monkeypatch):
+    # The supervisor copies this wait when it is imported, and must keep the real one.
+    monkeypatch.setattr(supervisor, "SUBSCRIPTION_WAIT_S", sources.SUBSCRIPTION_WAIT_S)
     monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
     Path("shipping.py").write_text(f"import time; time.sleep(1){SHIPPING}")
     Path("released").touch()
