@@ -163,7 +163,7 @@ class _PendingRecord:
     """The topic and the partition number, as the Java client logs them."""
     on_delivery: DeliveryCallback
     overtaken_count: int = 0
-    """How many later records of this partition were acknowledged."""
+    """How many later batches of this partition were acknowledged."""
 
 
 class JavaProducer:
@@ -203,10 +203,12 @@ class JavaProducer:
         if outcome != "ok":
             record.on_delivery(JavaError(detail), None)
             return
-        for other_token, other in self._pending.items():
-            if other.partition == record.partition and int(other_token) < int(token):
-                other.overtaken_count += 1
-        record.on_delivery(None, JavaRecord(("", 0, int(detail))))
+        offset, index_in_batch = map(int, detail.split())
+        if index_in_batch == 0:
+            for other_token, other in self._pending.items():
+                if other.partition == record.partition and int(other_token) < int(token):
+                    other.overtaken_count += 1
+        record.on_delivery(None, JavaRecord(("", 0, offset)))
 
     def flush(self, seconds: float) -> None:
         """Wait for all delivery reports, and stop the process."""

@@ -1,7 +1,9 @@
 """The Java client resends a stored batch after it has written later ones to a new leader."""
 
 import asyncio
+import queue
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,6 +23,11 @@ from tests.support.servers.ports import free_port
 from tests.support.servers.relay import CHUNK_BYTES, Relay
 from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tests.support.trouble.scenarios import in_thread
+
+SEQUENCE_ERROR = "OUT_OF_ORDER_SEQUENCE_NUMBER"
+
+BATCH_BYTES = 1000
+"""The size of each record too, so that no two records share a batch."""
 
 
 class SilentRelay(Relay):
@@ -42,9 +49,11 @@ class SilentRelay(Relay):
 class Deliveries:
     """A Java producer of one partition, and the offset or error of each record."""
 
-    def __init__(self, address, partition, log):
+    def __init__(self, address, partition, log, in_flight_max=5):
         config = {"bootstrap.servers": address, "delivery.timeout.ms": 900_000}
         config |= {"request.timeout.ms": 600_000, "enable.metrics.push": False}
+        config["max.in.flight.requests.per.connection"] = in_flight_max
+        config["batch.size"] = BATCH_BYTES
         self.producer = java_clients.JavaProducer(config, log)
         self.partition = partition
         self.results = {}
@@ -54,7 +63,7 @@ class Deliveries:
             self.results[name] = str(error) if error else record.offset()
 
         partition = self.partition if partition is None else partition
-        self.producer.produce(topic, name.encode(), partition, on_delivery)
+        self.producer.produce(topic, name.encode().ljust(BATCH_BYTES), partition, on_delivery)
 
     def deliver(self, name, **destination):
         self.send(name, **destination)
@@ -65,7 +74,7 @@ class Deliveries:
 
 
 def overtake(deliveries, relay, cluster, batch_count):
-    """Lose the response to a stored batch, and write later batches to the next leader."""
+    """Lose the response to a stored batch, and send later batches to the next leader."""
     leader, successor = cluster.brokers
     # The client asks only connected brokers for metadata, so it needs a connection to both.
     leaders = leaders_of(cluster, IDEMPOTENT)
@@ -82,7 +91,9 @@ def overtake(deliveries, relay, cluster, batch_count):
     create_topic(cluster, "other")
     deliveries.deliver("refresh", topic="other", partition=0)
     for number in range(batch_count):
-        deliveries.deliver(f"later {number}")
+        deliveries.send(f"later {number}")
+        # The client may hold that record back, so wait for one of another partition.
+        deliveries.deliver(f"after {number}", topic="other", partition=0)
 
 
 def start_cluster(stack, store, port):
@@ -105,19 +116,21 @@ def partition_led_by(cluster, address):
     return next(partition for partition, leader in leaders.items() if leader == address)
 
 
-async def results_after(batch_count, cluster, port, log):
+async def results_after(batch_count, in_flight_max, cluster, port, log):
     successor = cluster.brokers[1]
     async with SilentRelay(cluster.brokers[0].address).listening(f"127.0.0.1:{port}") as relay:
         partition = await in_thread(partition_led_by, cluster, relay.address)
-        deliveries = Deliveries(successor.address, partition, log)
+        deliveries = Deliveries(successor.address, partition, log, in_flight_max)
         try:
             await in_thread(overtake, deliveries, relay, cluster, batch_count)
+            if in_flight_max > 1:
+                await in_thread(deliveries.wait_for, f"later {batch_count - 1}")
             relay.close_connections()
             await asyncio.sleep(0)
-            if batch_count < java_clients.REMEMBERED_BATCHES:
+            if batch_count < java_clients.REMEMBERED_BATCHES or in_flight_max == 1:
                 deliveries.wait_for("overtaken")
             else:
-                wait_until(lambda: b"OUT_OF_ORDER_SEQUENCE_NUMBER" in log.read_bytes())
+                wait_until(lambda: SEQUENCE_ERROR in log.read_text())
                 successor.pause()
             deliveries.send("last")
         finally:
@@ -127,9 +140,12 @@ async def results_after(batch_count, cluster, port, log):
 
 @pytest.mark.extended
 @pytest.mark.real
-@pytest.mark.parametrize(("batch_count", "expected"), [(4, (1, 6)), (5, (None, BLOCKED))])
+@pytest.mark.parametrize(
+    ("batch_count", "in_flight_max", "expected"),
+    [(4, 5, (1, 6)), (5, 5, (None, BLOCKED)), (5, 1, (1, 7))],
+)
 def test_delivery_is_inferred_only_for_a_batch_that_five_others_have_overtaken(
-    batch_count, expected, tmp_path, monkeypatch
+    batch_count, in_flight_max, expected, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(java_clients, "CLOSE_TIMEOUT_S", 1.0)
     with skip_if_missing():
@@ -137,5 +153,28 @@ def test_delivery_is_inferred_only_for_a_batch_that_five_others_have_overtaken(
     port = free_port()
     with start_or_skip(databases.postgres) as store, ExitStack() as stack:
         cluster = start_cluster(stack, store, port)
-        results = asyncio.run(results_after(batch_count, cluster, port, tmp_path / "java.log"))
+        log = tmp_path / "java.log"
+        results = asyncio.run(results_after(batch_count, in_flight_max, cluster, port, log))
     assert results == expected
+
+
+@pytest.mark.parametrize(
+    ("batch_sizes", "is_error_logged", "is_inferred"),
+    [([2] * 5, True, True), ([2] * 5, False, False), ([3] * 4, True, False)],
+)
+def test_inference_needs_five_later_batches_and_the_error(
+    batch_sizes, is_error_logged, is_inferred, tmp_path, monkeypatch
+):
+    process, log = Mock(replies=queue.SimpleQueue()), tmp_path / "java.log"
+    monkeypatch.setattr(java_clients, "_Process", lambda *_: process)
+    deliveries = Deliveries("", 0, log)
+    error = f"topic-partition {IDEMPOTENT}-0, retrying (9 attempts left). Error: {SEQUENCE_ERROR}"
+    log.write_text(error if is_error_logged else "")
+    deliveries.send("overtaken")
+    indexes = [index for size in batch_sizes for index in range(size)]
+    for token, index in enumerate(indexes, start=1):
+        deliveries.send(f"later {token}")
+        process.replies.put(f"ok {token} {token} {index}")
+    deliveries.wait_for(f"later {len(indexes)}")
+    deliveries.producer._give_up_stuck_partitions()
+    assert ("overtaken" in deliveries.results) is is_inferred

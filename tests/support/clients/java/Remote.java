@@ -1,6 +1,7 @@
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -9,10 +10,13 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 
@@ -21,7 +25,7 @@ import org.apache.kafka.common.TopicPartition;
  *
  * <pre>
  *   producer NAME=VALUE…             its settings
- *   TOKEN TOPIC PARTITION VALUE      send a record; some time: ok TOKEN OFFSET, or error TOKEN WHY
+ *   TOKEN TOPIC PARTITION VALUE      send a record; some time: ok TOKEN OFFSET INDEX_IN_BATCH, or error TOKEN WHY
  *
  *   consumer NAME=VALUE…
  *   assign TOPIC:PARTITION:OFFSET…   read from there on
@@ -59,9 +63,23 @@ public final class Remote {
                 byte[] value = Base64.getDecoder().decode(words[3]);
                 ProducerRecord<byte[], byte[]> record =
                         new ProducerRecord<>(words[1], Integer.parseInt(words[2]), null, value);
-                producer.send(record, (place, error) -> say(
-                        error == null ? "ok " + words[0] + " " + place.offset() : "error " + words[0] + " " + line(error)));
+                // The acknowledgement may arrive before send() returns.
+                CompletableFuture<Future<RecordMetadata>> sent = new CompletableFuture<>();
+                sent.complete(producer.send(record, (place, error) -> say(error == null
+                        ? "ok " + words[0] + " " + place.offset() + " " + indexInBatch(sent.join())
+                        : "error " + words[0] + " " + line(error))));
             }
+        }
+    }
+
+    /** Uses reflection, because the public API does not show which records share a batch. */
+    private static int indexInBatch(Future<RecordMetadata> result) {
+        try {
+            Field index = result.getClass().getDeclaredField("batchIndex");
+            index.setAccessible(true);
+            return index.getInt(result);
+        } catch (ReflectiveOperationException error) {
+            throw new IllegalStateException("this client has no FutureRecordMetadata.batchIndex", error);
         }
     }
 
