@@ -18,6 +18,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests import ROOT
 from tests.support.cluster.operator import serving
+from tests.support.cluster.real_cluster import with_retries
 from tests.support.servers import brokers, databases, dependencies
 from tidings.clock import SystemClock
 from tidings.inputs.topic_configs import OWN_CONFIGS
@@ -76,7 +77,8 @@ def read(address: str, group: str, *, commits: bool = False) -> list[int] | None
         if TOPIC not in client.list_topics(timeout=TIMEOUT_S).topics:
             return None
         partitions = [TopicPartition(TOPIC, index) for index in PARTITIONS]
-        for start in client.committed(partitions, TIMEOUT_S):
+        # The first group request creates Kafka's offsets topic, and may come before its election.
+        for start in with_retries(lambda: client.committed(partitions, TIMEOUT_S)):
             client.assign([TopicPartition(TOPIC, start.partition, max(start.offset, 0))])
             while not (message := client.poll(TIMEOUT_S)).error():
                 numbers.append(int(message.value()))
