@@ -56,8 +56,7 @@ def commit_each(address: str, topic: str, count: int) -> float:
 def commit_synchronously(address: str, topic: str, seconds: float) -> float:
     """Commit one offset at a time, and wait for each response; return the commits per second."""
     with clients.assigned_consumer(address, topic, 0, clients.FIRST_OFFSET) as consumer:
-        # This finds the coordinator.
-        consumer.committed([TopicPartition(topic, 0)], WAIT_TIMEOUT_S)
+        clients.wait_for_coordinator(consumer, topic)
         started, count = time.perf_counter(), 0
         while (elapsed_s := time.perf_counter() - started) < seconds:
             count += 1

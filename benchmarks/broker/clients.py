@@ -107,17 +107,22 @@ def end_offsets(address: str, topic: str, partitions: int) -> list[int]:
     return [futures[partition].result().offset for partition in latest]
 
 
+def wait_for_coordinator(consumer: Consumer, topic: str) -> None:
+    """Wait until the group's coordinator responds, or for at most `WAIT_TIMEOUT_S`."""
+    # A new Kafka names a coordinator before that has loaded its partition.
+    deadline_s = time.perf_counter() + WAIT_TIMEOUT_S
+    while time.perf_counter() < deadline_s:
+        with contextlib.suppress(KafkaException):
+            consumer.committed([TopicPartition(topic, 0)], WAIT_TIMEOUT_S)
+            return
+        time.sleep(0.1)
+
+
 def commit(address: str, group: str, topic: str, offsets: Sequence[int]) -> None:
     """Commit an offset for each partition, in a group without members."""
     positions = [TopicPartition(topic, number, offset) for number, offset in enumerate(offsets)]
     with contextlib.closing(Consumer({**client_config(address), "group.id": group})) as consumer:
-        # A new Kafka names a coordinator before that has loaded its partition.
-        deadline_s = time.perf_counter() + WAIT_TIMEOUT_S
-        while time.perf_counter() < deadline_s:
-            with contextlib.suppress(KafkaException):
-                consumer.committed(positions[:1], WAIT_TIMEOUT_S)
-                break
-            time.sleep(0.1)
+        wait_for_coordinator(consumer, topic)
         for result in consumer.commit(offsets=positions, asynchronous=False):
             if result.error:
                 raise MeasurementError(f"a commit failed: {result.error}")
