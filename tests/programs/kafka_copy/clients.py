@@ -13,6 +13,7 @@ from random import Random
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
+from tests.support.cluster.real_cluster import with_retries
 from tests.support.servers import dependencies
 
 TIMEOUT_S = 300
@@ -31,13 +32,21 @@ def consumer(address: str, group: str, isolation: str = "read_committed") -> clo
     return closing(Consumer({**settings, **checks, "enable.auto.commit": False, "log_level": 0}))
 
 
+def bounds_of(client: Consumer, topic: str) -> list[tuple[int, int]]:
+    """Return the start and end offsets of each partition, waiting for leaders that are starting."""
+
+    def ask() -> list[tuple[int, int]]:
+        numbers = sorted(client.list_topics(topic, TIMEOUT_S).topics[topic].partitions)
+        return [client.get_watermark_offsets(TopicPartition(topic, n), TIMEOUT_S) for n in numbers]
+
+    return with_retries(ask)
+
+
 def read(address: str, topic: str, isolation: str = "read_committed") -> tuple[list, list]:
     """Return a topic's start and end offsets, and its records. Long values become checksums."""
     with consumer(address, "reader", isolation) as client:
-        numbers = sorted(client.list_topics(topic, TIMEOUT_S).topics[topic].partitions)
-        bounds = [
-            client.get_watermark_offsets(TopicPartition(topic, n), TIMEOUT_S) for n in numbers
-        ]
+        bounds = bounds_of(client, topic)
+        numbers = range(len(bounds))
         client.assign([TopicPartition(topic, n, bounds[n][0]) for n in numbers])
         records, unfinished = [], set(numbers)
         while unfinished:

@@ -28,7 +28,7 @@ from confluent_kafka.admin import (
 from tests.programs.chaos.command import print_line
 from tests.programs.comparisons.migration import wait_until
 from tests.programs.comparisons.scans import java_tool
-from tests.programs.kafka_copy.clients import TIMEOUT_S, consumer, producer, read
+from tests.programs.kafka_copy.clients import TIMEOUT_S, bounds_of, consumer, producer, read
 from tests.support.cli.copy_process import copying
 from tests.support.clients.releases import RELEASES
 from tests.support.cluster.operator import NO_SERVICES
@@ -188,9 +188,7 @@ def clean_up(address: str) -> list:
 
 def bounds(address: str) -> list:
     with consumer(address, "bounds") as client:
-        return [
-            client.get_watermark_offsets(TopicPartition(TOPIC, n), TIMEOUT_S) for n in PARTITIONS
-        ]
+        return bounds_of(client, TOPIC)
 
 
 def main() -> None:
