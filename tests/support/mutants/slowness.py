@@ -35,7 +35,8 @@ SLOWNESS_MUTANTS = [
         "engine/write/contents.py",
         "omitted[position] = Unavailable(ABANDONED)",
         "return []",
-        SLOWNESS,
+        test="tests/engine/write/test_contents.py::"
+        "test_abandoned_batch_does_not_cost_the_others_a_slot",
     ),
     Mutant(
         "slow store: a batch overtakes its abandoned predecessor",
