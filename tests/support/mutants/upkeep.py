@@ -259,7 +259,8 @@ UPKEEP_MUTANTS = [
         NUMBERS,
         "        self._doom_below(origin, number, now_ms)\n        self._leave",
         "        self._leave",
-        UPKEEP,
+        test="tests/core/test_blob_numbers.py::"
+        "test_x2_using_a_blob_number_dooms_the_skipped_numbers",
     ),
     Mutant(
         "a new reservation does not doom the rest of the previous one",
