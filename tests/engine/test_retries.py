@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from dataclasses import replace
 from itertools import pairwise
 from random import Random
 
@@ -15,11 +16,14 @@ from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.deletion import CONCURRENT_DELETES_MAX, FAILURES_MAX, Deleter
 from tidings.errors import Corrupt, Unavailable
-from tidings.ports import AccessDenied
+from tidings.ports import AccessDenied, Trimmed
+from tidings.types import Slot
 
 FORMAT = PageFormat(10, 1000, 10**6, has_segments=True)
 
 NO_RETRIES = Settings(linger_s=0, blob_timeout_s=0, index_entries_max=0, entry_cache_bytes=1)
+
+HEDGED = replace(NO_RETRIES, checkpoint_pages=1, fresh_blob_bytes=0, hedges_uploads=True)
 
 
 class Request:
@@ -130,6 +134,54 @@ async def test_k6_blobs_that_a_failover_lost_are_put_again(is_silent):
         await asyncio.sleep(30)
         assert not log.state.unwritten
         assert await read_all(log) == records
+
+
+@on_virtual_time
+async def test_k6_blobs_are_put_again_if_a_put_hung_in_the_failover():
+    blobs = FlakyBlobs()
+
+    async def fail_over(_put):
+        if blobs.calls.total() == 4:
+            blobs._blobs.clear()
+            await asyncio.Event().wait()
+
+    log = make_log(WatchedOrder(), blobs, settings=HEDGED, page_format=FORMAT)
+    async with running(log):
+        records = await pile_up(log, blobs, 40)
+        blobs.refuses = lambda _name: False
+        blobs.before("put", fail_over)
+        await asyncio.sleep(30)
+        assert not log.state.unwritten
+        assert await read_all(log) == records
+
+
+@pytest.mark.parametrize("kind", ["segment/", "index/", "checkpoint/"])
+@on_virtual_time
+async def test_journal_is_trimmed_although_a_put_hangs(kind):
+    order, blobs = WatchedOrder(), FlakyBlobs()
+    blobs.hang(
+        "put", when=lambda put: put.subject.startswith(kind) and blobs.calls[put.subject] == 1
+    )
+    log = make_log(order, blobs, settings=HEDGED, page_format=FORMAT)
+    async with running(log):
+        for _ in range(10):
+            await log.append(A, b"record", create_topic=True)
+        await asyncio.sleep(5)
+        assert isinstance(await order.inner.read(Slot(9), 1), Trimmed)
+        assert [count for name, count in blobs.calls.items() if name.startswith(kind)] == [2]
+
+
+@on_virtual_time
+async def test_slow_page_puts_do_not_time_out_and_only_the_first_is_hedged():
+    blobs = FlakyBlobs()
+    blobs.delay("put", 30)
+    log = make_log(WatchedOrder(), blobs, settings=HEDGED, page_format=FORMAT)
+    async with running(log):
+        for _ in range(10):
+            await log.append(A, b"record", create_topic=True)
+        await asyncio.sleep(91)
+        assert len([name for name in blobs._blobs if "/" in name]) == 3
+        assert list(blobs.calls.values())[1:] == [1, 1]
 
 
 @on_virtual_time

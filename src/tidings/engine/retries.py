@@ -40,7 +40,7 @@ class Retries:
         self._settings = settings
         self._rng = rng
         self.failure_count = 0
-        """The number of failed attempts so far, of all calls."""
+        """The number of failed attempts of all calls, including puts that a hedge has overtaken."""
 
     async def call(
         self,

@@ -41,6 +41,7 @@ from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.page_blobs import PageBlobs
 from tidings.engine.upkeep.page_builder import PageBuilder
 from tidings.engine.write.backoff import Backoff
+from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
@@ -90,6 +91,8 @@ class Upkeep:
         self._incarnation = incarnation
         self._journal = journal
         self._blobs = blobs
+        # Segments take longer than data blobs, so their puts are timed separately.
+        self._writer = BlobWriter(blobs, settings)
         self._page_blobs = PageBlobs(journal, blobs, settings)
         self._builder = PageBuilder(journal)
         self._orphans = orphans
@@ -284,7 +287,7 @@ class Upkeep:
         self, name: str, history: str, data: bytes, decode: Callable[[bytes], object]
     ) -> None:
         """Store a blob (K5). Versions encode a document differently, so compare it decoded."""
-        await self._blobs.put(name, data)
+        await self._writer.put_patiently(name, data)
         if history or not self._journal.state.page_format.has_segments:
             return
         try:
@@ -296,7 +299,7 @@ class Upkeep:
         # J3: the other history may be the one that the order store holds now.
         await self._journal.barrier()
         await self._blobs.delete(name)
-        await self._blobs.put(name, data)
+        await self._writer.put_patiently(name, data)
 
     async def _write_checkpoint(self) -> None:
         if self._checkpoint is None:

@@ -1,4 +1,4 @@
-"""Stores blobs with record bytes, and hedges their puts.
+"""Stores blobs with record bytes or index pages, and hedges their puts.
 
 A *hedge* is a second put of the same bytes under the same name, which is harmless. It begins when
 the first put is overdue, and the first to complete wins. The first put keeps running, because it is
@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from tidings.engine.retries import RetryingBlobStore
@@ -31,13 +32,16 @@ has failed, there are only two, with a short pause.
 DELETIONS_MAX: Final = 1000
 """The number of unused blobs that may wait for their deletion before uploads wait too."""
 
+Contender = Callable[[str, bytes], Awaitable[None]]
+"""Given a blob's name and bytes, stores the blob or raises `Unavailable`."""
+
 
 class NotStored(Unavailable):
     """A blob was not stored, and nothing that refers to it was submitted."""
 
 
 class BlobWriter:
-    """Writes a node's record data to the blob store."""
+    """Writes one kind of a node's blobs, and learns how long their puts take."""
 
     def __init__(self, blobs: RetryingBlobStore, settings: Settings) -> None:
         self._blobs = blobs
@@ -60,7 +64,7 @@ class BlobWriter:
         """
         # An attempt that takes longer has timed out, in spite of its hedges.
         deadline_s = self._loop.time() + self._settings.blob_timeout_s
-        put = self._put_hedged if self._settings.hedges_uploads else self._put_once
+        put = partial(self._attempt, name, data, self._time_out)
 
         def may_retry(failure_count: int, _error: Exception) -> bool:
             has_attempts = failure_count < self._urgent_attempts_max or not is_urgent()
@@ -69,7 +73,7 @@ class BlobWriter:
         is_hurried = is_urgent if self._urgent_attempts_max < URGENT_ATTEMPTS_MAX else None
         self.link.flying_bytes += len(data)
         try:
-            await self._blobs.retries.call(lambda: put(name, data), may_retry, is_hurried)
+            await self._blobs.retries.call(put, may_retry, is_hurried)
         except Unavailable as error:
             self._urgent_attempts_max = 2
             # If this node is cut off from the journal, the number may have been collected already.
@@ -79,6 +83,18 @@ class BlobWriter:
             self.link.flying_bytes -= len(data)
         self._stalls.note_success()
         self._urgent_attempts_max = URGENT_ATTEMPTS_MAX
+
+    async def put_patiently(self, name: str, data: bytes) -> None:
+        """Store a blob that no request waits for. Only the store's own timeout ends an attempt.
+
+        Raises:
+            Unavailable: The blob may be stored, now or later. It is not deleted.
+        """
+        self.link.flying_bytes += len(data)
+        try:
+            await self._blobs.retries.call(partial(self._attempt, name, data))
+        finally:
+            self.link.flying_bytes -= len(data)
 
     async def delete(self, name: str) -> bool:
         """Delete a blob that no entry will refer to, and return whether that succeeded.
@@ -115,11 +131,14 @@ class BlobWriter:
         await self._blobs.inner.put(name, data)
         self.link.note_put(len(data), stored_before, begun_s, self._loop.time())
 
-    async def _put_hedged(self, name: str, data: bytes) -> None:
-        """Run a put, its hedges and its timeout, and end with whichever of them ends first."""
+    async def _attempt(self, name: str, data: bytes, *timeouts: Contender) -> None:
+        """Run a put, its hedges and any timeout, and end with whichever of them ends first."""
+        if not self._settings.hedges_uploads:
+            await self._put_once(name, data)
+            return
         outcome: asyncio.Future[Unavailable | None] = self._loop.create_future()
 
-        async def race(contender: Callable[[str, bytes], Awaitable[None]]) -> None:
+        async def race(contender: Contender) -> None:
             failure = None
             try:
                 await contender(name, data)
@@ -129,7 +148,7 @@ class BlobWriter:
                 outcome.set_result(failure)
 
         async with asyncio.TaskGroup() as tasks:
-            contenders = self._put_once, self._hedge, self._time_out
+            contenders = self._put_once, self._hedge, *timeouts
             racing = [tasks.create_task(race(contender)) for contender in contenders]
             failure = await outcome
             for task in racing:
@@ -147,7 +166,10 @@ class BlobWriter:
                 next_s = self._loop.time() + interval_s
                 with suppress(Unavailable, TimeoutError):
                     async with asyncio.timeout_at(next_s):
-                        return await self._put_once(name, data)
+                        await self._put_once(name, data)
+                    # The first put may have hung in a failover or a restore (K6, V6).
+                    self._blobs.retries.failure_count += 1
+                    return
             await asyncio.sleep(next_s - self._loop.time())
             interval_s = min(2 * interval_s, max(STALL_S_MIN, self.link.hedge_s))
 
