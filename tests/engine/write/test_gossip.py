@@ -90,6 +90,48 @@ async def test_forwarded_operation_completes_without_delay() -> None:
         assert "append 0" not in nodes.orders[FORWARDER].calls
 
 
+INCOMPLETE_GOSSIP = pytest.mark.parametrize(
+    "settings",
+    [
+        Settings(linger_s=0, gossip_bytes_max=1),
+        Settings(linger_s=0, entry_cache_bytes=1500),
+    ],
+    ids=["full message", "evicted entry"],
+)
+
+
+@INCOMPLETE_GOSSIP
+@on_virtual_time
+async def test_waiting_node_reads_the_entries_that_gossip_omits_at_once(settings) -> None:
+    nodes = TwoNodes(settings)
+    async with running(*nodes.logs.values()), asyncio.TaskGroup() as tasks:
+        for _ in range(3):
+            await nodes.publisher.append(A, b"x", create_topic=True)
+        append = tasks.create_task(nodes.forwarder.append(A, b"y", create_topic=True))
+        await asyncio.sleep(0.001)
+        nodes.publisher.handle_message(FORWARDER, *nodes.forwards())
+        await asyncio.sleep(0.001)
+        nodes.forwarder.handle_message(PUBLISHER, *nodes.entry_messages())
+        assert nodes.forwarder.state.next_slot == 0
+        await asyncio.sleep(0.001)
+        assert append.result() == 3
+
+
+@INCOMPLETE_GOSSIP
+@on_virtual_time
+async def test_idle_node_reads_the_entries_that_gossip_omits_after_a_pause(settings) -> None:
+    nodes = TwoNodes(settings)
+    async with running(*nodes.logs.values()):
+        for _ in range(3):
+            await nodes.publisher.append(A, b"x", create_topic=True)
+        await asyncio.sleep(2 * settings.gossip_interval_s)
+        nodes.forwarder.handle_message(PUBLISHER, *nodes.entry_messages())
+        await asyncio.sleep(settings.gap_timeout_s / 2)
+        assert nodes.forwarder.state.next_slot == 0
+        await asyncio.sleep(settings.gap_timeout_s)
+        assert nodes.forwarder.state.next_slot == 3
+
+
 @on_virtual_time
 async def test_forwarded_submission_is_published_unchanged_with_local_ones() -> None:
     nodes = TwoNodes()

@@ -3,8 +3,9 @@
 Gossip is only an optimization. A node reads any missed entries from the order store. The node that
 filled a slot sends its entry: immediately to the nodes whose submissions are in it or whose readers
 wait for records, and to the others at intervals, together with later entries. Each message contains
-all entries that the receiver may be missing. An entry that extends or ends a transaction goes to
-all nodes at once, because they bind the producer's next batches to the one that they know (T8).
+the entries that the receiver may be missing, or only the newest ones if the others do not fit or
+have left the cache. An entry that extends or ends a transaction goes to all nodes at once, because
+they bind the producer's next batches to the one that they know (T8).
 """
 
 import asyncio
@@ -127,6 +128,8 @@ class Gossip:
         self._preference = preference
         self._settings = settings
         self.on_handover: Callable[[str, HandoverMessage], None] = lambda _source, _message: None
+        # For each lane, a function that returns whether its submission waits for the fold.
+        self.lane_waits: list[Callable[[], bool]] = []
         # The first slot that each peer is not known to have. It never decreases.
         self._known: dict[str, Slot] = {}
         # The slot after the latest one that this node filled. Only entries below it are sent.
@@ -200,6 +203,8 @@ class Gossip:
                 case Entries(start, entries):
                     self._note_known(source, Slot(start + len(entries)))
                     self._journal.learn(start, entries)
+                    if entries and start > self._journal.state.next_slot:
+                        self._note_gap_before(start)
                 case HandoverRequest() | HandoverReply():
                     self.on_handover(source, message)
                 case Ping() if self._journal.reachability.is_cut_off:
@@ -214,6 +219,10 @@ class Gossip:
                     self._blobs.handle(source, message)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, Corrupt) as error:
             logger.warning("dropped a message from %s: %s", source, error)
+
+    def _note_gap_before(self, slot: Slot) -> None:
+        """Read the missing entries at once if a submission waits: the peer may never send them."""
+        self._journal.note_filled(slot, urgent=any(waits() for waits in self.lane_waits))
 
     def _note_known(self, name: str, next_slot: Slot) -> None:
         if self._is_peer(name):

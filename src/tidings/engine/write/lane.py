@@ -132,6 +132,7 @@ class Lane:
         self._begun_s = self.folded_s = 0.0
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
+        gossip.lane_waits.append(lambda: self.is_waiting)
 
     async def submit(self, operations: list[Operation], inline_bytes_max: int) -> list[Result]:
         """Call `store` and then `settle`, and delete the blob if no entry will refer to it.
