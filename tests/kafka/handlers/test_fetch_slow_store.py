@@ -11,10 +11,13 @@ from tests.support.engine.distant_blobs import DistantBlobs
 from tests.support.kafka.broker_in_memory import call, read_response, request_frame, response_bytes
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.client.connection import TIMEOUT_S
+from tidings.client.consumer import FETCH_BYTES_MAX, PARTITION_BYTES_MAX
 from tidings.client.security import OPEN
 from tidings.engine.read.streams import KEPT_S, PARTITION_STREAMS_MAX
 from tidings.engine.settings import KIB, Settings
 from tidings.kafka.handlers import fetch
+from tidings.kafka.handlers.fetch_planning import READING_S_MAX
 from tidings.stores.memory import MemoryOrderStore
 from tidings.types import Offset, TopicPartition
 
@@ -158,15 +161,43 @@ async def test_result_is_not_served_from_a_recreated_topic():
         assert log.background_reads.poll(name, Offset(0), len(OLD)) is None
 
 
+async def fetch_as_own_client(broker, numbers, partition_bytes=PARTITION_BYTES_MAX):
+    """Return the partitions that had records."""
+    partitions = [
+        {"partition": number, "fetch_offset": 0, "partition_max_bytes": partition_bytes}
+        for number in numbers
+    ]
+    fields = {"max_bytes": FETCH_BYTES_MAX, "topics": [{"topic": "t", "partitions": partitions}]}
+    frame = request_frame("fetch", 11, fields, fetch.OWN_CLIENT_ID)
+    async with asyncio.timeout(TIMEOUT_S):
+        [topic] = read_response("fetch", 11, await response_bytes(broker, frame)).responses
+    return {result.partition_index for result in topic.partitions if result.records}
+
+
 @on_virtual_time
 async def test_own_client_gets_no_empty_response_while_records_exist():
     assert OPEN.client_id == fetch.OWN_CLIENT_ID
     async with cold_broker(3) as (broker, _):
-        partitions = [{"partition": 0, "fetch_offset": 0, "partition_max_bytes": KIB}]
-        topics = [{"topic": "t", "partitions": partitions}]
-        frame = request_frame("fetch", 11, {"topics": topics}, fetch.OWN_CLIENT_ID)
-        response = read_response("fetch", 11, await response_bytes(broker, frame))
-        assert response.responses[0].partitions[0].records
+        assert await fetch_as_own_client(broker, [0], KIB) == {0}
+
+
+@on_virtual_time
+async def test_own_client_gets_some_of_many_slow_partitions_before_each_timeout():
+    async with cold_broker(TIMEOUT_S / 3) as (broker, _):
+        unread = set(range(FRESH.partition))
+        while unread:
+            served = await fetch_as_own_client(broker, sorted(unread))
+            assert served
+            unread -= served
+
+
+@on_virtual_time
+async def test_small_partitions_of_own_client_are_read_concurrently():
+    # One after another, fewer than half of them would be read before the response ends.
+    async with cold_broker(READING_S_MAX / 6) as (broker, blobs):
+        numbers = range(FRESH.partition)
+        assert await fetch_as_own_client(broker, numbers) == set(numbers)
+        assert blobs.get_count == len(numbers)
 
 
 @on_virtual_time

@@ -80,7 +80,7 @@ of Kafka's `remote.fetch.max.wait.ms`.
 
 OWN_CLIENT_ID = "tidings"
 """Every release of Tidings' own client concludes from an empty response that the records are gone.
-So its requests wait for all of their reads.
+So its requests wait for their reads, as all requests to a local store do.
 """
 
 
@@ -382,6 +382,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     ordered = (*places[first:], *places[:first])
     announced = 0
     has_begun = False
+    waits_for_reads = not log.background_reads.is_enabled or turn.context.client_id == OWN_CLIENT_ID
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + READING_S_MAX
     for count, place in enumerate(ordered, 1):
@@ -399,21 +400,21 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
-            if batches is None and _is_read_in_background(log, turn, item):
+            if batches is None and not waits_for_reads and _is_in_range(log, item):
                 partition = _poll_one(log, item, size_bytes, may_exceed=not has_batch, turn=turn)
                 if not (partition.records or partition.error_code):
                     is_urgent = not (has_begun or has_batch)
                     has_begun |= _begin_read(log, turn, item, is_urgent=is_urgent)
             else:
                 if batches is None and size_bytes and announced <= count:
-                    announced = count + ANNOUNCED_MAX
-                    _announce(log, turn, ordered[count:announced], room_bytes - size_bytes)
+                    upcoming = ordered[count : count + ANNOUNCED_MAX]
+                    announced = count + _announce(log, turn, upcoming, room_bytes - size_bytes)
                 partition = await _fetch_one(
                     log, item, batches, size_bytes, may_exceed=not has_batch, turn=turn
                 )
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
-            if has_batch and not log.background_reads.is_enabled:
+            if has_batch and waits_for_reads:
                 is_full = loop.time() > deadline_s or ends_response(
                     partition,
                     turn.size_bytes_max - left_bytes,
@@ -430,13 +431,9 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     return fetched
 
 
-def _is_read_in_background(log: Log, turn: _Turn, item: SessionPartition) -> bool:
+def _is_in_range(log: Log, item: SessionPartition) -> bool:
     # An offset that seems out of range goes to `Log.fetch`, which confirms that with a barrier.
-    return (
-        log.background_reads.is_enabled
-        and turn.context.client_id != OWN_CLIENT_ID
-        and log.state.log_start_offset(item.name) <= item.offset < log.state.end_offset(item.name)
-    )
+    return log.state.log_start_offset(item.name) <= item.offset < log.state.end_offset(item.name)
 
 
 def _poll_one(
@@ -459,13 +456,20 @@ def _begin_read(log: Log, turn: _Turn, item: SessionPartition, *, is_urgent: boo
     return log.background_reads.begin(item.name, item.offset, size_bytes, is_urgent=is_urgent)
 
 
-def _announce(log: Log, turn: _Turn, places: Sequence[int], left_bytes: int) -> None:
-    """Let the log read further partitions while the request waits for the stores."""
-    for item in (turn.wanted[place] for place in places):
+def _announce(log: Log, turn: _Turn, places: Sequence[int], left_bytes: int) -> int:
+    """Let the log read further partitions while the request waits for the stores.
+
+    Return how many of `places` fit into `left_bytes` if each partition reaches its limit.
+    """
+    for count, place in enumerate(places):
+        if left_bytes <= 0:
+            return count
+        item = turn.wanted[place]
         is_readable = turn.context.allows_silently(READ_TOPIC, item.name.topic)
-        if left_bytes > 0 and is_readable and item.offset < log.state.end_offset(item.name):
+        if is_readable and item.offset < log.state.end_offset(item.name):
             log.expect_fetch(item.name, item.offset, min(item.size_bytes_max, left_bytes))
             left_bytes -= item.size_bytes_max
+    return len(places)
 
 
 async def _fetch_one(

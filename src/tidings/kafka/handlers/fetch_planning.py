@@ -17,7 +17,7 @@ from tidings.protocol.wire.fetch_response import FetchedPartition
 from tidings.types import Offset, TopicPartition
 
 RESPONSE_BYTES = 16 * MIB
-"""A response from a local backlog ends at this size. A larger one needs more memory, and is no
+"""A response that waits for its reads ends at this size. A larger one needs more memory, and is no
 faster.
 """
 
@@ -25,7 +25,7 @@ BYTES_PER_PARTITION = 32 * KIB
 """A response may also have this size for each of its partitions, which every request must check."""
 
 READING_S_MAX = 2.0
-"""A response from a slow disk ends after this time, or the client might keep timing out."""
+"""A response that waits for its reads ends after this time, or the client might keep timing out."""
 
 
 def ends_response(
