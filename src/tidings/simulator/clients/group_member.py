@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from kio.schema.errors import ErrorCode
 
+from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.core.membership.subscription import (
     read_assignment,
     write_assignment,
@@ -197,6 +198,9 @@ class GroupMember:
     async def _read(self) -> None:
         if not self._positions:
             return
+        if self._world.is_healed:
+            # A shorter timeout is a fault too, because a broker may read for `READING_S_MAX`.
+            self._fetches.timeout_s = CLIENT_TIMEOUT_S
         positions = {str(partition): offset for partition, offset in self._positions.items()}
         async with asyncio.TaskGroup() as tasks:
             beats = tasks.create_task(self._beat_meanwhile())
