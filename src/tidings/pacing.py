@@ -3,6 +3,7 @@
 - An asynchronous loop counts its work with a `Pace`, or takes cheap items in `slices`.
 - Pure code cannot await. It returns `Steps`, which `with_pauses` runs.
 - Work that cannot be split is followed by `pause_after`.
+- `run_concurrently` limits how many items wait for a store at the same time.
 
 Work is counted, not timed, so that a simulation runs the same way every time. Log state read before
 a pause may be stale after it. Loops that run for each record or partition of a request count inline
@@ -12,6 +13,7 @@ instead, because a coroutine for each item would slow them down.
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from itertools import islice
+from operator import length_hint
 from typing import TypeVar
 
 from tidings.core.steps import ENTRIES_PER_STEP, Steps
@@ -112,3 +114,21 @@ async def with_pauses(
             result: T = end.value
             return result
         await pause()
+
+
+async def run_concurrently(
+    items: Iterable[T], action: Callable[[T], Awaitable[object]], concurrent_max: int
+) -> None:
+    """Process items with bounded concurrency; raise the first error without its ExceptionGroup."""
+    remaining = iter(items)
+
+    async def work() -> None:
+        for item in remaining:
+            await action(item)
+
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            for _ in range(min(concurrent_max, length_hint(items, concurrent_max))):
+                tasks.create_task(work())
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None

@@ -6,6 +6,7 @@ progress in those partitions.
 
 import asyncio
 import logging
+import math
 from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from itertools import chain
@@ -60,6 +61,8 @@ class FetchLimits(NamedTuple):
     is_strict: bool
     """Whether `records_max` is a strict limit; otherwise batches are delivered whole."""
     min_bytes: int = 1
+    reading_s_max: float = math.inf
+    """After this time, a response that has a result leaves out the remaining partitions."""
 
 
 class FetchedShare(msgspec.Struct, frozen=True):
@@ -351,8 +354,10 @@ class Sharing:
         """Acquire records partition by partition until the request's limits are reached."""
         results: dict[TopicIdPartition, FetchedShare] = {}
         remaining = limits
+        deadline_ms = loop_now_ms() + 1000 * limits.reading_s_max
         for name, topic_partition in partitions.items():
-            if remaining.records_max <= 0 or remaining.bytes_max <= 0:
+            is_overdue = bool(results) and loop_now_ms() > deadline_ms
+            if is_overdue or remaining.records_max <= 0 or remaining.bytes_max <= 0:
                 break
             try:
                 fetched = await self._acquire(

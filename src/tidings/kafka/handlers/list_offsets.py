@@ -12,6 +12,7 @@ Since v2 a request has an isolation level. For `read_committed`, a partition end
 offset.
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Container, Iterable
 from typing import Any
 
@@ -24,7 +25,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
-from tidings.pacing import slices
+from tidings.pacing import run_concurrently, slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
@@ -42,6 +43,9 @@ _BEGINNINGS = (EARLIEST, EARLIEST_LOCAL)
 
 _READ_COMMITTED = 1
 
+CONCURRENT_SEARCHES_MAX = 32
+"""The number of partitions that one request searches by time at once, on a remote store."""
+
 _VERSION_MIN = {
     LATEST: 0,
     EARLIEST: 0,
@@ -58,7 +62,9 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     outage = await _barrier_error(broker.log)
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
-    query = _Query(broker, context, twice, outage, is_committed)
+    query = _Query(broker, context, twice, outage, is_committed, searched={})
+    if broker.log.background_reads.is_enabled:
+        await _search_concurrently(query, request.topics)
     return {
         "topics": (
             {
@@ -95,11 +101,32 @@ class _Query(msgspec.Struct, frozen=True):
     twice: Container[tuple[str, int]]
     outage: TidingsError | None
     is_committed: bool
+    searched: dict[tuple[str, int], dict[str, Any]]
+    """The results of `_search_concurrently`."""
+
+
+async def _search_concurrently(query: _Query, topics: Iterable[Entity]) -> None:
+    """Search by time in advance, because one round trip after another could outlast a timeout."""
+
+    async def search(item: tuple[str, Entity]) -> None:
+        topic, partition = item
+        query.searched[topic, partition.partition_index] = await _answer(query, topic, partition)
+        # A search that finds nothing may not have suspended.
+        await asyncio.sleep(0)
+
+    async for chunk in slices((topic.name, each) for topic in topics for each in topic.partitions):
+        by_time = [
+            (topic, partition)
+            for topic, partition in chunk
+            if partition.timestamp >= 0 or partition.timestamp == MAX_TIMESTAMP
+        ]
+        await run_concurrently(by_time, search, CONCURRENT_SEARCHES_MAX)
 
 
 async def _answers(query: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:
     for partition in topic.partitions:
-        yield await _answer(query, topic.name, partition)
+        result = query.searched.pop((topic.name, partition.partition_index), None)
+        yield result or await _answer(query, topic.name, partition)
 
 
 async def _barrier_error(log: Log) -> TidingsError | None:

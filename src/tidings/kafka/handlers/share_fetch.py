@@ -19,6 +19,7 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
 from tidings.kafka.groups.sharing import FetchedShare, FetchLimits
+from tidings.kafka.handlers.fetch_planning import READING_S_MAX
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.pacing import Pace, slices
@@ -71,6 +72,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             min_bytes=request.min_bytes,
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
+            reading_s_max=READING_S_MAX,
         )
         refused = dict.fromkeys(
             session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)

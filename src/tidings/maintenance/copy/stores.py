@@ -1,11 +1,9 @@
 """The interfaces of a copy's source and destination, and retries for calls to their stores."""
 
-import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from operator import length_hint
 from random import Random
 from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
 
@@ -14,6 +12,7 @@ from tidings.deployment.identity import Identity
 from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
 from tidings.errors import Indeterminate, Unavailable
+from tidings.pacing import run_concurrently
 from tidings.ports import AccessDenied, LoadableOrderStore, OrderStore, SearchableBlobStore, Trimmed
 from tidings.stores.files.reader import Salvaged
 from tidings.types import Slot
@@ -154,19 +153,8 @@ async def for_each(
     action: Callable[[T], Awaitable[object]],
     concurrent_max: int = CONCURRENT_BLOBS_MAX,
 ) -> None:
-    """Process items with bounded concurrency; raise the first error without its ExceptionGroup."""
-    remaining = iter(items)
-
-    async def work() -> None:
-        for item in remaining:
-            await action(item)
-
-    try:
-        async with asyncio.TaskGroup() as tasks:
-            for _ in range(min(concurrent_max, length_hint(items, concurrent_max))):
-                tasks.create_task(work())
-    except ExceptionGroup as group:
-        raise group.exceptions[0] from None
+    """Like `run_concurrently`, with a default limit that suits whole blobs."""
+    await run_concurrently(items, action, concurrent_max)
 
 
 async def set_cell(order: OrderStore, name: str, value: bytes) -> None:
