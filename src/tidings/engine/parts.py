@@ -159,15 +159,16 @@ class Parts:
             preference=preference,
             settings=settings,
         )
+        workspace = Workspace(reserve, blobs, delay)
         self.gatherer = Gatherer(
             journal,
             reader,
             lane(GATHERED),
+            workspace,
             batch_format=batch_format,
             preference=preference,
             settings=settings,
         )
-        workspace = Workspace(reserve, blobs, delay)
         self.merger = Merger(
             journal,
             reader,

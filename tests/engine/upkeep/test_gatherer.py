@@ -17,6 +17,9 @@ from tests.support.sweeps import combinations
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.extents import Extent
 from tidings.engine.log import Log
+from tidings.engine.upkeep.workspace import AMPLE_RESERVES
+from tidings.engine.write.reserve import RESERVE_BYTES
+from tidings.ports import Room
 from tidings.types import Offset, TopicPartition
 
 BUSY = TopicPartition("busy", 0)
@@ -106,3 +109,25 @@ async def test_gathering_keeps_all_records_and_frees_most_pages() -> None:
     restarted = stores.log(**SETTINGS)
     async with running(restarted):
         assert [(record.offset, record.value) for record in await read(restarted)] == values
+
+
+@pytest.mark.parametrize("free_bytes", [RESERVE_BYTES - 1, AMPLE_RESERVES * RESERVE_BYTES + 100])
+@on_virtual_time
+async def test_gathering_waits_until_the_disk_has_room_for_its_copy(free_bytes: int) -> None:
+    stores = Stores()
+    writer = stores.log(**SETTINGS | {"gather_pages_min": 1000})
+    async with running(writer):
+        await create_topics(writer)
+        await fill_pages(writer, 20)
+
+    async def room() -> Room:
+        return Room(free_bytes, 100 * RESERVE_BYTES)
+
+    stores.order.room = room
+    log = stores.log(**SETTINGS)
+    async with running(log):
+        await asyncio.sleep(4 * ROUND_S)
+        assert not extents_of(log)
+        free_bytes = 10 * RESERVE_BYTES
+        await asyncio.sleep(4 * ROUND_S)
+        assert extents_of(log)

@@ -22,6 +22,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, CompactionPlan
 from tidings.engine.upkeep.schedule import Schedule
+from tidings.engine.upkeep.workspace import Workspace
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.types import Offset, TopicPartition
@@ -35,6 +36,7 @@ class Gatherer:
         journal: Journal,
         reader: Reader,
         lane: Lane,
+        workspace: Workspace,
         *,
         batch_format: BatchFormat | None,
         preference: Preference,
@@ -44,6 +46,7 @@ class Gatherer:
         self._journal = journal
         self._reader = reader
         self._lane = lane
+        self._workspace = workspace
         self._format = batch_format
         self._preference = preference
         self._settings = settings
@@ -94,10 +97,16 @@ class Gatherer:
         )
 
     async def _gather(self, name: TopicPartition) -> None:
+        await self._workspace.measure()
         state = self._journal.state
         partition = state.partitions.get(name)
         tree = self._sparse_tree(partition) if partition else None
-        if name.topic in state.topics and tree is not None:
+        if name.topic not in state.topics or partition is None or tree is None:
+            return
+        size_bytes = tree.end_bytes - _end_bytes(partition)
+        size_bytes += sum(extent.size_bytes for extent in _joined(partition.extents, size_bytes))
+        # The originals stay until the collector releases them, and deletions need the reserve.
+        if not self._workspace.is_tight(size_bytes):
             assert self._format is not None, "gathering requires a batch format"
             await self.gather(name, tree, self._format)
 

@@ -39,6 +39,15 @@ class Workspace:
         """Whether the blobs are on a disk whose free space is known, as in a data folder."""
         return self._reserve.disk is not None
 
+    async def measure(self) -> None:
+        """Measure the disk for `is_tight`.
+
+        Raises:
+            Unavailable: The store did not report its free space.
+        """
+        # Before the first look, it is not known whether there is a disk.
+        await (self._reserve.measure() if self.is_disk else self._reserve.look())
+
     async def spare_bytes(self) -> int:
         """Measure the disk, and return the size of the largest copy that fits.
 
