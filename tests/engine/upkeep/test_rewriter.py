@@ -248,6 +248,27 @@ async def test_lookup_of_deleted_section_raises_unreadable_section() -> None:
 
 
 @on_virtual_time
+async def test_deletion_that_a_larger_one_overtakes_reports_no_lost_records() -> None:
+    stores = Stores(replace(SETTINGS, index_entries_max=0, page_cache_bytes=1))
+    log, may_read = stores.new_log(), asyncio.Event()
+    async with running(log), asyncio.TaskGroup() as tasks:
+        await fill(log)
+        await settle(log)
+        stores.blobs.before("get", lambda _get: may_read.wait(), times=1)
+        overtaken = tasks.create_task(log.delete_records(BUSY, Offset(1)))
+        await asyncio.sleep(0.01)
+        other = stores.new_log()
+        async with running(other):
+            await other.delete_records(BUSY, Offset(20))
+            await settle(other)
+        size_bytes = other.state.partitions[BUSY].size_bytes
+        assert not overtaken.done()
+        may_read.set()
+        assert await overtaken == 20
+        assert log.state.partitions[BUSY].size_bytes == size_bytes
+
+
+@on_virtual_time
 async def test_missing_rewritten_page_raises_corrupt() -> None:
     stores = Stores()
     log = stores.new_log()

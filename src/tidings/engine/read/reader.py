@@ -493,11 +493,18 @@ class Reader(Locator):
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
         """Return the total size of all batches before the batch at `offset`, even deleted ones.
 
+        If `offset` is deleted meanwhile, the result may be that for the log start offset.
+
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
-        entries = await self._with_retries(name, lambda: self.find(name, covers(offset)))
-        if entries:
+
+        async def find() -> list[IndexEntry]:
+            # The sections below the log start offset may be gone, which would look like a loss.
+            start = self._partition(name).log_start_offset
+            return await self.find(name, covers(max(offset, start)))
+
+        if entries := await self._with_retries(name, find):
             return entries[0].end_bytes - entries[0].where.size_bytes
         return self._partition(name).end_bytes
 
