@@ -19,6 +19,7 @@ PROGRESS_EVENTS = {
     "delivery": ("delivery acknowledged", "consumer judged"),
     "liveness": ("consumer judged", "garbage deleted"),
     "mistakes": ("append acknowledged",),
+    "resends": ("closed without acks", "consumer judged"),
     "restored": ("append acknowledged", "store went back"),
 }
 """The events that show that a run did its work, for the designs that have their own clients."""

@@ -581,6 +581,24 @@ async def test_introduce_returns_once_all_brokers_list_the_new_broker() -> None:
 
 
 @on_virtual_time
+async def test_introduce_also_waits_for_a_broker_that_has_just_started() -> None:
+    store, brokers = ScriptedOrder(), []
+    for port in (1, 2):
+        own = msgspec.structs.replace(new_registration(port), has_peer_heartbeats=True)
+        brokers.append(Broker(store, await register_broker(store, own), ()))
+    early, late = brokers
+    await late.presence.look()
+    async with asyncio.TaskGroup() as tasks:
+        for broker in brokers:
+            broker.task = tasks.create_task(broker.presence.serve())
+            await asyncio.sleep(0.01)
+        await late.presence.introduce()
+        assert early.live_ids == [1, 2]
+        for broker in brokers:
+            broker.task.cancel()
+
+
+@on_virtual_time
 async def test_introduce_returns_after_one_heartbeat_without_other_brokers() -> None:
     async with cluster(ScriptedOrder(), 1) as (broker,):
         start_s = asyncio.get_running_loop().time()

@@ -149,7 +149,7 @@ class Presence:
         if state in UNLISTED:
             return True
         is_in_doubt = state in UNSEEN or self._roster.is_overdue(self._loop.time())
-        return is_in_doubt and not self._is_confirmed()
+        return is_in_doubt and not self._is_confirmed(excuses_newcomers=True)
 
     @property
     def lowest_level(self) -> int:
@@ -166,8 +166,9 @@ class Presence:
         """See `KnownBrokers`. The versions that can are those that test the blob store."""
         return all(broker.tests_blob_store for broker in self._roster.members)
 
-    def _is_confirmed(self) -> bool:
-        return self._roster.is_confirmed(self.peer_heartbeats.confirmed_at, self._loop.time())
+    def _is_confirmed(self, *, excuses_newcomers: bool) -> bool:
+        confirmed_at, now_s = self.peer_heartbeats.confirmed_at, self._loop.time()
+        return self._roster.is_confirmed(confirmed_at, now_s, excuses_newcomers=excuses_newcomers)
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """See `KnownBrokers`."""
@@ -308,7 +309,10 @@ class Presence:
 
     def _is_introduced(self) -> bool:
         state = self._standing.state
-        return state is State.SERVING or (state in UNSEEN and self._is_confirmed())
+        if state in UNSEEN:
+            # A newcomer is excused only briefly, and this broker would then refuse its new clients.
+            return self._is_confirmed(excuses_newcomers=False)
+        return state is State.SERVING
 
     async def _beat(self) -> None:
         roster = self._roster

@@ -167,11 +167,11 @@ class Roster:
         seen_at = self.beaten_at if self.can_beat else self.liveness.noted_at
         return bool(others) and now_s - seen_at > self._settings.session_s
 
-    def is_confirmed(self, confirmed_at: TimeOf, now_s: float) -> bool:
+    def is_confirmed(self, confirmed_at: TimeOf, now_s: float, *, excuses_newcomers: bool) -> bool:
         """Whether every broker that may be running has confirmed a recent peer heartbeat."""
         return all(
             now_s - confirmed_at(broker.incarnation) <= self._session_s(broker)
-            or now_s <= self._newcomers.get(broker.incarnation, -math.inf)
+            or (excuses_newcomers and now_s <= self._newcomers.get(broker.incarnation, -math.inf))
             for broker in self.others(self.registered)
             if broker.is_running and not self.liveness.has_ended(broker.node_id)
         )
