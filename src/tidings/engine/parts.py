@@ -149,17 +149,18 @@ class Parts:
         self.producer_expiry = ProducerExpiry(
             journal, clock, submitter=submitter, preference=preference
         )
+        workspace = Workspace(reserve, blobs, delay, settings)
         self.compactor = Compactor(
             journal,
             reader,
             clock,
             compaction_lane,
             topic_defaults,
+            workspace=workspace,
             batch_format=batch_format,
             preference=preference,
             settings=settings,
         )
-        workspace = Workspace(reserve, blobs, delay)
         self.gatherer = Gatherer(
             journal,
             reader,
@@ -206,6 +207,7 @@ class Parts:
                 reader,
                 rewriter,
                 extents,
+                delay=delay,
                 reserve=reserve,
                 workspace=workspace,
                 settings=settings,

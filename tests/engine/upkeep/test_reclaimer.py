@@ -6,10 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.engine.compacted_topic import SETTINGS, Stores, batch_of, read
+from tests.support.engine.compacted_topic import (
+    EAGER_COMPACTION,
+    ROUND_S,
+    SETTINGS,
+    Stores,
+    batch_of,
+    read,
+)
 from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.log import NewBatch
+from tidings.engine.upkeep.purging import LOOKUP_S
+from tidings.engine.upkeep.workspace import JOURNAL_SHARE
 from tidings.engine.write import reserve
 from tidings.errors import Unavailable
 from tidings.ports import Room
@@ -156,3 +165,91 @@ async def test_idle_disk_holds_at_most_twice_the_retained_records(place):
         await asyncio.sleep(60)
         assert disk.stored_bytes < 11 * BLOB_BYTES
         assert len(await read(log, A, 40)) == 10
+
+
+async def fill_one_section(log, keys):
+    """Write a batch for each key to topic "a", all in one complete page."""
+    await log.create_topic("a")
+    await log.create_topic("kept")
+    for start in range(0, len(keys), 10):
+        values = [(b"%d" % key, bytes(BLOB_BYTES // 2)) for key in keys[start : start + 10]]
+        await log.append_all([NewBatch(A, batch_of([value])) for value in values])
+    assert not log.state.open_page
+    while not log.state.open_page:
+        await log.create_topic("a")
+    await asyncio.sleep(1)
+
+
+@on_virtual_time
+async def test_compaction_of_more_records_than_fit_on_the_disk_refuses_no_write():
+    disk = Disk()
+    async with running(log := disk.log(extent_bytes_max=RESERVE_BYTES // 4)):
+        await fill_one_section(log, range(100))
+        disk.leave_free(3 * RESERVE_BYTES)
+        await log.alter_topic("a", EAGER_COMPACTION)
+        for _ in range(30 * ROUND_S):
+            await log.append(KEPT, b"x")
+            await asyncio.sleep(1)
+        assert log.state.partitions[A].compacted_offset == 100
+        assert len(await read(log)) == 100
+        assert disk.lowest_free_bytes > 1.4 * RESERVE_BYTES
+
+
+@on_virtual_time
+async def test_compaction_that_frees_nothing_leaves_the_reserve_and_the_log_says_why(caplog):
+    disk = Disk()
+    async with running(log := disk.log(extent_bytes_max=RESERVE_BYTES // 4)):
+        await fill_one_section(log, range(100))
+        disk.leave_free(RESERVE_BYTES + BLOB_BYTES)
+        await log.alter_topic("a", EAGER_COMPACTION)
+        await asyncio.sleep(10 * ROUND_S)
+        assert not log.state.partitions[A].extents
+        assert caplog.text.count("no room for a copy of the remaining records of partition 0") == 1
+        disk.leave_free(10 * RESERVE_BYTES)
+        await asyncio.sleep(3 * ROUND_S)
+        assert log.state.partitions[A].compacted_offset == 100
+
+
+@on_virtual_time
+async def test_compaction_that_frees_space_ends_a_shortage():
+    disk = Disk()
+    async with running(log := disk.log(extent_bytes_max=RESERVE_BYTES // 4)):
+        await fill_one_section(log, [number // 3 for number in range(120)])
+        await log.alter_topic("a", EAGER_COMPACTION)
+        disk.leave_free(RESERVE_BYTES * 3 // 4)
+        await asyncio.sleep(20 * ROUND_S)
+        assert len(await read(log)) == 40
+        assert not log.is_short_of_space
+        assert disk.lowest_free_bytes > JOURNAL_SHARE * RESERVE_BYTES
+
+
+@on_virtual_time
+async def test_compaction_replaces_extents_on_a_full_disk():
+    disk = Disk()
+    async with running(log := disk.log(extent_bytes_max=RESERVE_BYTES // 4)):
+        await fill_one_section(log, range(20))
+        await log.alter_topic("a", EAGER_COMPACTION)
+        await asyncio.sleep(2 * ROUND_S)
+        await log.append_all([NewBatch(A, batch_of([(b"0", bytes(BLOB_BYTES // 2))]))] * 40)
+        disk.leave_free()
+        await asyncio.sleep(10 * ROUND_S)
+        assert len(await read(log)) == 20
+        assert not log.is_short_of_space
+
+
+@on_virtual_time
+async def test_compacted_batches_are_purged_only_after_lookups_have_had_their_time():
+    disk = Disk()
+    log = disk.log(extent_bytes_max=RESERVE_BYTES // 4, collect_interval_s=LOOKUP_S / 10)
+    async with running(log):
+        await fill_one_section(log, [number // 3 for number in range(120)])
+        await log.alter_topic("a", EAGER_COMPACTION)
+        disk.leave_free(RESERVE_BYTES * 3 // 4)
+        is_copied = asyncio.Event()
+        disk.blobs.after("put", lambda *_: is_copied.set())
+        await is_copied.wait()
+        await asyncio.sleep(0.9 * LOOKUP_S)
+        assert log.state.partitions[A].extents
+        assert not log.state.collection.rewritten
+        await asyncio.sleep(ROUND_S)
+        assert 0 not in log.state.collection.live_sections or log.state.collection.rewritten

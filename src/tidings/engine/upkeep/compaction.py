@@ -6,7 +6,7 @@ Memory holds one extent at a time. Each extent takes effect independently, so a 
 extents is harmless. An extent from which no record is removed is not rewritten.
 
 If another node changes the partition meanwhile, the fold refuses the next extent, and compaction
-stops.
+stops. It also stops if the disk has no room for the next extent.
 
     P8  a record is removed only if a newer record with its key is kept, if its transaction was
         aborted, if it has no key, or if it has no value and `delete.retention.ms` have passed since
@@ -33,6 +33,7 @@ from tidings.crc import crc32c
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.workspace import Workspace
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Unavailable
@@ -128,6 +129,10 @@ class _Draft(msgspec.Struct):
     """The blobs of the extents that this draft replaces."""
     batches: list[tuple[RecordBatch, Left]] = msgspec.field(default_factory=list)
     size_bytes: int = 0
+    former_bytes: int = 0
+    """The size of the extents that this draft replaces."""
+    new_bytes: int = 0
+    """The original size of its batches that were in no extent, including the removed ones."""
     is_changed: bool = False
     """Whether this draft differs from the extents that it replaces."""
 
@@ -141,7 +146,16 @@ class _Draft(msgspec.Struct):
         self.former += later.former
         self.batches += later.batches
         self.size_bytes += later.size_bytes
+        self.former_bytes += later.former_bytes
         self.is_changed |= later.is_changed
+
+    @property
+    def repays_its_space(self) -> bool:
+        """Whether the originals will free at least as much space as this draft takes.
+
+        Extents are deleted whole. Other batches share blobs, so only half of their size counts.
+        """
+        return self.size_bytes <= self.former_bytes + self.new_bytes // 2
 
     def entries(self, highest_ms: int) -> Steps[list[IndexEntry]]:
         """Return an index entry for each batch.
@@ -182,12 +196,15 @@ class Compaction:
         plan: CompactionPlan,
         reader: Reader,
         lane: Lane,
+        workspace: Workspace,
+        *,
         batch_format: BatchFormat,
         settings: Settings,
     ) -> None:
         self._plan = plan
         self._reader = reader
         self._lane = lane
+        self._workspace = workspace
         self._format = batch_format
         self._settings = settings
         self._expiry = plan.expiry
@@ -258,7 +275,8 @@ class Compaction:
         if extent is None:
             return _Draft(begin)
         is_changed = self._plan.expiry is not None and not extent.is_compacted
-        return _Draft(begin, [extent.document.name], is_changed=is_changed)
+        names = [extent.document.name]
+        return _Draft(begin, names, former_bytes=extent.size_bytes, is_changed=is_changed)
 
     async def _add_extent(self, part: _Draft) -> None:
         """Add an old extent's surviving records to the extent being built."""
@@ -271,6 +289,7 @@ class Compaction:
         if self._draft.batches and left and not self._has_room(len(left.data), 1):
             await self._finish(batch.base_offset)
         self._draft.add(batch, left)
+        self._draft.new_bytes += len(batch.data)
         self._draft.is_changed = True
 
     def _has_room(self, size_bytes: int, batch_count: int) -> bool:
@@ -284,7 +303,8 @@ class Compaction:
 
         Raises:
             _Superseded: Another node has changed the range.
-            Unavailable: The fold refused the extent, or a store did not respond.
+            Unavailable: The disk has no room for the extent, the fold refused it, or a store did
+                not respond.
         """
         draft, self._draft = self._draft, _Draft(end)
         await pause_after(len(draft.batches))
@@ -299,6 +319,14 @@ class Compaction:
 
     async def _submit(self, draft: _Draft, entries: list[IndexEntry], end: Offset) -> None:
         plan = self._plan
+        if not await self._workspace.admit_extent(
+            draft.size_bytes, may_use_reserve=draft.repays_its_space
+        ):
+            raise Unavailable(
+                "the disk has no room for a copy of the remaining records of partition "
+                f"{plan.name.partition} of {plan.name.topic!r}: free some space, or delete records "
+                "or topics"
+            )
         await pause_after(len(entries))
         data = b"".join([left.data for _, left in draft.batches])
         await pause_after(len(entries))

@@ -28,6 +28,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep.chore import Chore
 from tidings.engine.upkeep.compaction import BatchFormat, Compaction, CompactionPlan, Expiry
 from tidings.engine.upkeep.schedule import Schedule
+from tidings.engine.upkeep.workspace import Workspace
 from tidings.engine.write.lane import Lane
 from tidings.engine.write.preference import Preference
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
@@ -74,6 +75,7 @@ class Compactor:
         lane: Lane,
         topic_defaults: TopicDefaults,
         *,
+        workspace: Workspace,
         batch_format: BatchFormat | None,
         preference: Preference,
         settings: Settings,
@@ -83,6 +85,7 @@ class Compactor:
         self._reader = reader
         self._clock = clock
         self._lane = lane
+        self._workspace = workspace
         self._topic_defaults = topic_defaults
         self._format = batch_format
         self._settings = settings
@@ -139,7 +142,14 @@ class Compactor:
         plan = await self._plan(name)
         if plan is not None:
             assert self._format is not None, "compaction is only due if a batch format is set"
-            await Compaction(plan, self._reader, self._lane, self._format, self._settings).run()
+            await Compaction(
+                plan,
+                self._reader,
+                self._lane,
+                self._workspace,
+                batch_format=self._format,
+                settings=self._settings,
+            ).run()
 
     async def _plan(self, name: TopicPartition) -> CompactionPlan | None:
         """Return a compaction plan for a partition; None if compaction is not due."""

@@ -42,8 +42,10 @@ class DeleteDelay:
 class GarbageAges(Generic[T]):
     """Tracks how long this node has known each item of one kind as garbage."""
 
-    def __init__(self, delay: DeleteDelay) -> None:
+    def __init__(self, delay: DeleteDelay, extra_s: float = 0.0) -> None:
+        """Items are due `extra_s` after the delay."""
         self._delay = delay
+        self._extra_s = extra_s
         self._since_s: dict[T, float] = {}
         # J4: the same item may have become garbage much later in the checkpoint's history.
         delay.journal.jump_observers.append(self._observe_jump)
@@ -53,7 +55,7 @@ class GarbageAges(Generic[T]):
 
     def due(self, garbage: Iterable[T]) -> list[T]:
         """Take all current garbage of this kind, and return the items that may be deleted."""
-        now_s, delay_s = asyncio.get_running_loop().time(), self._delay.current_s
+        now_s, delay_s = asyncio.get_running_loop().time(), self._delay.current_s + self._extra_s
         self._since_s = {item: self._since_s.get(item, now_s) for item in garbage}
         return [item for item, since_s in self._since_s.items() if now_s - since_s >= delay_s]
 

@@ -24,7 +24,7 @@ from tidings.engine.upkeep.collector import Collector
 from tidings.engine.upkeep.delete_delay import DeleteDelay
 from tidings.engine.upkeep.extent_purger import ExtentPurger
 from tidings.engine.upkeep.padding import Padding
-from tidings.engine.upkeep.purging import Attempt, Outcome, Purge
+from tidings.engine.upkeep.purging import LOOKUP_S, Attempt, Outcome, Purge
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.write.backoff import Backoff
 from tidings.errors import TidingsError, Unavailable
@@ -43,9 +43,6 @@ ATTEMPTS_MAX = 4
 
 STALLED_INTERVALS_MAX = 60
 """A wait fails after this many collector intervals without progress, besides the delete delay."""
-
-LOOKUP_S = 1.0
-"""How long index lookups get to finish, besides the delete delay; see `core.rewriting.trim`."""
 
 _Target = int | TopicPartition
 """A page, or the first extent of a partition."""

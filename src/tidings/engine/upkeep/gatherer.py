@@ -131,7 +131,14 @@ class Gatherer:
             expiry=None,
             before=before,
         )
-        await Compaction(plan, self._reader, self._lane, batch_format, self._settings).run()
+        await Compaction(
+            plan,
+            self._reader,
+            self._lane,
+            self._workspace,
+            batch_format=batch_format,
+            settings=self._settings,
+        ).run()
 
 
 def _end_bytes(partition: Partition) -> int:

@@ -11,6 +11,9 @@ from typing import NamedTuple
 
 from tidings.types import Offset, TopicPartition
 
+LOOKUP_S = 1.0
+"""How long index lookups get to finish, besides the delete delay; see `core.rewriting.trim`."""
+
 
 class Purge(NamedTuple):
     """The rules of a purge. By default, it copies every blob that has a deleted byte."""

@@ -1,10 +1,11 @@
 """The reclaimer: frees the space of a data folder that the collector's usual rule leaves.
 
 That rule rewrites a page once half of it is released. It misses a deleted topic among larger ones,
-and sections and extents that are only partly deleted. The reclaimer purges those in two situations:
+and sections and extents that are only partly deleted or compacted. The reclaimer purges those in
+two situations:
 
-    the disk is nearly full                  copies that free a twentieth of their size, until twice
-                                             the reserve is free
+    the disk is nearly full, or compaction   copies that free a twentieth of their size, until twice
+    waits for space                          the reserve is free
     blobs take twice the retained records    copies that free their own size
 
 The best yield comes first. Otherwise it copies nothing, because retention would soon delete most of
@@ -14,7 +15,7 @@ the records that it saves.
 import logging
 from bisect import bisect_left
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Hashable, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -23,8 +24,9 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import MIB, Settings
 from tidings.engine.upkeep.chore import Chore
+from tidings.engine.upkeep.delete_delay import DeleteDelay, GarbageAges
 from tidings.engine.upkeep.extent_purger import ExtentPurger
-from tidings.engine.upkeep.purging import Attempt, Outcome, Purge
+from tidings.engine.upkeep.purging import LOOKUP_S, Attempt, Outcome, Purge
 from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.workspace import YIELD_MIN, Workspace
 from tidings.engine.write.reserve import Reserve
@@ -39,7 +41,8 @@ EXCESS_BYTES_MIN = MIB
 _Target = int | TopicPartition
 """A page, or the first extent of a partition."""
 
-_LogStart = tuple[TopicPartition, Offset]
+_LiveStart = tuple[TopicPartition, Offset]
+"""The first offset of a partition that is still read from its sections."""
 
 
 class _Candidate(NamedTuple):
@@ -59,6 +62,7 @@ class Reclaimer:
         rewriter: Rewriter,
         extents: ExtentPurger,
         *,
+        delay: DeleteDelay,
         reserve: Reserve,
         workspace: Workspace,
         settings: Settings,
@@ -70,12 +74,16 @@ class Reclaimer:
         self._reserve = reserve
         self._workspace = workspace
         self._settings = settings
-        self._locating: Chore[_LogStart] = Chore("locating deleted records")
+        self._locating: Chore[_LiveStart] = Chore("locating deleted records")
         self._purging: Chore[_Target] = Chore("freeing the space of deleted records")
-        # Whether the disk was nearly full, and space has been tight since.
+        # Compacted offsets, each with its partition and topic id.
+        self._compacted: GarbageAges[tuple[TopicPartition, bytes, Offset]] = GarbageAges(
+            delay, LOOKUP_S
+        )
+        # Whether space was needed, and has been tight since.
         self._is_recovering = False
-        # For each current log start offset, the page that contains it and its dead bytes there.
-        self._starts: dict[_LogStart, tuple[int, int]] = {}
+        # For each current start, the page that contains it and its dead bytes there.
+        self._starts: dict[_LiveStart, tuple[int, int]] = {}
         # The current candidates that were tried in vain, with their version at the time.
         self._fruitless: dict[_Target, tuple[Hashable, Attempt]] = {}
         self._logged = ""
@@ -100,7 +108,9 @@ class Reclaimer:
                 return True
         if not (self._is_recovering or await self._is_mostly_garbage()):
             return False
-        candidates = await self._candidates()
+        compacted, is_complete = await self._compacted_offsets()
+        rules = rules._replace(dead_offsets=compacted)
+        candidates = await self._candidates(compacted)
         spare_bytes = await self._workspace.spare_bytes()
         self._fruitless = {
             target: (version, attempt)
@@ -111,14 +121,15 @@ class Reclaimer:
         }
         targets = [target for target in candidates if target not in self._fruitless]
         targets.sort(key=lambda target: -candidates[target].dead_share)
-        if is_idle and not targets and self._reserve.is_short:
+        if is_idle and is_complete and not targets and self._reserve.is_short:
             self._explain()
         purge = partial(self._purge, candidates, rules)
         return any(await self._purging.do(targets, purge, until_s=until_s))
 
     def _update_recovery(self) -> None:
         is_short, is_tight = self._reserve.is_short, self._workspace.is_tight()
-        is_recovering = is_short or (self._is_recovering and is_tight)
+        is_needed = self._is_recovering or self._workspace.waiting_count > 0
+        is_recovering = is_short or (is_needed and is_tight)
         if is_recovering != self._is_recovering:
             self._fruitless, self._logged = {}, ""
         self._is_recovering = is_recovering
@@ -134,10 +145,27 @@ class Reclaimer:
             excess_bytes -= 2 * sum(part.size_bytes for part in chunk)
         return excess_bytes > EXCESS_BYTES_MIN
 
-    async def _candidates(self) -> dict[_Target, _Candidate]:
-        """Return the extents and the durable pages that may have deleted bytes."""
+    async def _compacted_offsets(self) -> tuple[dict[TopicPartition, Offset], bool]:
+        """Return the offsets within sections up to which compacted batches may be purged.
+
+        Also return False if an offset is left out because it is too recent.
+        """
+        found: list[tuple[TopicPartition, bytes, Offset]] = []
+        async for chunk in slices(list(self._journal.state.partitions)):
+            state = self._journal.state
+            for name in chunk:
+                part = state.partitions.get(name)
+                if part and part.collected_offset < part.compacted_offset < part.sealed_offset:
+                    found.append((name, state.topics[name.topic].topic_id, part.compacted_offset))
+        due = self._compacted.due(found)
+        return {name: offset for name, _, offset in due}, len(due) == len(found)
+
+    async def _candidates(
+        self, compacted: Mapping[TopicPartition, Offset]
+    ) -> dict[_Target, _Candidate]:
+        """Return the extents and the durable pages that may have deleted or compacted bytes."""
         candidates: dict[_Target, _Candidate] = {}
-        starts: list[_LogStart] = []
+        starts: list[_LiveStart] = list(compacted.items())
         async for chunk in slices(list(self._journal.state.partitions.items())):
             for name, part in chunk:
                 if (start := part.log_start_offset) and part.extents:
@@ -160,8 +188,8 @@ class Reclaimer:
                     candidates[page] = _Candidate(dead_bytes / max(size.stored, 1), version)
         return candidates
 
-    async def _locate(self, start: _LogStart) -> tuple[_LogStart, tuple[int, int]]:
-        """Find the section that contains a log start offset; see `_starts`."""
+    async def _locate(self, start: _LiveStart) -> tuple[_LiveStart, tuple[int, int]]:
+        """Find the section that contains a start; see `_starts`."""
         name, offset = start
         known, partition = self._starts.get(start), self._journal.state.partitions.get(name)
         if known is not None and known[0] in self._journal.state.collection.sizes:

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from tidings.engine.settings import Settings
 from tidings.engine.upkeep.delete_delay import DeleteDelay
 from tidings.engine.write.reserve import Reserve
 from tidings.ports import BlobStore, PackedBlobStore
@@ -20,6 +21,12 @@ AMPLE_RESERVES = 2
 JOURNAL_SHARE = 1 / 8
 """The part of the reserve that copies leave to the journal, which must record them."""
 
+UNRELEASED_SHARE = 1 / 4
+"""While space is tight, the part of the reserve that extents may take between two waits."""
+
+RELEASE_ROUNDS = 3
+"""The number of rounds in which the collector releases and deletes the originals of an extent."""
+
 SHRINK_STEPS_MAX = 64
 """The maximum number of steps in one call to `shrink_packs`, enough for a pack of small blobs."""
 
@@ -27,10 +34,17 @@ SHRINK_STEPS_MAX = 64
 class Workspace:
     """Admits one copy at a time. Stores without a disk always have room."""
 
-    def __init__(self, reserve: Reserve, blobs: BlobStore, delay: DeleteDelay) -> None:
+    def __init__(
+        self, reserve: Reserve, blobs: BlobStore, delay: DeleteDelay, settings: Settings
+    ) -> None:
         self._reserve = reserve
         self._blobs = blobs
         self._delay = delay
+        self._release_s = RELEASE_ROUNDS * settings.collect_interval_s
+        # The size of the extents since the last wait for the collector.
+        self._unreleased_bytes = 0
+        self.waiting_count = 0
+        """The number of extents that wait for the originals of earlier ones to be deleted."""
         self.lock = asyncio.Lock()
         """Held from the planning of a copy to its end."""
 
@@ -65,6 +79,32 @@ class Workspace:
         """Whether space is tight once `size_bytes` are added to the last measurement."""
         disk, ample_bytes = self._reserve.disk, AMPLE_RESERVES * self._reserve.size_bytes
         return disk is not None and disk.free_bytes - size_bytes < ample_bytes
+
+    async def admit_extent(self, size_bytes: int, *, may_use_reserve: bool) -> bool:
+        """Return whether there is room for a new extent, whose originals the collector deletes.
+
+        If space is tight, first wait until the collector has had time to follow.
+
+        Raises:
+            Unavailable: The store did not report its free space.
+        """
+        await self.measure()
+        reserve_bytes = self._reserve.size_bytes
+        is_ahead = self._unreleased_bytes + size_bytes > UNRELEASED_SHARE * reserve_bytes
+        if is_ahead and self.is_tight(size_bytes):
+            self._unreleased_bytes = 0
+            self.waiting_count += 1
+            try:
+                await asyncio.sleep(self._release_s)
+            finally:
+                self.waiting_count -= 1
+        room_bytes = await self.spare_bytes()
+        if (disk := self._reserve.disk) is not None and not may_use_reserve:
+            room_bytes = disk.free_bytes - reserve_bytes
+        if size_bytes > room_bytes:
+            return False
+        self._unreleased_bytes += size_bytes
+        return True
 
     async def copy(
         self,
