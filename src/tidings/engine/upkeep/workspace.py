@@ -70,8 +70,13 @@ class Workspace:
         """
         if self.is_disk:
             await self._reserve.measure()
+        return self._room_bytes(may_use_reserve=True)
+
+    def _room_bytes(self, *, may_use_reserve: bool) -> int:
         if (disk := self._reserve.disk) is None:
             return sys.maxsize
+        if not may_use_reserve:
+            return disk.free_bytes - self._reserve.size_bytes
         journal_bytes = int(JOURNAL_SHARE * self._reserve.size_bytes)
         return max(disk.free_bytes - journal_bytes, disk.free_bytes // 2)
 
@@ -89,8 +94,7 @@ class Workspace:
             Unavailable: The store did not report its free space.
         """
         await self.measure()
-        reserve_bytes = self._reserve.size_bytes
-        is_ahead = self._unreleased_bytes + size_bytes > UNRELEASED_SHARE * reserve_bytes
+        is_ahead = self._unreleased_bytes + size_bytes > UNRELEASED_SHARE * self._reserve.size_bytes
         if is_ahead and self.is_tight(size_bytes):
             self._unreleased_bytes = 0
             self.waiting_count += 1
@@ -98,10 +102,8 @@ class Workspace:
                 await asyncio.sleep(self._release_s)
             finally:
                 self.waiting_count -= 1
-        room_bytes = await self.spare_bytes()
-        if (disk := self._reserve.disk) is not None and not may_use_reserve:
-            room_bytes = disk.free_bytes - reserve_bytes
-        if size_bytes > room_bytes:
+            await self.measure()
+        if size_bytes > self._room_bytes(may_use_reserve=may_use_reserve):
             return False
         self._unreleased_bytes += size_bytes
         return True
