@@ -146,7 +146,7 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one Fetch and one Produce": (fetches(1), 100),
     "49 identical Fetches and one Produce": (fetches(CONNECTIONS - 1), 20),
     "one OffsetCommit": (commits(1), 100),
-    "OffsetCommit, 16 at once on one connection": (commits(16), 20),
+    "OffsetCommit, 16 at once on one connection": (commits(16), 200),
     "OffsetCommit, 200 at once on one connection": (commits(200), 5),
     "Heartbeat": (classic_heartbeats, 500),
     "ConsumerGroupHeartbeat": (consumer_heartbeats, 500),
