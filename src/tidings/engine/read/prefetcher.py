@@ -42,6 +42,8 @@ class Prefetcher:
 
     async def run(self) -> None:
         """Read until cancelled."""
+        # The tasks start on demand, because a test broker pays for each of them at every reset.
+        await self._has_queued.wait()
         async with asyncio.TaskGroup() as tasks:
             for _ in range(READS_MAX):
                 tasks.create_task(self._work())
