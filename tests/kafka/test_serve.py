@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -24,12 +24,14 @@ from tests.support.kafka.produce_requests import produce_frame
 from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.deployment.standalone import new_memory
 from tidings.engine.settings import Settings
+from tidings.errors import Corrupt
 from tidings.kafka import serve
 from tidings.kafka.cluster.membership import StandaloneMembership
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.listeners import open_listeners
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.wire.schema import Entity
+from tidings.types import TopicPartition
 
 if sys.platform != "win32":
     import resource
@@ -58,9 +60,13 @@ def running_broker(*options: str) -> Iterator[tuple[subprocess.Popen[str], int]]
             process.kill()
 
 
+def framed(frame: bytes) -> bytes:
+    return len(frame).to_bytes(4, "big") + frame
+
+
 def send_request(connection: socket.socket, module: str, version: int, **values: object) -> Entity:
     frame = request_frame(module, version, values)
-    connection.sendall(len(frame).to_bytes(4, "big") + frame)
+    connection.sendall(framed(frame))
     responses = connection.makefile("rb")
     size = responses.read(4)
     return read_response(module, version, size + responses.read(int.from_bytes(size, "big")))
@@ -98,7 +104,7 @@ def test_sigterm_stores_lingering_records(tmp_path: Path) -> None:
     with running_broker(*options) as (process, port), connect(port) as client:
         send_request(client, "metadata", 1, topics=[{"name": "logs"}])
         frame = produce_frame(9, [("logs", [(0, batch_of())])], acks=0)
-        client.sendall(len(frame).to_bytes(4, "big") + frame)
+        client.sendall(framed(frame))
         process.send_signal(signal.SIGTERM)
         assert process.wait(WAIT_TIMEOUT_S) == 0
     with running_broker(*options) as (_, port), connect(port) as client:
@@ -122,7 +128,7 @@ def test_requests_wait_until_other_brokers_list_the_new_broker() -> None:
             self.reader, writer = await asyncio.open_connection(*listening[0].address)
             self.close = writer.close
             frame = request_frame("api_versions", 2, {})
-            writer.write(len(frame).to_bytes(4, "big") + frame)
+            writer.write(framed(frame))
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.05):
                     await self.reader.read(1)
@@ -143,6 +149,62 @@ def test_requests_wait_until_other_brokers_list_the_new_broker() -> None:
     settings = BrokerSettings(port=0)
     listening = open_listeners(settings)
     asyncio.run(main())
+
+
+@NEEDS_SIGNALS
+def test_sigterm_stores_the_records_of_clients_that_connect_before_the_start_is_complete(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def write_lingering_record() -> None:
+        with connect(listening[0].address.port) as client:
+            send_request(client, "metadata", 1, topics=[{"name": "logs"}])
+            client.sendall(framed(produce_frame(9, [("logs", [(0, batch_of())])], acks=0)))
+
+    async def main() -> None:
+        stop = serve.StopSignal()
+
+        @asynccontextmanager
+        async def slowly_starting_parts(*_arguments):
+            await asyncio.get_running_loop().run_in_executor(None, write_lingering_record)
+            signal.raise_signal(signal.SIGTERM)
+            await stop.received.wait()
+            yield {}
+
+        monkeypatch.setattr(serve, "serving_parts", slowly_starting_parts)
+        await serve.serve(
+            stores, settings, on_ready=lambda *_: None, stop=stop, listen=lambda: (listening, ())
+        )
+
+    async def end_offset() -> int:
+        async with serve.serving(stores, settings, []) as server:
+            await server.broker.log.barrier()
+            return server.broker.log.state.end_offset(TopicPartition("logs", 0))
+
+    stores = new_memory()
+    settings = BrokerSettings(port=0, topic_defaults=(("blob.linger.ms", "5000"),))
+    listening = open_listeners(settings)
+    with suppress(asyncio.CancelledError):
+        asyncio.run(main())
+    assert asyncio.run(end_offset()) == 1
+
+
+def test_failing_broker_closes_its_connections() -> None:
+    async def main() -> None:
+        with pytest.RaisesGroup(Corrupt, flatten_subgroups=True):
+            await serve_and_fail()
+        assert await asyncio.get_running_loop().run_in_executor(None, client.recv, 1) == b""
+
+    async def serve_and_fail() -> None:
+        async with serve.serving(new_memory(), settings, listening):
+            await asyncio.get_running_loop().run_in_executor(
+                None, send_request, client, "api_versions", 2
+            )
+            raise Corrupt("the journal is damaged")
+
+    settings = BrokerSettings(port=0)
+    listening = open_listeners(settings)
+    with connect(listening[0].address.port) as client:
+        asyncio.run(main())
 
 
 @NEEDS_SIGNALS
@@ -329,7 +391,7 @@ def send_long_poll(client: socket.socket, wait_ms: int) -> None:
     topics = [{"topic": "news", "partitions": [partition]}]
     values = {"max_wait": wait_ms, "min_bytes": 1, "max_bytes": 1000, "topics": topics}
     frame = request_frame("fetch", 12, values)
-    client.sendall(len(frame).to_bytes(4, "big") + frame)
+    client.sendall(framed(frame))
 
 
 def stop_during_fetch(wait_ms: int, shutdown_timeout: float) -> tuple[int, list[Any]]:

@@ -79,6 +79,9 @@ OnReady = Callable[[Sequence[Listening], WebAddress | None, Mapping[str, WebAddr
 Listen = Callable[[], tuple[Sequence[Listening], Sequence[ListeningPart]]]
 """Opens the sockets of the listeners and the services when it is first called."""
 
+_Start = Callable[..., AbstractAsyncContextManager["Serving"]]
+"""`serving`, with some of its keyword arguments bound."""
+
 SWITCH_INTERVAL_S = 0.0001
 """How long a busy event loop may keep the store's threads waiting (Python's default: 0.005).
 
@@ -268,41 +271,35 @@ async def serve(
         Corrupt: Stored data is damaged (raised in an exception group).
     """
     listening, opened = listen()
+    start = partial(
+        serving, join_cluster=join_cluster, between=between, on_accepting=stop.end_startup
+    )
     make_serving = _serving_logged if startup is None else partial(_serving_counted, startup)
     async with (
-        make_serving(
-            storage, settings, listening, join_cluster=join_cluster, between=between
-        ) as running,
+        make_serving(start, storage, settings, listening) as running,
         serving_parts(opened, running.broker, running.listening) as addresses,
     ):
         on_ready(running.listening, running.metrics, addresses)
         warn_of_open_listeners(settings, running.listening)
-        await stop.wait()
+        await stop.received.wait()
 
 
 def _serving_logged(
-    storage: Storage,
-    settings: BrokerSettings,
-    listening: Sequence[Listening],
-    *,
-    join_cluster: JoinCluster,
-    between: Interceptor | None,
+    start: _Start, storage: Storage, settings: BrokerSettings, listening: Sequence[Listening]
 ) -> AbstractAsyncContextManager["Serving"]:
     """Like `serving`, but log failures of the blob store."""
     blobs = CountedBlobStore(storage.blobs, StoreMetrics(time.perf_counter, SystemClock().now_ms))
     logged = Stores(storage.order, blobs, storage.cluster_id)
-    return serving(logged, settings, listening, join_cluster=join_cluster, between=between)
+    return start(logged, settings, listening)
 
 
 @asynccontextmanager
 async def _serving_counted(
     startup: "StartupServer",
+    start: _Start,
     storage: Storage,
     settings: BrokerSettings,
     listening: Sequence[Listening],
-    *,
-    join_cluster: JoinCluster,
-    between: Interceptor | None,
 ) -> AsyncIterator["Serving"]:
     """Like `serving`, but with metrics."""
     from tidings.kafka.metrics.service import Metrics  # noqa: PLC0415 -- for a faster start
@@ -312,9 +309,7 @@ async def _serving_counted(
     settings = replace(settings, metrics_port=int(metrics_listening.getsockname()[1]))
     counted = metrics.stores.around(storage)
     handler = metrics.requests.request_handler
-    async with serving(
-        counted, settings, listening, handler, join_cluster, between=between
-    ) as running:
+    async with start(counted, settings, listening, handler) as running:
         await startup.hand_over()
         async with metrics.serve(
             metrics_listening, running.broker, running.connections, running.around
@@ -342,11 +337,13 @@ async def serving(
     *,
     runtime: Runtime | None = None,
     between: Interceptor | None = None,
+    on_accepting: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[Serving]:
     """Serve until the block ends, then close the listeners.
 
     In-flight requests get `shutdown_patience_s` to finish. `join_cluster` joins the cluster, if
-    there is one.
+    there is one. `on_accepting` is called just before the first client can be served. An error
+    or a cancellation closes all connections at once.
 
     Raises:
         InvalidRequest, AccessDenied: The broker could not join the cluster.
@@ -370,16 +367,17 @@ async def serving(
             all_listeners = between.begin(broker, server.connections, listening)
         await create_declared_topics(broker)
         await membership.introduce()
-        await server.start(all_listeners)
+        on_accepting()
         try:
+            await server.start(all_listeners)
             yield Serving(broker, listening, server.connections, membership)
+            await server.store_lingering()
+            await membership.leave()
+            await server.stop(membership.drain_slack_s)
         except BaseException:
-            # When uvloop closes, it waits for open listeners.
-            server.stop_listening()
+            # When uvloop closes, it waits for open listeners. And `requests` takes no more tasks.
+            server.abort()
             raise
-        await server.store_lingering()
-        await membership.leave()
-        await server.stop(membership.drain_slack_s)
         await broker.sharing.partitions.save_all()
 
 
@@ -501,10 +499,9 @@ class StopSignal:
         self._starting = asyncio.current_task()
         on_stop_signals(self._receive)
 
-    async def wait(self) -> None:
-        """Wait for a stop signal. Once this is called, a signal no longer cancels the task."""
+    def end_startup(self) -> None:
+        """Let a signal only set `received`, because a cancellation would lose clients' records."""
         self._starting = None
-        await self.received.wait()
 
     def _receive(self, number: signal.Signals) -> None:
         logger.info("%s received: stopping", number.name, extra={"fields": {"signal": number.name}})

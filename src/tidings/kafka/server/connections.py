@@ -371,10 +371,15 @@ class Connections:
                 await self._nobody.wait()
         except TimeoutError:
             cancelled = self.active_requests()
-            for connection in self._all():
-                connection.cancel()
+            self.cancel_all()
             return cancelled
         return []
+
+    def cancel_all(self) -> None:
+        """Close all connections, cancel their requests, and admit no further connection."""
+        self.is_ending = True
+        for connection in self._all():
+            connection.cancel()
 
     def _all(self) -> list[TrackedConnection]:
         return [*self._open, *self._departed]

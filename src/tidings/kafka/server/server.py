@@ -168,6 +168,13 @@ class Server:
         if self._entrance is not None:
             self._entrance.close()
 
+    def abort(self) -> None:
+        """Close the listeners and all connections at once, and cancel their requests."""
+        self.stop_listening()
+        if self._entrance is not None:
+            self._entrance.clear()
+        self.connections.cancel_all()
+
     async def store_lingering(self) -> None:
         """If topics linger, stop taking requests and store their records.
 
