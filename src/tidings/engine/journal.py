@@ -57,6 +57,9 @@ CHECKPOINT_CELL = "checkpoint"
 MARKS_MAX = 1024
 """The number of recent entries against which a peer's anchor can be checked."""
 
+JUMP_ATTEMPTS_MAX = 16
+"""The number of checkpoints that one jump tries, if newer ones replace them while they are read."""
+
 Observer = Callable[[Slot, Entry, list[Applied]], None]
 """Called, synchronously and in slot order, for each entry that this node folds."""
 
@@ -374,16 +377,19 @@ class Journal:
             Unavailable: A store did not respond.
             Corrupt: The checkpoint cannot be read.
         """
-        while True:
+        for _ in range(JUMP_ATTEMPTS_MAX):
             cell = await self.store.read_cell(CHECKPOINT_CELL)
             name = named_checkpoint(cell)
             if name.slot <= self.state.next_slot:
                 return name
-            state = await self._load_checkpoint(cell)
+            if (state := await self._load_checkpoint(cell)) is None:
+                continue
             adjacent = await self._read_adjacent(name.slot) if self._may_go_back else None
             # The entry belongs to the checkpoint's history only if the store still names it.
             if not self._may_go_back or await self.store.read_cell(CHECKPOINT_CELL) == cell:
                 break
+        else:
+            raise Unavailable("checkpoints are replaced faster than this node reads them")
         if name.slot > self.state.next_slot:
             self._replace_state(state)
             if adjacent is not None:
@@ -403,7 +409,8 @@ class Journal:
                 return slot, entries[0]
         return None
 
-    async def _load_checkpoint(self, cell: bytes | None) -> State:
+    async def _load_checkpoint(self, cell: bytes | None) -> State | None:
+        """Return the state of the checkpoint in the cell, or None if a newer one replaced it."""
         name = named_checkpoint(cell)
         try:
             state = load_checkpoint(name, await self._blobs.get(name.blob))
@@ -411,7 +418,7 @@ class Journal:
             # It may have been deleted while it was read.
             if await self.store.read_cell(CHECKPOINT_CELL) == cell:
                 raise
-            raise Unavailable("a newer checkpoint replaced the one that was read") from None
+            return None
         if state.page_format != self.state.page_format:
             raise Corrupt(
                 f"this journal has pages of {state.page_format}, but this node is set to "

@@ -16,7 +16,7 @@ from tests.support.engine.single_node import (
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL
 from tidings.core.pages import IN_PLACE, PageFormat
-from tidings.engine.journal import CHECKPOINT_CELL, RolledBack
+from tidings.engine.journal import CHECKPOINT_CELL, JUMP_ATTEMPTS_MAX, RolledBack
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.trimming import EVICTIONS_PER_ENTRY
@@ -106,6 +106,26 @@ async def test_replaced_checkpoint_is_deleted() -> None:
     async with running(log):
         await fill(log, 35)
         assert [name for name in blobs.names() if "checkpoint" in name] == ["checkpoint/30"]
+
+
+@pytest.mark.parametrize("replacements", [1, JUMP_ATTEMPTS_MAX - 1, JUMP_ATTEMPTS_MAX])
+@on_virtual_time
+async def test_lagging_node_follows_checkpoints_that_are_replaced_while_it_reads_them(
+    replacements: int,
+) -> None:
+    order = WatchedOrder()
+    blobs = WatchedBlobs(order)
+    writer = new_log_with_trimming(order, blobs)
+    slow_blobs = WatchedBlobs(order, blobs.inner)
+    slow_blobs.before("get", lambda _: fill(writer, FORMAT.slots_max), times=replacements)
+    lagging = new_log_with_trimming(order, slow_blobs, life=2).journal
+    async with running(writer):
+        await fill(writer, 15)
+        if replacements == JUMP_ATTEMPTS_MAX:
+            with pytest.raises(Unavailable, match="replaced faster than this node reads them"):
+                await lagging.catch_up()
+        await lagging.catch_up()
+        assert lagging.state.end_offset(A) == 15 + replacements * FORMAT.slots_max
 
 
 @on_virtual_time
