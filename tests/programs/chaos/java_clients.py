@@ -11,6 +11,7 @@ import re
 import subprocess
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -162,8 +163,8 @@ class _PendingRecord:
     partition: str
     """The topic and the partition number, as the Java client logs them."""
     on_delivery: DeliveryCallback
-    overtaken_count: int = 0
-    """How many later batches of this partition were acknowledged."""
+    batch_number: int | None = None
+    """The position of its batch among those of the partition, once the client has queued it."""
 
 
 class JavaProducer:
@@ -176,6 +177,8 @@ class JavaProducer:
         self._process = _Process("producer", config, error_log)
         self._pending: dict[str, _PendingRecord] = {}
         self._count = 0
+        self._batch_counts: Counter[str] = Counter()
+        self._newest_acknowledged: Counter[str] = Counter()
 
     def produce(
         self, topic: str, value: bytes, partition: int, on_delivery: DeliveryCallback
@@ -188,7 +191,7 @@ class JavaProducer:
         self._process.send(f"{token} {topic} {partition} {encoded}")
 
     def poll(self, seconds: float) -> int:
-        """Wait for delivery reports and run their callbacks; return their number."""
+        """Wait for a reply of the client and run its callback; return the number of replies."""
         try:
             self._handle_reply(self._process.replies.get(timeout=seconds))
         except queue.Empty:
@@ -197,18 +200,26 @@ class JavaProducer:
 
     def _handle_reply(self, reply: str) -> None:
         outcome, token, detail = reply.split(" ", 2)
-        record = self._pending.pop(token, None)
+        record = self._pending.get(token)
         if record is None:
             return
+        if outcome == "queued":
+            self._batch_counts[record.partition] += int(detail) == 0
+            record.batch_number = self._batch_counts[record.partition]
+            return
+        del self._pending[token]
         if outcome != "ok":
             record.on_delivery(JavaError(detail), None)
             return
-        offset, index_in_batch = map(int, detail.split())
-        if index_in_batch == 0:
-            for other_token, other in self._pending.items():
-                if other.partition == record.partition and int(other_token) < int(token):
-                    other.overtaken_count += 1
-        record.on_delivery(None, JavaRecord(("", 0, offset)))
+        newest = self._newest_acknowledged[record.partition]
+        self._newest_acknowledged[record.partition] = max(newest, record.batch_number)
+        record.on_delivery(None, JavaRecord(("", 0, int(detail))))
+
+    def _overtaken_count(self, record: _PendingRecord) -> int:
+        """Return how many later batches are stored: all up to the newest acknowledged one."""
+        if record.batch_number is None:
+            return 0
+        return max(0, self._newest_acknowledged[record.partition] - record.batch_number)
 
     def flush(self, seconds: float) -> None:
         """Wait for all delivery reports, and stop the process."""
@@ -223,13 +234,13 @@ class JavaProducer:
 
         The Java client writes to a new leader without waiting for the former one's response. If it
         then resends a batch that five others have overtaken, Kafka too answers with a sequence
-        error, until the batch expires. The success of the later batches implies that this batch was
+        error, until the batch expires. The success of a later batch implies that this batch was
         stored, which the judge verifies. The records behind it may never be sent.
         """
         partitions = {
             record.partition
             for record in self._pending.values()
-            if record.overtaken_count >= REMEMBERED_BATCHES
+            if self._overtaken_count(record) >= REMEMBERED_BATCHES
         }
         if not partitions:
             return
@@ -239,7 +250,7 @@ class JavaProducer:
         for token, record in list(self._pending.items()):
             if record.partition in partitions:
                 del self._pending[token]
-                if record.overtaken_count:
+                if self._overtaken_count(record):
                     record.on_delivery(None, JavaRecord(("", 0, None)))
                 else:
                     record.on_delivery(JavaError(BLOCKED), None)

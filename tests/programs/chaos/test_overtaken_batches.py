@@ -34,14 +34,14 @@ class SilentRelay(Relay):
     """Drops responses while `is_silent` is set, and hides the end of the server."""
 
     is_silent = False
-    has_dropped_response = False
+    dropped_count = 0
 
     async def carry(self, connection):
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.carry_requests(connection))
             while data := await connection.responses.read(CHUNK_BYTES):
                 if self.is_silent:
-                    self.has_dropped_response = True
+                    self.dropped_count += 1
                 else:
                     connection.client.write(data)
 
@@ -73,8 +73,8 @@ class Deliveries:
         wait_until(lambda: self.producer.poll(0.1) >= 0 and name in self.results)
 
 
-def overtake(deliveries, relay, cluster, batch_count):
-    """Lose the response to a stored batch, and send later batches to the next leader."""
+def overtake(deliveries, relay, cluster, unanswered_count, batch_count):
+    """Lose the responses to stored batches, and send later batches to the next leader."""
     leader, successor = cluster.brokers
     # The client asks only connected brokers for metadata, so it needs a connection to both.
     leaders = leaders_of(cluster, IDEMPOTENT)
@@ -82,8 +82,9 @@ def overtake(deliveries, relay, cluster, batch_count):
     deliveries.deliver("elsewhere", partition=elsewhere)
     deliveries.deliver("first")
     relay.is_silent = True
-    deliveries.send("overtaken")
-    wait_until(lambda: relay.has_dropped_response)
+    for number in range(unanswered_count):
+        deliveries.send(f"unanswered {number}")
+        wait_until(lambda number=number: relay.dropped_count > number)
     leader.kill()
     cluster.brokers.remove(leader)
     wait_until(lambda: set(leaders_of(cluster, IDEMPOTENT).values()) == {successor.address})
@@ -116,36 +117,44 @@ def partition_led_by(cluster, address):
     return next(partition for partition, leader in leaders.items() if leader == address)
 
 
-async def results_after(batch_count, in_flight_max, cluster, port, log):
+async def results_after(unanswered_count, batch_count, in_flight_max, cluster, port, log):
     successor = cluster.brokers[1]
     async with SilentRelay(cluster.brokers[0].address).listening(f"127.0.0.1:{port}") as relay:
         partition = await in_thread(partition_led_by, cluster, relay.address)
         deliveries = Deliveries(successor.address, partition, log, in_flight_max)
         try:
-            await in_thread(overtake, deliveries, relay, cluster, batch_count)
+            await in_thread(overtake, deliveries, relay, cluster, unanswered_count, batch_count)
             if in_flight_max > 1:
                 await in_thread(deliveries.wait_for, f"later {batch_count - 1}")
             relay.close_connections()
             await asyncio.sleep(0)
-            if batch_count < java_clients.REMEMBERED_BATCHES or in_flight_max == 1:
-                deliveries.wait_for("overtaken")
+            is_remembered = unanswered_count + batch_count <= java_clients.REMEMBERED_BATCHES
+            if is_remembered or in_flight_max == 1:
+                deliveries.wait_for("unanswered 0")
             else:
                 wait_until(lambda: SEQUENCE_ERROR in log.read_text())
                 successor.pause()
             deliveries.send("last")
         finally:
             deliveries.producer.flush(WAIT_TIMEOUT_S)
-    return deliveries.results["overtaken"], deliveries.results["last"]
+    names = [*(f"unanswered {number}" for number in range(unanswered_count)), "last"]
+    return [deliveries.results[name] for name in names]
 
 
 @pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("batch_count", "in_flight_max", "expected"),
-    [(4, 5, (1, 6)), (5, 5, (None, BLOCKED)), (5, 1, (1, 7))],
+    ("unanswered_count", "batch_count", "in_flight_max", "expected"),
+    [
+        (1, 4, 5, [1, 6]),
+        (1, 5, 5, [None, BLOCKED]),
+        (1, 5, 1, [1, 7]),
+        (4, 1, 5, [1, 2, 3, 4, 6]),
+        (5, 1, 5, [*[None] * 5, BLOCKED]),
+    ],
 )
 def test_delivery_is_inferred_only_for_a_batch_that_five_others_have_overtaken(
-    batch_count, in_flight_max, expected, tmp_path, monkeypatch
+    unanswered_count, batch_count, in_flight_max, expected, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(java_clients, "CLOSE_TIMEOUT_S", 1.0)
     with skip_if_missing():
@@ -154,16 +163,24 @@ def test_delivery_is_inferred_only_for_a_batch_that_five_others_have_overtaken(
     with start_or_skip(databases.postgres) as store, ExitStack() as stack:
         cluster = start_cluster(stack, store, port)
         log = tmp_path / "java.log"
-        results = asyncio.run(results_after(batch_count, in_flight_max, cluster, port, log))
+        results = asyncio.run(
+            results_after(unanswered_count, batch_count, in_flight_max, cluster, port, log)
+        )
     assert results == expected
 
 
 @pytest.mark.parametrize(
-    ("batch_sizes", "is_error_logged", "is_inferred"),
-    [([2] * 5, True, True), ([2] * 5, False, False), ([3] * 4, True, False)],
+    ("batch_sizes", "acknowledged", "is_error_logged", "is_inferred"),
+    [
+        ([2] * 5, range(1, 11), True, True),
+        ([2] * 5, range(1, 11), False, False),
+        ([3] * 4, range(1, 13), True, False),
+        ([1] * 5, [5], True, True),
+        ([1] * 5, [4], True, False),
+    ],
 )
 def test_inference_needs_five_later_batches_and_the_error(
-    batch_sizes, is_error_logged, is_inferred, tmp_path, monkeypatch
+    batch_sizes, acknowledged, is_error_logged, is_inferred, tmp_path, monkeypatch
 ):
     process, log = Mock(replies=queue.SimpleQueue()), tmp_path / "java.log"
     monkeypatch.setattr(java_clients, "_Process", lambda *_: process)
@@ -171,10 +188,13 @@ def test_inference_needs_five_later_batches_and_the_error(
     error = f"topic-partition {IDEMPOTENT}-0, retrying (9 attempts left). Error: {SEQUENCE_ERROR}"
     log.write_text(error if is_error_logged else "")
     deliveries.send("overtaken")
+    process.replies.put("queued 0 0")
     indexes = [index for size in batch_sizes for index in range(size)]
     for token, index in enumerate(indexes, start=1):
         deliveries.send(f"later {token}")
-        process.replies.put(f"ok {token} {token} {index}")
-    deliveries.wait_for(f"later {len(indexes)}")
+        process.replies.put(f"queued {token} {index}")
+    for token in acknowledged:
+        process.replies.put(f"ok {token} {token}")
+    deliveries.wait_for(f"later {acknowledged[-1]}")
     deliveries.producer._give_up_stuck_partitions()
     assert ("overtaken" in deliveries.results) is is_inferred

@@ -17,6 +17,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
+import org.apache.kafka.clients.producer.internals.FutureRecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
 
@@ -25,7 +26,8 @@ import org.apache.kafka.common.TopicPartition;
  *
  * <pre>
  *   producer NAME=VALUE…             its settings
- *   TOKEN TOPIC PARTITION VALUE      send a record; some time: ok TOKEN OFFSET INDEX_IN_BATCH, or error TOKEN WHY
+ *   TOKEN TOPIC PARTITION VALUE      send a record: queued TOKEN INDEX_IN_BATCH, unless it is refused at once;
+ *                                    some time later: ok TOKEN OFFSET, or error TOKEN WHY
  *
  *   consumer NAME=VALUE…
  *   assign TOPIC:PARTITION:OFFSET…   read from there on
@@ -63,11 +65,15 @@ public final class Remote {
                 byte[] value = Base64.getDecoder().decode(words[3]);
                 ProducerRecord<byte[], byte[]> record =
                         new ProducerRecord<>(words[1], Integer.parseInt(words[2]), null, value);
-                // The acknowledgement may arrive before send() returns.
-                CompletableFuture<Future<RecordMetadata>> sent = new CompletableFuture<>();
-                sent.complete(producer.send(record, (place, error) -> say(error == null
-                        ? "ok " + words[0] + " " + place.offset() + " " + indexInBatch(sent.join())
-                        : "error " + words[0] + " " + line(error))));
+                // The acknowledgement may arrive before send() returns, but must be reported second.
+                CompletableFuture<String> outcome = new CompletableFuture<>();
+                Future<RecordMetadata> result = producer.send(record, (place, error) -> outcome.complete(error == null
+                        ? "ok " + words[0] + " " + place.offset()
+                        : "error " + words[0] + " " + line(error)));
+                if (result instanceof FutureRecordMetadata) {
+                    say("queued " + words[0] + " " + indexInBatch(result));
+                }
+                outcome.thenAccept(Remote::say);
             }
         }
     }
