@@ -235,6 +235,19 @@ async def test_stale_reader_retries_after_page_rewrite() -> None:
 
 
 @on_virtual_time
+async def test_first_fetch_after_page_rewrite_returns_all_batches() -> None:
+    settings = replace(SETTINGS, blob_cache_bytes=0, fresh_blob_bytes=0)
+    log = Stores(settings, inline_bytes_max=-1).new_log()
+    async with running(log):
+        await fill(log)
+        await delete_busy(log)
+        await settle(log)
+        assert log.state.collection.rewritten
+        assert log.state.partitions[A].entries, "the old locations must still be in memory"
+        assert [batch.data for batch in await log.fetch(A, Offset(0), 10**6)] == RETAINED
+
+
+@on_virtual_time
 async def test_lookup_of_deleted_section_raises_unreadable_section() -> None:
     stores = Stores()
     log = stores.new_log()

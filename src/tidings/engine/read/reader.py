@@ -7,6 +7,7 @@ import logging
 import math
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
 from operator import attrgetter
 from typing import Protocol, TypeVar
 
@@ -44,6 +45,11 @@ T = TypeVar("T")
 MOVES_MAX = 100
 """The maximum number of attempts to read records that are being moved to a segment or a rewritten
 page.
+"""
+
+WHOLE_ATTEMPTS = 2
+"""The number of attempts to read a whole fetch from a local store. The first one fails whenever the
+index in memory predates the rewrite of a page.
 """
 
 JOINED_FROM_COUNT = 256
@@ -133,9 +139,9 @@ class Reader(Locator):
             elif attempts == 1:
                 batches = await self._fetch_local(name, offset, size_bytes_max, joins=joins)
             else:
-                # Of many batches, another may move during each attempt, or be the damaged one.
-                index = await self._locate(name, offset, 0)
-                batches = batches_of(index, await self.load(index))
+                is_whole = attempts == WHOLE_ATTEMPTS and not self._settings.has_remote_blobs
+                limit_bytes = size_bytes_max if is_whole else 0
+                batches = await self._fetch_again(name, offset, limit_bytes, joins=joins)
             if not is_current():
                 raise Missing(
                     f"offset {offset} of {name} was compacted or deleted while it was read, before "
@@ -144,6 +150,17 @@ class Reader(Locator):
             return batches
 
         return await self._with_retries(name, read)
+
+    async def _fetch_again(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+    ) -> list[RecordBatch]:
+        """Retry a fetch. Return only the first batch if the limit is 0, or if the rest fails."""
+        if size_bytes_max:
+            with suppress(Corrupt):
+                return await self._read_local(name, offset, size_bytes_max, joins=joins)
+        # Of many batches, another may move during each attempt, or be the damaged one.
+        index = await self._locate(name, offset, 0)
+        return batches_of(index, await self.load(index))
 
     async def _fetch_local(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
