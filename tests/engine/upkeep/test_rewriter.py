@@ -248,6 +248,18 @@ async def test_first_fetch_after_page_rewrite_returns_all_batches() -> None:
 
 
 @on_virtual_time
+async def test_retried_fetch_returns_the_batch_before_a_lost_one() -> None:
+    stores = Stores(replace(SETTINGS, blob_cache_bytes=0, fresh_blob_bytes=0), inline_bytes_max=-1)
+    log = stores.new_log()
+    async with running(log):
+        await log.create_topic("a")
+        for value in (b"intact", b"lost"):
+            await log.append_all([NewBatch(A, value)])
+        del stores.blobs._blobs[log.state.partitions[A].entries[1].where.name]
+        assert [batch.data for batch in await log.fetch(A, Offset(0), 10**6)] == [b"intact"]
+
+
+@on_virtual_time
 async def test_lookup_of_deleted_section_raises_unreadable_section() -> None:
     stores = Stores()
     log = stores.new_log()

@@ -48,8 +48,8 @@ page.
 """
 
 WHOLE_ATTEMPTS = 2
-"""The number of attempts to read a whole fetch from a local store. The first one fails whenever the
-index in memory predates the rewrite of a page.
+"""The number of attempts to read a whole fetch from a local store. The first attempt can fail
+because the index in memory predates the rewrite of a page.
 """
 
 JOINED_FROM_COUNT = 256
@@ -139,7 +139,7 @@ class Reader(Locator):
             elif attempts == 1:
                 batches = await self._fetch_local(name, offset, size_bytes_max, joins=joins)
             else:
-                is_whole = attempts == WHOLE_ATTEMPTS and not self._settings.has_remote_blobs
+                is_whole = attempts <= WHOLE_ATTEMPTS and not self._settings.has_remote_blobs
                 limit_bytes = size_bytes_max if is_whole else 0
                 batches = await self._fetch_again(name, offset, limit_bytes, joins=joins)
             if not is_current():
