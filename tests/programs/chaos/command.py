@@ -1,9 +1,11 @@
 """The run folder, output and exit status that both chaos commands share."""
 
+import gc
 import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Protocol
 
@@ -12,6 +14,9 @@ from tidings.challenge.checker.history import Event
 
 VALID, INVALID, CANNOT_RUN = 0, 1, 2
 """Exit statuses."""
+
+_THRESHOLD_MAX = 2**31 - 1
+"""The largest threshold that the garbage collector accepts."""
 
 
 class Verdict(Protocol):
@@ -38,12 +43,28 @@ def run_in_folder(keep: Path | None, run: Callable[[Path], Verdict]) -> int:
     if any(folder.iterdir()):
         print_line(f"{folder} is not empty: choose a new folder")
         return CANNOT_RUN
-    judgement = run(folder)
+    with _without_full_collections():
+        judgement = run(folder)
     if judgement.is_valid and keep is None:
         shutil.rmtree(folder)
     else:
         print_line(f"the history and logs are in {folder}")
     return VALID if judgement.is_valid else INVALID
+
+
+@contextmanager
+def _without_full_collections() -> Iterator[None]:
+    """Let the garbage collector scan only young objects during the block.
+
+    A pass over a long history stops the clients and the nemesis for seconds. The run would report
+    that as an outage of the cluster, and would cut the next faults short.
+    """
+    young, middle, old = gc.get_threshold()
+    gc.set_threshold(young, middle, _THRESHOLD_MAX)
+    try:
+        yield
+    finally:
+        gc.set_threshold(young, middle, old)
 
 
 def outcomes(history: Sequence[Event], judgement: Judgement) -> Iterator[str]:

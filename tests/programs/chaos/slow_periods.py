@@ -5,7 +5,6 @@ idempotent, write to every partition of a topic of their own. No partition may w
 times the delay plus five seconds, and writes must be quick again five seconds after the delay.
 """
 
-import gc
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -91,19 +90,6 @@ PERIODS = {
 }
 
 
-@contextmanager
-def _without_collecting_history() -> Iterator[None]:
-    """Hide all present objects from the garbage collector during the block.
-
-    A pass over the history stops the producers of this process, which would count as their wait.
-    """
-    gc.freeze()
-    try:
-        yield
-    finally:
-        gc.unfreeze()
-
-
 class SlowPeriods:
     """Slows a cluster down, and reports violations to the recorder."""
 
@@ -166,7 +152,6 @@ class SlowPeriods:
             time.sleep(THROTTLED_S)
             broker.resume()
 
-    @_without_collecting_history()
     def _check_waits(self, name: str, duration_s: float, wait_s_max: float) -> None:
         """Watch for `duration_s`. A wait counts from now at the earliest."""
         begun_s, longest = time.perf_counter(), (0.0, (False, 0))
