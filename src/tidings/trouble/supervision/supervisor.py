@@ -210,9 +210,11 @@ class Supervisor:
         while until is None:
             yield None
         recorder = self._thread.record()
-        while recorder.now() < earliest_s or not until(recorder.events, recorder.now()):
+        while True:
             if self._wiring.deployment.is_starting:
                 earliest_s = recorder.now() + SUBSCRIPTION_WAIT_S
+            elif recorder.now() >= earliest_s and until(recorder.events, recorder.now()):
+                break
             yield None
         yield End.FINISHED
 
