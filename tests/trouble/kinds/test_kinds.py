@@ -154,6 +154,13 @@ def test_produce_is_held_until_heartbeat_reports_rebalance(kafka, monkeypatch) -
 
 
 def test_records_arrive_just_before_the_rebalance_is_noticed(kafka, monkeypatch) -> None:
+    run_member = second_member.SecondMember.run
+
+    async def join_after_a_heartbeat(*arguments, **options):
+        await asyncio.sleep(0.7)
+        await run_member(*arguments, **options)
+
+    monkeypatch.setattr(second_member.SecondMember, "run", join_after_a_heartbeat)
     monkeypatch.setattr(second_member, "HEARTBEAT_MAX_S", TIMEOUT_S)
     monkeypatch.setattr(second_member, "_HEAD_START_S", 1.0)
     with forced(kind_named("second member", "amid records")):

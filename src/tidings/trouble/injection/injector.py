@@ -99,8 +99,6 @@ _INTERCEPTED = frozenset(
     )
 )
 
-_REVEAL_REBALANCE = ("heartbeat", "consumer_group_heartbeat")
-
 _REJOIN = ErrorCode.rebalance_in_progress
 
 
@@ -252,9 +250,11 @@ class _Run:
         second_member = cluster.second_members.get(group_of(request))
         with cluster.commits.tracking(request):
             buffers = await exchange.proceed()
-        if second_member is not None and request.module in _REVEAL_REBALANCE:
+        # A heartbeat that arrives before the second member has joined reveals no rebalance.
+        must_rejoin = request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN)
+        if second_member and (must_rejoin or request.module == "consumer_group_heartbeat"):
             await second_member.notify()
-        if request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN):
+        if must_rejoin:
             cluster.rejoins.expect(request)
         return buffers
 
