@@ -35,11 +35,12 @@ jobs:
       matrix:
         command:
           - make matrix
-          - make chaos-cluster
-          - make chaos-cluster OPTIONS='--store postgres'
-          - make chaos-cluster OPTIONS='--zones'
-          - make chaos-cluster OPTIONS='--upgrade-from $(RELEASED)'
-          - make chaos-cluster OPTIONS='--upgrade-from $(RELEASED) --store postgres'
+          # The history of a whole hour needs more memory than a runner has.
+          - make chaos-cluster MINUTES=30
+          - make chaos-cluster MINUTES=30 OPTIONS='--store postgres'
+          - make chaos-cluster MINUTES=30 OPTIONS='--zones'
+          - make chaos-cluster MINUTES=30 OPTIONS='--upgrade-from $(RELEASED)'
+          - make chaos-cluster MINUTES=30 OPTIONS='--upgrade-from $(RELEASED) --store postgres'
           - make chaos-cluster OPTIONS='--slow-stores'
           - make chaos-cluster OPTIONS='--slow-stores --store postgres'
           - make chaos-cluster OPTIONS='--incidents "$(MET_INCIDENTS)" --moments 3'
