@@ -398,7 +398,7 @@ def test_source_is_not_chosen_before_all_services_read(monkeypatch):
     # The supervisor copies this wait when it is imported, and must keep the real one.
     monkeypatch.setattr(supervisor, "SUBSCRIPTION_WAIT_S", sources.SUBSCRIPTION_WAIT_S)
     monkeypatch.setattr(sources, "SUBSCRIPTION_WAIT_S", 0)
-    # The supervisor first looks when one service already reads, as it may on a busy machine.
+    # As on a busy machine, one service has already fetched before the supervisor's first poll.
     monkeypatch.setattr(supervisor, "POLL_S", 1.0)
     Path("shipping.py").write_text(f"import time; time.sleep(2){SHIPPING}")
     Path("released").touch()

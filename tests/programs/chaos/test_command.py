@@ -29,4 +29,4 @@ def test_growing_history_causes_no_full_collection():
     gc.set_threshold(10, 1, 1)
     assert run_in_folder(None, run) == VALID
     assert generations
-    assert 2 not in generations
+    assert 2 not in generations, "generation 2 is a full collection"

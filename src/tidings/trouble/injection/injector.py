@@ -250,7 +250,8 @@ class _Run:
         second_member = cluster.second_members.get(group_of(request))
         with cluster.commits.tracking(request):
             buffers = await exchange.proceed()
-        # A heartbeat that arrives before the second member has joined reveals no rebalance.
+        # A heartbeat can arrive before the second member has joined. Only the classic protocol has
+        # an error code that shows whether the rebalance has begun.
         must_rejoin = request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN)
         if second_member and (must_rejoin or request.module == "consumer_group_heartbeat"):
             await second_member.notify()
