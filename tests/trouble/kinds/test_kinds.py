@@ -153,7 +153,9 @@ def test_produce_is_held_until_heartbeat_reports_rebalance(kafka, monkeypatch) -
     assert "Heartbeat: REBALANCE_IN_PROGRESS" in [event.words for event in before_write]
 
 
-def test_records_arrive_just_before_the_rebalance_is_noticed(kafka, monkeypatch) -> None:
+@pytest.fixture
+def late_second_member(monkeypatch) -> None:
+    """Delay the second member's join until the application has sent another heartbeat."""
     run_member = second_member.SecondMember.run
 
     async def join_after_a_heartbeat(*arguments, **options):
@@ -161,7 +163,11 @@ def test_records_arrive_just_before_the_rebalance_is_noticed(kafka, monkeypatch)
         await run_member(*arguments, **options)
 
     monkeypatch.setattr(second_member.SecondMember, "run", join_after_a_heartbeat)
-    monkeypatch.setattr(second_member, "HEARTBEAT_MAX_S", TIMEOUT_S)
+    monkeypatch.setattr(second_member, "HEARTBEAT_MAX_S", 2 * TIMEOUT_S)
+
+
+@pytest.mark.usefixtures("late_second_member")
+def test_records_arrive_just_before_the_rebalance_is_noticed(kafka, monkeypatch) -> None:
     monkeypatch.setattr(second_member, "_HEAD_START_S", 1.0)
     with forced(kind_named("second member", "amid records")):
         start_run(kafka)
@@ -177,6 +183,22 @@ def test_records_arrive_just_before_the_rebalance_is_noticed(kafka, monkeypatch)
     assert steps[: len(ORDERS) + 1] == [*["record"] * len(ORDERS), "revoked"]
     seen = [event.words or event.what.value for event in recorder.events if event.client]
     assert seen.index("Heartbeat: REBALANCE_IN_PROGRESS") < seen.index("fetched"), "it was held"
+
+
+@pytest.mark.usefixtures("late_second_member")
+def test_fetch_is_held_until_consumer_protocol_reveals_rebalance(kafka) -> None:
+    with forced(kind_named("second member", "amid records")):
+        start_run(kafka)
+        kafka.create_topic("orders")
+        kafka.append("orders", ORDERS)
+        recorder = kafka.record()
+        consumer = create_consumer(kafka, group_protocol="consumer")
+        consumer.subscribe(["orders"])
+        record = consumer.poll(TIMEOUT_S)
+        consumer.close()
+    assert record is not None, "the fetch was never released"
+    seen = [(event.client, event.what) for event in recorder.events]
+    assert seen.index(("second member", What.JOINED)) < seen.index(("rdkafka", What.FETCHED))
 
 
 def test_consumer_protocol_member_loses_partitions_mid_stream(kafka) -> None:

@@ -128,9 +128,16 @@ class Exchange:
             response = messages.merge_partitions(others, failure, layout)
         return messages.write_response(self._pending, response)
 
-    def has_error(self, response: Buffers, code: ErrorCode) -> bool:
-        """Whether a response to this request has an error at its top level."""
-        return bool(messages.read_response(self._pending, response).error_code == code)
+    def reveals_rebalance(self, response: Buffers) -> bool:
+        """Whether the request is a heartbeat whose response tells the member about a rebalance.
+
+        The classic protocol does so with an error, and the consumer protocol with an assignment.
+        """
+        if self.request.module not in ("heartbeat", "consumer_group_heartbeat"):
+            return False
+        body = messages.read_response(self._pending, response)
+        must_rejoin = body.error_code == ErrorCode.rebalance_in_progress
+        return must_rejoin or field(body, "assignment", None) is not None
 
     async def open_session(self) -> Buffers:
         """Execute a fetch, and tell the client that a fetch session has been created."""

@@ -99,8 +99,6 @@ _INTERCEPTED = frozenset(
     )
 )
 
-_REJOIN = ErrorCode.rebalance_in_progress
-
 
 class TroubleEvent(NamedTuple):
     """An event that happened in a run."""
@@ -250,13 +248,11 @@ class _Run:
         second_member = cluster.second_members.get(group_of(request))
         with cluster.commits.tracking(request):
             buffers = await exchange.proceed()
-        # A heartbeat can arrive before the second member has joined. Only the classic protocol has
-        # an error code that shows whether the rebalance has begun.
-        must_rejoin = request.module == "heartbeat" and exchange.has_error(buffers, _REJOIN)
-        if second_member and (must_rejoin or request.module == "consumer_group_heartbeat"):
-            await second_member.notify()
-        if must_rejoin:
-            cluster.rejoins.expect(request)
+        if exchange.reveals_rebalance(buffers):
+            if second_member is not None:
+                await second_member.notify()
+            if request.module == "heartbeat":
+                cluster.rejoins.expect(request)
         return buffers
 
     async def _prepare(self, exchange: Exchange) -> None:
