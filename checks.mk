@@ -150,6 +150,7 @@ bench: setup  ## Run every benchmark that the manual cites (two hours; needs idl
 	$(BIN)/python benchmarks/kafka_copy.py --pause
 	$(BIN)/python benchmarks/cluster --quick --rounds 3 --scenarios load apart distant failover history roles
 	$(BIN)/python benchmarks/cluster --stores etcd --scenarios zones
+	$(BIN)/python benchmarks/producer_waits.py
 	$(BIN)/python benchmarks/postgres_cost.py
 	$(BIN)/python -m benchmarks.replays
 	$(BIN)/python -m benchmarks.replays --density 0.3 --blobs 420
