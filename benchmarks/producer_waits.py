@@ -9,9 +9,9 @@ import os
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from multiprocessing.pool import ThreadPool
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -108,13 +108,16 @@ def main() -> None:
             for put_s in PUT_TIMES_S
             for row, config in producer_configs(put_s).items()
         ]
+        print(f"The producers write for {options.seconds} s.\n", flush=True)
         start_s, start_idle_s = time.perf_counter(), processes.idle_s()
-        with ThreadPoolExecutor(len(producers)) as pool:
-            waits = [pool.submit(longest_wait_s, each, options.seconds) for _, each in producers]
+        # Unlike an executor, this pool does not wait for its threads after an interrupt.
+        with ThreadPool(len(producers)) as pool:
+            arguments = [(producer, options.seconds) for _, producer in producers]
+            waits_s = pool.starmap(longest_wait_s, arguments)
         idle_cores = (processes.idle_s() - start_idle_s) / (time.perf_counter() - start_s)
     cells: dict[str, list[str]] = {}
-    for (row, _), wait in zip(producers, waits, strict=True):
-        cells.setdefault(row, [row]).append(f"{wait.result():.1f}")
+    for (row, _), wait_s in zip(producers, waits_s, strict=True):
+        cells.setdefault(row, [row]).append(f"{wait_s:.1f}")
     headings = ["longest wait, s", *(f"PUTs of {put_s} s" for put_s in PUT_TIMES_S)]
     print(markdown_table(headings, cells.values()))
     print(f"\nlibrdkafka {libversion()[0]}; {idle_cores:.1f} of {os.cpu_count()} cores were idle")
