@@ -1,6 +1,6 @@
 """Fixtures for the compatibility tests of released behavior.
 
-If a change requires editing these tests, it breaks compatibility.
+A change that requires editing these tests breaks users' programs, and needs an upgrade step.
 """
 
 import shlex

@@ -1,6 +1,6 @@
-"""Released commands, options, Python names, extras and metrics still exist.
+"""The commands, options, Python names, extras and metrics of the last release still exist.
 
-Each `surface_COMMIT.json.xz` maps the public names of a released commit to their kind.
+`surface.json.xz` maps the public names of the last release to their kind.
 """
 
 import inspect
@@ -25,12 +25,13 @@ from tidings.cli import main
 HERE = Path(__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REFERENCE = (ROOT / "docs" / "reference" / "api.md").read_text()
-RELEASES = sorted(
-    file.name.split(".")[0].removeprefix("surface_") for file in HERE.glob("surface_*")
-)
+RELEASED_NAMES = json.loads(lzma.decompress((HERE / "surface.json.xz").read_bytes()))["offered"]
+
+REMOVED_NAMES = set()
+"""The names that the next release removes on purpose. A documented one needs an upgrade step."""
 
 NEW_NAMES = set()
-"""The Python names that become public with the next release, and must then be kept forever."""
+"""The Python names that become public with the next release."""
 
 
 def command_exists(words, kind):
@@ -85,15 +86,10 @@ def exists(name, kind):
             return python_name_exists(first, kind)
 
 
-def released_names(commit):
-    return json.loads(lzma.decompress((HERE / f"surface_{commit}.json.xz").read_bytes()))["offered"]
-
-
-@pytest.mark.parametrize("commit", RELEASES)
-def test_released_names_still_exist(commit):
-    names = released_names(commit)
-    assert len(names) > 600
-    assert [name for name, kind in names.items() if not exists(name, kind)] == []
+def test_only_listed_names_are_removed():
+    assert len(RELEASED_NAMES) > 2000
+    missing = {name for name, kind in RELEASED_NAMES.items() if not exists(name, kind)}
+    assert missing == REMOVED_NAMES
 
 
 @pytest.mark.parametrize(
@@ -165,6 +161,6 @@ def public_members(name):
 def test_no_python_name_becomes_public_unnoticed():
     names = public_names()
     names |= {member for name in names for member in public_members(name)}
-    released = {name for commit in RELEASES for name in released_names(commit)}
+    released = set(RELEASED_NAMES)
     assert "tidings.engine.log.Log.remove_empty_batches" in names & released
     assert names - released == NEW_NAMES, "begin the name with an underscore, or list it"

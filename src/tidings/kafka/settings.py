@@ -209,7 +209,7 @@ class BrokerSettings:
     hold_format_level: int | None = setting(
         None,
         "Keep the data at this format level, and refuse configs that were added after version "
-        "0.2.0, so that an upgrade can be undone. Versions 0.2.0 to 0.6.0 have level 10.",
+        "0.2.0, so that an upgrade can be undone. Versions 0.2.0 to 0.7.0 have level 10.",
         limits=(VERIFIED_LEVEL, NEWEST_LEVEL),
         shown_default="off",
         fast=True,
