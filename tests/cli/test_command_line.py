@@ -73,7 +73,7 @@ def test_topics_are_created_listed_described_and_deleted(run: Run, kafka: Runnin
         ["1", "1", "1", "0", "2", "2"],
         ["retention.ms=1000"],
     ]
-    run("topics", "delete", "letters")
+    run("topics", "delete", "letters", "--yes")
     assert json_lines(run("topics", "list", "--json")) == [[{"topic": "news", "partitions": 2}]]
 
 

@@ -1,10 +1,6 @@
-"""Tests for option aliases from rpk, kcat and Kafka's tools, and the `topics delete` prompt."""
+"""Tests for option aliases from rpk, kcat and Kafka's tools."""
 
-import os
-import pty
 import shlex
-import subprocess
-import sys
 
 import pytest
 from click.testing import CliRunner
@@ -78,31 +74,3 @@ def test_aliases_work_end_to_end(run, kafka):
     assert run("consume", "news", "-p", "1", "--offset", "2", "-g", "g").stdout == "3\n"
     run("groups", "reset", "--group", "g", "-t", "news", "--to-earliest", "--execute")
     assert kafka.committed("g", "news") == {0: 0, 1: 0}
-
-
-@pytest.mark.extended
-@pytest.mark.real
-@pytest.mark.parametrize(
-    ("answer", "options", "is_deleted"),
-    [(b"\n", [], False), (b"y\n", [], True), (b"", ["-y"], True)],
-)
-def test_delete_prompts_on_a_terminal(kafka, answer, options, is_deleted):
-    kafka.create_topic("news")
-    kafka.append("news", [b"1"])
-    command = [sys.executable, "-m", "tidings", "topics", "delete", "news", *options]
-    user, terminal = pty.openpty()
-    try:
-        os.write(user, answer)
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-        subprocess.run(
-            [*command, "-b", kafka.bootstrap_servers],
-            **streams,
-            process_group=0,  # as an interactive shell starts it
-            check=False,
-            timeout=120,
-        )
-        assert (b"Delete news" in os.read(user, 65_536)) == bool(answer)
-    finally:
-        os.close(user)
-        os.close(terminal)
-    assert (kafka.records("news") == []) == is_deleted

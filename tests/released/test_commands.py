@@ -3,7 +3,6 @@
 import csv
 import io
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -174,7 +173,7 @@ def test_topics_are_created_altered_purged_and_deleted(tidings, fresh_kafka):
     tidings("topics purge news --before latest --yes")
     assert fresh_kafka.records("news") == []
 
-    tidings("topics delete news")  # no confirmation prompt without a terminal
+    tidings("topics delete news --yes")
     tidings("topics delete news --if-exists")
     assert "UNKNOWN_TOPIC_OR_PARTITION" in tidings("topics delete news", status=1).stderr
 
@@ -310,17 +309,3 @@ def test_refused_command_keeps_its_status_and_changes_nothing(tidings, fresh_kaf
         {"topic": "orders", "partitions": 1}
     ]
     assert len(fresh_kafka.records("orders")) == len(ORDERS)
-
-
-@pytest.mark.usefixtures("orders")
-def test_script_on_a_terminal_deletes_a_topic_without_a_prompt(fresh_kafka):
-    user, terminal = os.openpty()
-    try:
-        os.write(user, b"\n")  # A prompt would take this for a no.
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-        command = [sys.executable, "-m", "tidings", "topics", "delete", "orders"]
-        subprocess.run(command, **streams, check=True)
-    finally:
-        os.close(user)
-        os.close(terminal)
-    assert fresh_kafka.records("orders") == []

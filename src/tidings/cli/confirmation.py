@@ -1,6 +1,5 @@
 """Asks for confirmation before an irreversible change."""
 
-import os
 import sys
 
 import click
@@ -8,31 +7,43 @@ import click
 from tidings.cli.output import say
 from tidings.inputs.escaping import visible
 
+ANSWER_BYTES_MAX = 64
+
 
 def is_interactive() -> bool:
     """Return whether a user can see and answer a prompt."""
-    return sys.stdin.isatty() and sys.stderr.isatty()
-
-
-def is_typed() -> bool:
-    """Return whether a person typed the command, rather than a script that has their terminal.
-
-    An interactive shell makes each command the leader of a new process group. Windows has no such
-    groups, so there a command is never known to be typed.
-    """
-    return is_interactive() and hasattr(os, "getpgrp") and os.getpgrp() == os.getpid()
+    return _reads_terminal() and sys.stderr.isatty()
 
 
 def confirm(question: str) -> None:
     """Prompt for confirmation, and return only if the user agrees.
 
+    Without a terminal, the answer is the next line of standard input.
+
     Raises:
-        ClickException: The answer is no, or there is no terminal.
+        ClickException: The answer is not yes.
     """
+    if not _reads_terminal():
+        say(f"{question} Answer yes on standard input, or add --yes.", err=True)
+        if _piped_answer() not in (b"y", b"yes"):
+            raise click.ClickException("Nothing was changed. Add --yes to skip the confirmation.")
+        return
     try:
         if click.confirm(visible(question), err=True):
             return
     except click.Abort:
         say("", err=True)
-    hint = "" if sys.stdin.isatty() else " Add --yes to skip the confirmation."
-    raise click.ClickException(f"Nothing was changed.{hint}")
+    raise click.ClickException("Nothing was changed.")
+
+
+def _reads_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def _piped_answer() -> bytes:
+    """Read one line only. A script's input may be a list, in which a later `y` is no consent."""
+    try:
+        line = b"" if sys.stdin is None else sys.stdin.buffer.readline(ANSWER_BYTES_MAX)
+    except OSError:  # nohup leaves an input that cannot be read.
+        return b""
+    return line.strip().lower()

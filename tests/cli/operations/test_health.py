@@ -51,5 +51,5 @@ def test_topic_is_created_and_deleted_idempotently(run) -> None:
     assert repeated.stdout == "news already exists\n"
     assert "has 2 partitions, not 3" in repeated.stderr
     run("topics", "create", "no spaces", "--if-not-exists", status=1)
-    assert run("topics", "delete", "news", "--if-exists").stdout == "deleted news\n"
+    assert run("topics", "delete", "news", "--if-exists", "--yes").stdout == "deleted news\n"
     assert run("topics", "delete", "news", "--if-exists").stdout == "news does not exist\n"

@@ -75,7 +75,7 @@ TASKS = [
         "create topics, also by using a topic that does not exist",
         ["topics", "create", "{topic}-2"],
     ),
-    Task("delete topics or records", ["topics", "delete", "{topic}"]),
+    Task("delete topics or records", ["topics", "delete", "{topic}", "--yes"]),
     Task("delete topics or records", ["topics", "purge", "{topic}", "--before", "latest", "--yes"]),
     Task("add partitions", ["topics", "alter", "{topic}", "--partitions", "7"]),
     Task("see or change configs", ["topics", "alter", "{topic}", "--config", "retention.ms=1h"]),

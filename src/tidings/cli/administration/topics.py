@@ -14,7 +14,7 @@ from tidings.cli.client_options import (
     warn_of_unused_json,
 )
 from tidings.cli.completion import topic_argument
-from tidings.cli.confirmation import confirm, is_typed
+from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.client import admin
 from tidings.client.cluster import Cluster
@@ -162,11 +162,11 @@ topics.add_command(purge)
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @broker_option
 def delete(*, topic: str, if_exists: bool, yes: bool, broker: Brokers) -> None:
-    """Delete TOPIC and its records. Asks for confirmation, except in a script."""
+    """Delete TOPIC and its records. Asks for confirmation, so a script needs --yes."""
 
     async def act(cluster: Cluster) -> None:
         try:
-            if not yes and is_typed():
+            if not yes:
                 partitions = counted(len(await cluster.leaders(topic)), "partition")
                 confirm(f"Delete {topic} with its {partitions} and all records?")
             await admin.delete_topic(cluster, topic)
