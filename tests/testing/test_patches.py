@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer
@@ -14,7 +15,19 @@ from tidings.testing import broker
 
 pytestmark = pytest.mark.real
 
-LIBRARIES = "freezegun time-machine gevent eventlet pytest-socket pyfakefs moto respx django"
+NEWEST = (
+    "freezegun time-machine gevent eventlet pytest-socket pyfakefs trio hypothesis "
+    "moto respx django"
+)
+
+OLDEST = (
+    "freezegun==1.0.0 time-machine==2.8.1 gevent==22.10.2 eventlet==0.33.3 pytest-socket==0.5.0 "
+    "pyfakefs==4.6.3 trio==0.22.0 hypothesis==6.0.0"
+)
+"""The lowest supported version of each library that Tidings detects, as the guide lists them."""
+
+CONTEMPORARIES = "pytest==8.0.0 setuptools<81"
+"""Old pyfakefs breaks the newest pytest, and old gevent imports `pkg_resources`."""
 
 SUITE = """
 {prologue}
@@ -79,15 +92,53 @@ def test_promise_is_judged(fresh_kafka):
         fresh_kafka.judge(patience_s=0.1)
 """
 
+WITHOUT_PATCHES = """
+def test_logins():
+    with tidings.testing.broker(security="SASL_SSL") as broker:
+        send(broker, broker.client("alice").confluent_kafka)
+
+def test_promise_is_judged_under_trio(fresh_kafka):
+    trio = pytest.importorskip("trio")
+    send(fresh_kafka)
+    fresh_kafka.expect("orders", "invoices")
+    with pytest.raises(Exception, match="orders"):
+        trio.run(lambda: fresh_kafka.judge_async(patience_s=0.1))
+"""
+
+TRAVELS = """
+import concurrent.futures, sys, time, time_machine
+from tidings.system.real_time import RealClock
+
+sys.setswitchinterval(1e-6)
+before_ms = int(time.time() * 1000)
+with concurrent.futures.ThreadPoolExecutor() as pool:
+    readings = pool.submit(lambda: [RealClock().now_ms() for _ in range(5000)])
+    while not readings.done():
+        with time_machine.travel(0):
+            pass
+assert before_ms <= min(readings.result()) <= max(readings.result()) <= time.time() * 1000
+"""
+
 SCOPES = pytest.mark.parametrize("scope", ["session", "function"])
 """The patch begins before the broker is imported, or after it has started."""
 
 
 @pytest.fixture
-def libraries(monkeypatch):
-    with skip_if_missing():
-        folder = dependencies.python_packages("{}.{}".format(*sys.version_info), LIBRARIES.split())
-    monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+def install(monkeypatch):
+    def install(requirements: str) -> None:
+        if "==" in requirements and sys.version_info >= (3, 12):
+            pytest.skip("the old releases have no wheels for this Python")
+        with skip_if_missing():
+            version = "{}.{}".format(*sys.version_info)
+            folder = dependencies.python_packages(version, requirements.split())
+        monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
+
+    return install
+
+
+@pytest.fixture(params=[f"{OLDEST} {CONTEMPORARIES}", NEWEST], ids=["oldest", "newest"])
+def libraries(request, install):
+    install(request.param)
 
 
 @pytest.fixture
@@ -195,8 +246,8 @@ def test_registry(fresh_kafka, fs):
 """
         run_suite(more=more)
 
-    def test_mocks_of_aws_and_httpx(self, run_suite):
-        run_suite("import moto, respx", "moto.mock_aws(), respx.mock", "session", REGISTRY)
+    def test_libraries_that_are_only_imported_change_nothing(self, run_suite):
+        run_suite("import freezegun, hypothesis, time_machine, trio", more=WITHOUT_PATCHES)
 
     @pytest.mark.parametrize(
         "patch",
@@ -212,6 +263,32 @@ def test_registry(fresh_kafka, fs):
         run_suite(options=["--disable-socket", remedy])
         run_suite(more="def test_started_earlier(socket_disabled, fresh_kafka): send(fresh_kafka)")
         assert remedy in run_suite(options=["--disable-socket"], status=1)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("version", ["2.13.0", "2.19.0", "3.0.0"])
+def test_time_machine_may_travel_at_any_moment(install, run_suite, tmp_path, version):
+    """2.13 also patches the monotonic clock. In 2.19, the escape hatch crashes after a travel."""
+    install(f"time-machine=={version}")
+    (tmp_path / "travels.py").write_text(TRAVELS)
+    run_module(tmp_path, "travels")
+    run_suite("import time_machine", more=WITHOUT_PATCHES)
+    run_suite("import time_machine", "time_machine.travel('2020-05-01')", more=REGISTRY)
+
+
+def test_guide_lists_the_oldest_versions():
+    guide = (Path(__file__).parents[2] / "docs/guides/testing-your-app.md").read_text().lower()
+    assert [pin for pin in OLDEST.split() if pin.replace("==", " ") not in guide] == []
+
+
+@pytest.mark.extended
+class TestUndetectedLibraries:
+    @pytest.fixture(autouse=True)
+    def _newest(self, install):
+        install(NEWEST)
+
+    def test_mocks_of_aws_and_httpx(self, run_suite):
+        run_suite("import moto, respx", "moto.mock_aws(), respx.mock", "session", REGISTRY)
 
     def test_parallel_runner_of_django(self, tmp_path):
         (tmp_path / "settings.py").write_text("")

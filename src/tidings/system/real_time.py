@@ -4,7 +4,7 @@ Tests freeze clocks and skip pauses, but other processes and C libraries keep th
 """
 
 import sys
-from contextlib import suppress
+from contextlib import closing
 from importlib.util import find_spec, module_from_spec
 from typing import TYPE_CHECKING
 
@@ -23,8 +23,12 @@ class RealClock:
 
     def now_ms(self) -> int:
         """Return the milliseconds since the Unix epoch."""
-        # time-machine patches the wall clock in C, which affects every instance of the module.
-        if escape_hatch := getattr(sys.modules.get("time_machine"), "escape_hatch", None):
-            with suppress(ValueError):  # No test is traveling in time.
-                return int(escape_hatch.time.time_ns()) // 1_000_000
-        return time.time_ns() // 1_000_000
+        if "time_machine" not in sys.modules:
+            return time.time_ns() // 1_000_000
+        # time-machine patches the wall clock in C, which affects every instance of the module. Its
+        # escape hatch is no help: in version 2, it crashes Python unless a test is traveling, and
+        # another thread can end the travel at any moment. SQLite asks the operating system.
+        import apsw  # noqa: PLC0415 -- slow to import
+
+        with closing(apsw.Connection(":memory:")) as connection:
+            return round(1000 * float(connection.execute("SELECT unixepoch('subsec')").get))
