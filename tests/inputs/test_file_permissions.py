@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tidings.inputs.file_permissions import make_private, warn_of_readable
+from tidings.stores.folder_lock import locked
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="Windows has no POSIX file modes")
 
@@ -63,3 +64,12 @@ def test_broker_restricts_its_folder_and_warns_about_readable_secrets(tmp_path: 
         assert mode_of(data) == 0o700
         process.terminate()
         assert f"the secrets in {users} are readable" in process.communicate()[1]
+
+
+def test_new_data_folder_is_private_from_the_start_whatever_the_umask(tmp_path: Path) -> None:
+    before = os.umask(0o007)
+    try:
+        with locked(tmp_path / "backups" / "monday"):
+            assert mode_of(tmp_path / "backups" / "monday") == 0o700
+    finally:
+        os.umask(before)

@@ -215,7 +215,8 @@ def test_marks_keep_their_arguments_and_outcomes(tmp_path):
     assert failed == ["duplicates", "promise"], result.stdout
     assert "4 passed" in result.stdout
     assert "--kafka-trouble-seed=" in result.stdout
-    assert any((tmp_path / ".pytest_cache").rglob("*.html"))
+    page = next((tmp_path / ".pytest_cache").rglob("*.html"))
+    assert sys.platform == "win32" or page.parent.stat().st_mode & 0o077 == 0
 
 
 @pytest.mark.extended

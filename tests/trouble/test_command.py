@@ -78,6 +78,11 @@ def details(folder: Path) -> str:
     return (folder / "runs/search.log").read_text()
 
 
+def test_new_output_folder_is_private(tmp_path: Path) -> None:
+    invoke(tmp_path, "--runs", "1", "--", "true")
+    assert (tmp_path / "runs").stat().st_mode & 0o777 == 0o700
+
+
 def run_service(
     folder: Path, *options: str, step="write(order); commit(order)", setup="", is_idempotent=True
 ) -> Result:

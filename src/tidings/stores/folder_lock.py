@@ -26,13 +26,13 @@ class InUse(Unavailable):
 
 @contextlib.contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Lock the folder for this process; create it if needed.
+    """Lock the folder for this process; create it if needed, for its owner only.
 
     Raises:
         InUse: Another process has it open.
         OSError: It cannot be created.
     """
-    path.mkdir(parents=True, exist_ok=True)
+    path.mkdir(0o700, parents=True, exist_ok=True)
     file = path / LOCK_FILE
     with _lock(file) as is_ours:
         if not is_ours:

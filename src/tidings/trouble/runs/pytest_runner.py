@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 from _pytest.runner import runtestprotocol  # private; see PYTEST_MAJOR_MAX in `pytest_plugin`
 
+from tidings.inputs.file_permissions import make_private
 from tidings.system.real_time import time
 from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.history import Event
@@ -158,6 +159,7 @@ class TroubleRunner:
             return None
         name = re.sub(r"[^\w.-]+", "-", self._command[1])[-PAGE_NAME_CHARS_MAX:]
         path: Path = cache.mkdir("kafka-trouble") / f"{name}.html"
+        make_private(path.parent)
         write_report(path, run.details.history, run.details.verdicts, summary)
         return path
 

@@ -264,7 +264,7 @@ def _shared_fields(
     inputs = [_topic_input(options, name, records) for name, records in contents.records.items()]
     scope = _scope(options, has_promise=promise is not None, implies_all=implies_all_faults)
     folder = options.output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
-    folder.mkdir(parents=True, exist_ok=True)
+    folder.mkdir(0o700, parents=True, exist_ok=True)  # Logs and reports contain records.
     has_several_sinks = promise is not None and len(promise.destinations) > 1
     return _SharedFields(
         application=_application(options),
