@@ -65,6 +65,45 @@ def test_reset_deletes_blobs_but_not_the_files_of_git_and_file_managers(tmp_path
     assert set(filter(Path.exists, {pack, *kept})) == kept
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows needs a privilege for links")
+@pytest.mark.parametrize("linked", ["blobs", "blobs/packs", "blobs/new", None])
+def test_start_and_reset_keep_foreign_files(tmp_path: Path, linked: str | None) -> None:
+    data, disk = tmp_path / "data", tmp_path / "disk"
+    with broker(data=data) as kafka:
+        produce(kafka, "news", bytes(500_000))
+    if linked:
+        (data / linked).rename(disk)
+        (data / linked).symlink_to(disk)
+    (pack,) = (data / "blobs/packs").iterdir()
+    folders = ("", "blobs", "blobs/thesis", "blobs/new", "blobs/packs", "blobs/20", "blobs/20/a")
+    foreign = [data / folder / "chapter.txt" for folder in folders]
+    for path in foreign:
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("mine")
+
+    with broker(data=data) as kafka:
+        assert len(kafka.records("news")) == 1
+        kafka.reset()
+        assert not pack.exists()
+        produce(kafka, "news", b"after", bytes(500_000))
+        kafka.reset()
+        assert kafka.records("news") == []
+    assert [path.read_text() for path in foreign] == ["mine"] * len(foreign)
+    assert not linked or (data / linked).is_symlink()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no POSIX file modes")
+@pytest.mark.parametrize("exists", [False, True])
+def test_data_folder_is_closed_to_other_users(tmp_path: Path, exists: bool) -> None:
+    data = tmp_path / "data"
+    if exists:
+        data.mkdir(0o755)
+    with broker(data=data) as kafka:
+        produce(kafka, "news", bytes(500_000))
+    assert data.stat().st_mode & 0o777 == 0o700
+    assert not [path for path in data.rglob("*") if path.is_dir() and path.stat().st_mode & 0o007]
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot fork")
 def test_stopped_broker_refuses_connections_despite_forked_child() -> None:
     with broker() as kafka:

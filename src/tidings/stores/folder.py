@@ -135,6 +135,21 @@ def finish_folder(folder: Folder, cluster_id: str) -> None:
     _write_identity(folder.path, cluster_id)
 
 
+async def clear_folder(path: Path) -> None:
+    """Delete the data of a folder, for tests. Its cluster id and all foreign files stay.
+
+    Raises:
+        Unavailable: Another process has it open.
+        OSError: It cannot be changed.
+    """
+    with locked(path):
+        BlobFiles(path / BLOBS_FOLDER).clear()
+        for suffix in ("", "-wal", "-shm"):
+            (path / f"{JOURNAL_FILE}{suffix}").unlink(missing_ok=True)
+        # Without a journal, the folder would count as damaged.
+        await SqliteOrderStore(path / JOURNAL_FILE).close()
+
+
 def _open(
     path: Path,
     identify: Callable[[], str],

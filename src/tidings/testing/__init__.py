@@ -41,7 +41,7 @@ def broker(
     memory, or in the folder `data`, and never deletes records by age.
 
     Args:
-        data: A data folder, as for `tidings serve`.
+        data: A data folder, as for `tidings serve`. A reset deletes its records.
         partitions: The partition count of topics that are created without one.
         auto_create_topics: Whether a topic is created when a client requests it.
         port: The port to listen on; 0 picks a free one.

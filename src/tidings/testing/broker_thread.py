@@ -25,6 +25,7 @@ from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.inputs.file_permissions import make_private
 from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.cluster.membership import StandaloneMembership
 from tidings.kafka.declared_topics import create_declared_topics
@@ -36,8 +37,7 @@ from tidings.kafka.server.socket_shutdown import shut_down
 from tidings.kafka.settings import BrokerSettings
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
-from tidings.stores.files.ignored_files import remove_folder
-from tidings.stores.folder import BLOBS_FOLDER, IDENTITY_FILE, JOURNAL_FILE
+from tidings.stores.folder import clear_folder
 from tidings.system.event_loop import loop_factory
 from tidings.system.local_ports import own_client_ports
 from tidings.system.loopback import ServerSocket, sockets_of
@@ -369,14 +369,15 @@ class BrokerThread(HostedBroker):
     @asynccontextmanager
     async def _storage(self) -> AsyncIterator[Storage]:
         if self._clears_data:
-            self._clear_data()
+            await self._clear_data()
         if self._data is None:
             yield self._memory
             return
         async with in_folder(self._data) as folder:
+            make_private(self._data)
             yield folder
 
-    def _clear_data(self) -> None:
+    async def _clear_data(self) -> None:
         self._clears_data = False
         self.disk.is_full = False
         self.faults.clear()
@@ -390,8 +391,5 @@ class BrokerThread(HostedBroker):
         self.idle_timeout_s = None
         if self._data is None:
             self._memory = new_memory(self._memory.cluster_id)
-            return
-        with suppress(FileNotFoundError):
-            remove_folder(self._data / BLOBS_FOLDER)
-        for name in (IDENTITY_FILE, *(f"{JOURNAL_FILE}{end}" for end in ("", "-wal", "-shm"))):
-            (self._data / name).unlink(missing_ok=True)
+        else:
+            await clear_folder(self._data)

@@ -10,10 +10,14 @@
 
 A file is named after the SHA-256 of the blob's name, so any string is a valid blob name. The first
 two digits select one of 256 subfolders, which keeps each subfolder small.
+
+Files with other names are never read or deleted: the folder may be a link to a disk that the user
+shares with other data.
 """
 
 import contextlib
 import os
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from hashlib import sha256
@@ -23,7 +27,6 @@ from typing import TypeVar
 
 from tidings.errors import Corrupt
 from tidings.ports import BlobSpan
-from tidings.stores.files.ignored_files import list_folder
 from tidings.stores.files.layout import BlobHeader, encode_header
 from tidings.stores.files.pack_cleaner import PackCleaner
 from tidings.stores.files.packs import Numbered, Packs, numbered, opened
@@ -44,6 +47,12 @@ T = TypeVar("T")
 
 KNOWN_BLOBS_MAX = 8192
 """The number of blobs whose locations are cached. One call may add its blobs beyond this limit."""
+
+SUBFOLDER_MODE = 0o770
+"""The data folder decides whether the group has access. It does not protect a linked folder."""
+
+_UNFINISHED_NAME = re.compile(r"[0-9]+")
+_SHARD_NAME = re.compile(r"[0-9a-f]{2}")
 
 
 class BlobFiles:
@@ -78,12 +87,17 @@ class BlobFiles:
         Raises:
             OSError: It cannot be created or used.
         """
-        self._new.mkdir(parents=True, exist_ok=True)
-        self._packs.folder.mkdir(exist_ok=True)
+        for folder in (self._folder, self._new, self._packs.folder):
+            folder.mkdir(SUBFOLDER_MODE, parents=True, exist_ok=True)
         sync_folder(self._folder)
         sync_folder(self._folder.parent)
-        for leftover in list_folder(self._new):
+        for leftover in _named(self._new, _UNFINISHED_NAME):
             remove(leftover)
+
+    def clear(self) -> None:
+        """Delete all blobs of a folder that is not in use, without syncing. The folders stay."""
+        for path in (*self._packs.paths(), *self._separate_files()):
+            remove(path)
 
     def close(self) -> None:
         """Close all open files."""
@@ -176,7 +190,7 @@ class BlobFiles:
     def _store(self, path: Path, header: bytes, data: bytes) -> None:
         if path.parent.name not in self._synced:
             # Create the subfolder first, so that the file's sync covers it too.
-            path.parent.mkdir(exist_ok=True)
+            path.parent.mkdir(SUBFOLDER_MODE, exist_ok=True)
         with self._temporary_path() as new:
             file = os.open(new, CREATE, 0o644)
             try:
@@ -312,13 +326,12 @@ class BlobFiles:
 
     def places(self) -> Iterator[BlobLocation]:
         """Yield the location of each blob for `check`, in a stable order."""
-        if not self._folder.exists():
-            return
-        for shard in list_folder(self._folder):
-            if shard == self._packs.folder:
-                yield from self._packs.places()
-            elif shard != self._new and shard.is_dir():
-                yield from map(BlobLocation, list_folder(shard))
+        yield from map(BlobLocation, self._separate_files())
+        yield from self._packs.places()
+
+    def _separate_files(self) -> Iterator[Path]:
+        for shard in _named(self._folder, _SHARD_NAME):
+            yield from _named(shard, re.compile(shard.name + "[0-9a-f]{62}"))
 
     def torn_blob(self, place: BlobLocation) -> str | None:
         """Return the name of a damaged blob if a power loss explains the damage, else None.
@@ -342,3 +355,9 @@ class BlobFiles:
         if place.path.parent != self._packs.folder and place.path != self.path(name):
             raise Corrupt(f"blob {name} is in {place.path.name}, where it does not belong")
         return name
+
+
+def _named(folder: Path, pattern: re.Pattern[str]) -> list[Path]:
+    """Return the sorted entries of a folder whose names match, or nothing if it is no folder."""
+    paths = folder.iterdir() if folder.is_dir() else ()
+    return sorted(path for path in paths if pattern.fullmatch(path.name))

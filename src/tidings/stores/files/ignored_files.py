@@ -1,6 +1,5 @@
 """The files that git and file managers leave in any folder. Tidings never reads or deletes them."""
 
-from contextlib import suppress
 from pathlib import Path
 
 _NAMES = frozenset(
@@ -19,17 +18,6 @@ _PREFIXES = ("._", ".trash")
 def list_folder(folder: Path) -> list[Path]:
     """Return the sorted contents of a folder, without the ignored files."""
     return sorted(path for path in folder.iterdir() if not _is_ignored(path.name.lower()))
-
-
-def remove_folder(folder: Path) -> None:
-    """Delete a folder's tree, except for the ignored files and the folders that contain them."""
-    for path in list_folder(folder):
-        if path.is_dir() and not path.is_symlink():
-            remove_folder(path)
-        else:
-            path.unlink()
-    with suppress(OSError):
-        folder.rmdir()
 
 
 def _is_ignored(name: str) -> bool:

@@ -136,7 +136,7 @@ class Packs:
         self._contents: OrderedDict[Path, Contents] = OrderedDict()
         # The number of deletions from each pack since the folder was opened.
         self._versions: Counter[Path] = Counter()
-        for path in self._paths():
+        for path in self.paths():
             series, first = path.name.split("-")
             self._firsts.setdefault(series, []).append(int(first))
         for firsts in self._firsts.values():
@@ -191,7 +191,7 @@ class Packs:
 
     def places(self) -> Iterator[BlobLocation]:
         """Yield the location of each blob, including those with a damaged header."""
-        for path in self._paths():
+        for path in self.paths():
             contents = _scan(path)
             damaged = (position for position, *_ in contents.damages)
             intact = (place.start for place in contents.positions.values())
@@ -207,7 +207,8 @@ class Packs:
             end = aligned(place.position + header.file_bytes)
             return header.name if end >= os.fstat(file).st_size else None
 
-    def _paths(self) -> list[Path]:
+    def paths(self) -> list[Path]:
+        """Return the files of all packs, sorted by name."""
         paths = self.folder.iterdir() if self.folder.exists() else ()
         return sorted(path for path in paths if _PACK_NAME.fullmatch(path.name))
 
