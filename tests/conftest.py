@@ -88,7 +88,7 @@ def quick_nested_sessions():
 def new_connection():
     """Keep a test's full Fetch response from deciding where that of the next test begins."""
     if support := sys.modules.get("tests.support.kafka.broker_in_memory"):
-        support.PEER.turn.first_partition = None
+        support.PEER.turn.fetch_queue = {}
 
 
 @pytest.fixture(autouse=True)

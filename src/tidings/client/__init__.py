@@ -4,7 +4,7 @@
 request over a `connection`.
 
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
-  groups.
+  groups. `fetch_order` rotates the partitions of Fetch requests.
 - `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
 - `loading` sends many records to a topic.
 - `idempotence` lets the producer retry.

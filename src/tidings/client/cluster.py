@@ -11,6 +11,7 @@ from kio.schema.errors import ErrorCode
 from tidings.client.checked_coordinator import CheckedCoordinator, Coordinator
 from tidings.client.connection import Connection, connect
 from tidings.client.errors import BrokerRefused, check
+from tidings.client.fetch_order import FetchOrder
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import Unavailable, UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
@@ -54,6 +55,7 @@ class Cluster:
         """The security settings for all connections."""
         self.bootstrap: Sequence[tuple[str, int]] = ()
         """The addresses at which `reconnect` looks for the cluster first."""
+        self.fetch_order = FetchOrder()
         self._home = home
         # By broker and channel.
         self._connections: dict[tuple[Broker, int], Connection] = {}

@@ -287,11 +287,13 @@ async def _fetch_from(
     /,
     **fields: int,
 ) -> dict[TopicPartition, Entity]:
+    """Return the leader's responses, in the order of `requests`."""
     by_topic: dict[str, list[dict[str, int]]] = {}
-    for (topic, number), (offset, size_bytes_max) in requests.items():
-        by_topic.setdefault(topic, []).append(
+    for name in cluster.fetch_order.sorted(requests):
+        offset, size_bytes_max = requests[name]
+        by_topic.setdefault(name.topic, []).append(
             {
-                "partition": number,
+                "partition": name.partition,
                 "current_leader_epoch": -1,
                 "fetch_offset": offset,
                 "partition_max_bytes": size_bytes_max,
@@ -317,7 +319,8 @@ async def _fetch_from(
             if response.error_code not in expected_errors:
                 check(f"partition {number} of {topic}", response.error_code)
         if responses or not reply.throttle_time:
-            return responses
+            cluster.fetch_order.move_to_end(name for name in responses if responses[name].records)
+            return {name: responses[name] for name in requests if name in responses}
         # The fetch exceeded a quota, and the broker expects it again after this time (KIP-219).
         await asyncio.sleep(reply.throttle_time.total_seconds())
 

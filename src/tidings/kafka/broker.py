@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -112,9 +112,6 @@ class Broker:
 
     refused_replicas: int = 0
     """The latest replication factor that was refused for lack of brokers."""
-
-    fetch_turn: int = 0
-    """Counts Fetch requests, to rotate the partition that each reads first."""
 
     waiting_fetches: dict[tuple[int, bytes], object] = field(default_factory=dict)
     """Waiting Fetch requests, whose results identical requests can share; see `fetch_fast_path`."""
@@ -274,12 +271,6 @@ class Broker:
         node_ids = self.brokers.node_ids
         return self.settings.node_id if self.settings.node_id in node_ids else node_ids[0]
 
-    def next_fetch_turn(self) -> int:
-        """Return the next Fetch sequence number and increment the counter."""
-        turn = self.fetch_turn
-        self.fetch_turn += 1
-        return turn
-
     def is_transaction_coordinator_of(self, transactional_id: str) -> bool:
         """Whether this broker is the preferred coordinator of a transactional id."""
         return self.brokers.preferred(transaction_key(transactional_id)) == self.settings.node_id
@@ -348,7 +339,7 @@ class Turn(Sender):
         "__weakref__",
         "_next",
         "_wait",
-        "first_partition",
+        "fetch_queue",
         "is_hurried",
         "is_stuck",
         "librdkafka",
@@ -360,8 +351,8 @@ class Turn(Sender):
         self._wait: asyncio.Timeout | None = None
         self.is_hurried = False
         """Whether the client no longer wants the running request to wait for records."""
-        self.first_partition: TopicPartition | None = None
-        """The partition at which the client's last Fetch response was full, and the next begins."""
+        self.fetch_queue: Mapping[TopicPartition, int] = {}
+        """The partitions that the next Fetch request reads first; see `fetch_planning`."""
         self.is_stuck: Callable[[], bool] | None = None
         """Returns whether the client, if it stays silent, needs a disconnect to continue."""
         self.librdkafka: tuple[int, ...] = ()

@@ -186,11 +186,11 @@ def test_only_the_first_partition_may_exceed_the_response_limit() -> None:
     small, large = fetch(log, fetch_partition(0), fetch_partition(1), max_bytes=len(BATCH) + 100)
     assert (len(small.records), large.records) == (len(BATCH), b"")
     assert large.high_watermark == 1
-    # The next response begins with the partition that was left out.
-    small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
-    assert (len(small.records), len(large.records)) == (len(BATCH), len(LARGE))
     small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
     assert (len(small.records), large.records) == (len(BATCH), b"")
+    # The response had room for the second partition, so the next response begins with it.
+    small, large = fetch(log, fetch_partition(0), fetch_partition(1, size_bytes_max=100))
+    assert (len(small.records), len(large.records)) == (len(BATCH), len(LARGE))
 
 
 def test_partitions_share_the_response_limit() -> None:
@@ -217,19 +217,20 @@ def test_fetch_respects_partition_max_bytes() -> None:
     assert base_offsets(partition.records) == [0, 3, 6]
 
 
-def test_repeated_fetches_rotate_the_first_partition() -> None:
+def test_partitions_are_read_in_the_order_of_the_request() -> None:
     log = RecordsLog(a=3)
     for index in range(3):
         log.add(TopicPartition("a", index), LARGE)
     broker = broker_on(log)
 
-    async def served_partitions() -> list[int]:
-        response = await send_fetch(broker, *map(fetch_partition, range(3)), max_bytes=1)
+    async def served_partitions(order: list[int]) -> list[int]:
+        response = await send_fetch(broker, *map(fetch_partition, order), max_bytes=1)
         partitions = response.responses[0].partitions
-        assert [partition.partition_index for partition in partitions] == [0, 1, 2]
+        assert [partition.partition_index for partition in partitions] == order
         return [partition.partition_index for partition in partitions if partition.records]
 
-    assert [run(served_partitions()) for _ in range(4)] == [[0], [1], [2], [0]]
+    for order in [0, 1, 2], [0, 1, 2], [2, 0, 1], [1, 2, 0]:
+        assert run(served_partitions(order)) == order[:1]
 
 
 # Waiting -----------------------------------------------------------------------------------------

@@ -6,6 +6,7 @@ import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from tidings.kafka.server.connection import Connection
 from tidings.kafka.server.connections import Connections
 from tidings.kafka.server.request_handler import Peer, accept, answer, begin
 from tidings.protocol.security.acls import DOCUMENTS, Operation, ResourceType
+from tidings.protocol.wire import fetch_response
 from tidings.protocol.wire.codec import decode
 from tidings.protocol.wire.fetch_request import VERSIONS, SmallFetch, read_few_partitions
 from tidings.types import Offset, TopicPartition
@@ -233,15 +235,12 @@ async def test_fast_path_response_matches_the_general_handler() -> None:
     async with guarded_broker(super_users=(PEER.client.principal,)) as broker:
         ids = await populate(broker)
         fast_path_count = 0
-        for turn in range(1000):
+        for _ in range(1000):
             frame = request_frame("fetch", rng.choice(VERSIONS), random_request(rng, ids))
-            broker.fetch_turn = turn
+            PEER.turn.fetch_queue = {}
             response = await fetch_fast_path(broker, frame, PEER)
-            # The partition rotation advances only if the fast path responds.
-            assert broker.fetch_turn == turn + (response is not None)
-            broker.fetch_turn = turn
             assert response in (None, await fetch_general_path(broker, frame, PEER))
-            assert response is None or PEER.turn.first_partition is None
+            assert response is None or not PEER.turn.fetch_queue
             fast_path_count += response is not None
         # The remaining requests have an invalid offset or leader epoch, or involve a full response.
         assert fast_path_count > 300
@@ -385,8 +384,6 @@ async def test_waiting_fetch_response_is_sent_on_the_connection(*, is_in_memory:
         await settle()
         assert transport.sent == await fetch_general_path(broker, frame, PEER)
         assert len(transport.sent) > 100
-        # The rotation advanced once for each of the two requests.
-        assert broker.fetch_turn == 2
 
 
 @pytest.mark.parametrize("user", ["ANONYMOUS", "somebody-else"])
@@ -412,7 +409,6 @@ async def test_disconnect_cancels_a_waiting_fetch() -> None:
         transport.abort()
         await settle()
         assert not broker.log.watchers._open
-        assert broker.fetch_turn == 0
 
 
 # Identical requests -----------------------------------------------------------------------------
@@ -426,7 +422,9 @@ def fetch_frame(broker: Broker, client_id: str, *, index: int = 1, offset: int =
 
 
 @on_virtual_time
-async def test_only_identical_fetches_share_a_read() -> None:
+async def test_only_identical_fetches_share_a_read(monkeypatch) -> None:
+    encode = Mock(wraps=fetch_response.encode)
+    monkeypatch.setattr("tidings.kafka.handlers.fetch_fast_path.encode", encode)
     async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         await broker.log.create_topic("a", 2)
         frames = [fetch_frame(broker, "c" * length) for length in range(1, 6)]
@@ -435,7 +433,7 @@ async def test_only_identical_fetches_share_a_read() -> None:
         await asyncio.sleep(0.1)
         await append(broker)
         responses = [await fetch for fetch in fetches]
-        assert broker.fetch_turn == 2
+        assert encode.call_count == 2
         assert not broker.waiting_fetches
         assert not broker.log.watchers._open
         assert responses == [await fetch_general_path(broker, frame, PEER) for frame in frames]

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import PEER, read_response, request_frame, response_bytes
+from tests.support.kafka.fetch_orders import like_java, like_librdkafka, unchanged
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.standalone import FOLDER_ENGINE
@@ -53,8 +54,9 @@ async def broker_with_backlog(memory_bytes=4 * MIB):
 class Consumer:
     """Has its own connection, and checks every byte that it receives."""
 
-    def __init__(self, broker, offset=0, max_bytes=1800 * KIB):
+    def __init__(self, broker, offset=0, max_bytes=1800 * KIB, next_order=like_java):
         self.broker, self.max_bytes = broker, max_bytes
+        self.order, self.next_order = [*range(PARTITIONS)], next_order
         self.peer = Peer(PEER.client, PEER.listener)
         self.offsets = [offset] * PARTITIONS
         self.size_bytes = 0
@@ -63,8 +65,8 @@ class Consumer:
     async def fetch(self):
         """Return the partitions that had records."""
         partitions = [
-            {"partition": number, "fetch_offset": offset, "partition_max_bytes": 512 * KIB}
-            for number, offset in enumerate(self.offsets)
+            {"partition": n, "fetch_offset": self.offsets[n], "partition_max_bytes": 512 * KIB}
+            for n in self.order
         ]
         topics = [
             {"topic_id": self.broker.log.state.topics["a"].topic_id, "partitions": partitions}
@@ -72,7 +74,8 @@ class Consumer:
         values = {"topics": topics, "max_bytes": self.max_bytes, "session_epoch": -1}
         data = await response_bytes(self.broker, request_frame("fetch", 16, values), self.peer)
         served = []
-        for number, result in enumerate(read_response("fetch", 16, data).responses[0].partitions):
+        for result in read_response("fetch", 16, data).responses[0].partitions:
+            number = result.partition_index
             if result.error_code:
                 self.failed.add(number)
             if result.records:
@@ -82,6 +85,7 @@ class Consumer:
                 self.offsets[number] = offsets.stop
                 self.size_bytes += len(result.records)
                 served.append(number)
+        self.order = self.next_order(self.order, served)
         return served
 
     async def replay(self, pause_s=0.1):
@@ -108,20 +112,20 @@ async def test_replay_reads_each_byte_about_once(offsets, pause_s, memory_bytes)
         assert broker.log._reader.blob_cache.size_bytes == 0
 
 
+@pytest.mark.parametrize("next_order", [like_librdkafka, unchanged])
 @on_virtual_time
-async def test_response_begins_where_the_previous_one_was_full():
-    async with broker_with_backlog() as (broker, _):
-        consumer, other = Consumer(broker), Consumer(broker, max_bytes=1)
-        for first in 0, 3, 6:
-            assert await consumer.fetch() == [*range(first, first + 4)]
-            await other.fetch()
+async def test_replay_in_an_unexpected_order_reads_each_byte_about_once(next_order):
+    async with broker_with_backlog() as (broker, disk):
+        await (consumer := Consumer(broker, next_order=next_order)).replay()
+        assert consumer.offsets == [OFFSETS] * PARTITIONS
+        assert disk.read_bytes <= 1.1 * consumer.size_bytes
 
 
 @on_virtual_time
 async def test_large_response_ends_early_and_the_next_is_read_in_advance(monkeypatch):
     monkeypatch.setattr(fetch_planning, "RESPONSE_BYTES", MIB)
     async with broker_with_backlog() as (broker, disk):
-        consumer = Consumer(broker, max_bytes=50 * MIB)
+        consumer = Consumer(broker, max_bytes=50 * MIB, next_order=unchanged)
         assert await consumer.fetch() == [0, 1, 2]
         await asyncio.sleep(0.1)
         read_bytes = disk.read_bytes
@@ -130,7 +134,9 @@ async def test_large_response_ends_early_and_the_next_is_read_in_advance(monkeyp
 
 
 @on_virtual_time
-async def test_second_replay_frees_its_batches_where_the_first_one_has_stopped():
+async def test_second_replay_frees_its_batches_where_the_first_one_has_stopped(monkeypatch):
+    # The fast path lets the last batches of a backlog expire instead.
+    monkeypatch.setattr("tidings.kafka.handlers.fetch_fast_path.begin", lambda *_: None)
     async with broker_with_backlog() as (broker, _):
         for _ in range(2):
             await Consumer(broker).replay()
@@ -193,7 +199,7 @@ async def test_reader_that_does_not_join_gets_each_batch_as_bytes():
 async def test_response_from_a_slow_disk_leaves_partitions_for_the_next_one(monkeypatch):
     async with broker_with_backlog() as (broker, _):
         monkeypatch.setitem(globals(), "READ_S", fetch_planning.READING_S_MAX)
-        consumer = Consumer(broker, max_bytes=50 * MIB)
+        consumer = Consumer(broker, max_bytes=50 * MIB, next_order=unchanged)
         first, second = await consumer.fetch(), await consumer.fetch()
         assert 0 < len(first) < PARTITIONS
         assert set(second) - set(first)

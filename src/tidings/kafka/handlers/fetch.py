@@ -7,7 +7,8 @@ before it.
 Remote stores are read in the background. A partition whose read has not ended by the deadline is
 returned without records, and the next request gets them. So it delays no other partition.
 
-A local store is read while the client processes the previous response: see `fetch_planning`.
+`fetch_planning` decides the order of the partitions, and has a local store read while the client
+processes the previous response.
 
 A client with many partitions gets a session (KIP-227): see `fetch_sessions`. Other clients get
 session id 0, and send all their partitions each time.
@@ -19,7 +20,6 @@ transactions whose records it has to skip.
 """
 
 import asyncio
-from bisect import bisect_left
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import asynccontextmanager
 
@@ -34,7 +34,13 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
-from tidings.kafka.handlers.fetch_planning import READING_S_MAX, ends_response, plan_next_fetch
+from tidings.kafka.handlers.fetch_planning import (
+    READING_S_MAX,
+    Queues,
+    ends_response,
+    plan_next_fetch,
+    read_order,
+)
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
     NO_LEADER_EPOCH,
@@ -90,12 +96,8 @@ class _Turn(msgspec.Struct, frozen=True):
     context: Context
     wanted: list[SessionPartition]
     """The partitions to read. A session's other partitions are added as records arrive."""
-    first: int
-    """The index of the partition that is read first.
-
-    It is where a full response has ended. Otherwise it changes with each request, so that no
-    partition is always served last.
-    """
+    order: Sequence[int]
+    """The read order of the partitions that `wanted` had at first, as their indexes."""
     size_bytes_max: int
     is_committed: bool
     """Whether the client reads committed records only."""
@@ -103,6 +105,10 @@ class _Turn(msgspec.Struct, frozen=True):
     """Accounts for the memory of the records that were read."""
     loading: set[TopicPartition]
     """The partitions that were left out because their records are read in the background."""
+
+    def places(self) -> list[int]:
+        """Return all indexes of `wanted` in their read order."""
+        return [*self.order, *range(len(self.order), len(self.wanted))]
 
 
 async def fetch(broker: Broker, context: Context, request: Entity) -> Encoded:
@@ -122,16 +128,21 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
             return Encoded(encode(context.api_version, (), error_code=session))
         return await _fetch_changes(broker, context, request, session, held)
     sessions.close(session_id)
-    turn = _turn(broker, context, request, await _wanted(broker.log, request), held)
+    requested = await _wanted(broker.log, request)
+    order = await read_order(requested, context.turn.fetch_queue)
+    turn = _turn(broker, context, request, requested, order, held)
     if redirects := await _redirects(broker, context, request, turn.wanted):
         return await _response(context, turn, turn.wanted, redirects, None)
     fetched = await _fetch_with_wait(broker.log, request, turn)
-    await _plan_next(broker.log, turn, fetched)
+    queues = await _plan_next(broker.log, request, turn, fetched)
     opened = None
     if epoch == OPENS_SESSION:
         opened = await sessions.open(
             turn.wanted, fetched, is_committed=turn.is_committed, has_ids=has_ids
         )
+    context.turn.fetch_queue = {} if opened else queues.without_session
+    if opened:
+        opened.queue = queues.in_session
     return await _response(context, turn, turn.wanted, fetched, opened)
 
 
@@ -154,9 +165,10 @@ async def _fetch_changes(
         broker.fetch_sessions.close(session.session_id)
         gone = ErrorCode.fetch_session_id_not_found if is_lost else ErrorCode.none
         return Encoded(encode(context.api_version, (), error_code=gone))
-    turn = _turn(broker, context, request, session.due(broker.log.state), held)
+    due = session.due(broker.log.state)
+    turn = _turn(broker, context, request, due, await read_order(due, session.queue), held)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
-    await _plan_next(broker.log, turn, fetched)
+    session.queue = (await _plan_next(broker.log, request, turn, fetched)).in_session
     changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
     items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
@@ -176,19 +188,20 @@ def _turn(
     context: Context,
     request: Entity,
     requested: list[SessionPartition],
+    order: Sequence[int],
     held: HeldMemory,
 ) -> _Turn:
-    first = broker.next_fetch_turn() % len(requested) if requested else 0
-    if (resumed := context.turn.first_partition) is not None:
-        first = next((n for n, item in enumerate(requested) if item.name == resumed), first)
     is_committed = request.isolation_level == _READ_COMMITTED
     size_bytes_max = _size_bytes_max(broker, context, request)
-    return _Turn(context, requested, first, size_bytes_max, is_committed, held, set())
+    return _Turn(context, requested, order, size_bytes_max, is_committed, held, set())
 
 
-async def _plan_next(log: Log, turn: _Turn, fetched: Sequence[FetchedPartition]) -> None:
-    turn.context.turn.first_partition = await plan_next_fetch(
-        log, turn.wanted, fetched, turn.first, turn.size_bytes_max, is_committed=turn.is_committed
+async def _plan_next(
+    log: Log, request: Entity, turn: _Turn, fetched: Sequence[FetchedPartition]
+) -> Queues:
+    results = ((turn.wanted[place], fetched[place]) for place in turn.places())
+    return await plan_next_fetch(
+        log, results, turn.size_bytes_max, request.max_bytes, is_committed=turn.is_committed
     )
 
 
@@ -347,7 +360,7 @@ async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
         await log.background_reads.align(
             (item.name, item.offset) for item in turn.wanted if item.offset < end_of(item.name)
         )
-    fetched = await _fetch_from(log, turn, range(len(turn.wanted)))
+    fetched = await _fetch_from(log, turn, turn.places())
     return [fetched[place] for place in range(len(turn.wanted))]
 
 
@@ -359,9 +372,9 @@ async def _fetch_again(
 ) -> list[FetchedPartition]:
     """Fetch again from partitions that have new records; return the results of all partitions."""
     places: list[int] = []
-    async for chunk in slices(enumerate(turn.wanted)):
-        places += [place for place, item in chunk if item.name in woken_by]
-        if any(fetched[place].records for place, _ in chunk if place < len(fetched)):
+    async for chunk in slices(turn.places()):
+        places += [place for place in chunk if turn.wanted[place].name in woken_by]
+        if any(fetched[place].records for place in chunk if place < len(fetched)):
             # Their share of the request's size limit may have changed.
             return await _fetch_all(log, turn)
     results = dict(enumerate(fetched)) | await _fetch_from(log, turn, places)
@@ -369,23 +382,20 @@ async def _fetch_again(
 
 
 async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int, FetchedPartition]:
-    """Fetch once from the partitions at the indexes in `places`, which must be ascending.
+    """Fetch once from the partitions at the indexes in `places`, in that order.
 
-    Reading starts at `turn.first` and wraps around. The call never suspends if there are few
-    partitions and nothing to read.
+    The call never suspends if there are few partitions and nothing to read.
     """
     left_bytes = paused_at_bytes = turn.size_bytes_max
     fetched: dict[int, FetchedPartition] = {}
     has_batch = is_full = False
-    first = bisect_left(places, turn.first)
     topic, refusal = None, None
-    ordered = (*places[first:], *places[:first])
     announced = 0
     has_begun = False
     waits_for_reads = not log.background_reads.is_enabled or turn.context.client_id == OWN_CLIENT_ID
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + READING_S_MAX
-    for count, place in enumerate(ordered, 1):
+    for count, place in enumerate(places, 1):
         item = turn.wanted[place]
         if item.topic is not topic:
             topic = item.topic
@@ -407,7 +417,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                     has_begun |= _begin_read(log, turn, item, is_urgent=is_urgent)
             else:
                 if batches is None and size_bytes and announced <= count:
-                    upcoming = ordered[count : count + ANNOUNCED_MAX]
+                    upcoming = places[count : count + ANNOUNCED_MAX]
                     announced = count + _announce(log, turn, upcoming, room_bytes - size_bytes)
                 partition = await _fetch_one(
                     log, item, batches, size_bytes, may_exceed=not has_batch, turn=turn

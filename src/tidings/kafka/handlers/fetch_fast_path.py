@@ -310,12 +310,10 @@ class SharedFetch:
         """Return the response body; None if a topic changed or records are not in memory."""
         broker = self._broker
         if self._body is None or self.body_bytes > broker.large_answers.memory.answer_bytes_max:
-            by_partition = self._read()
-            if by_partition is None:
+            results = self._read()
+            if results is None:
                 return None
-            broker.fetch_turn += 1
-            # In the order of the request.
-            left = map(by_partition.__getitem__, self._known)
+            left = iter(results)
             topics = [
                 FetchedTopic("", topic_id, list(islice(left, len(partitions))))
                 for topic_id, partitions in self._asked.topics.items()
@@ -324,7 +322,7 @@ class SharedFetch:
             self.body_bytes = size_of(self._body)
         return self._body
 
-    def _read(self) -> dict[TopicPartition, FetchedPartition] | None:
+    def _read(self) -> list[FetchedPartition] | None:
         """Return all partition results; None if a topic changed or records are not in memory."""
         broker = self._broker
         log = broker.log
@@ -333,12 +331,9 @@ class SharedFetch:
         left_bytes = min(self._asked.size_bytes_max, broker.large_answers.memory.answer_bytes_max)
         limit_bytes, has_batch = left_bytes, False
         lagging: tuple[tuple[TopicPartition, Offset, int], ...] = ()
-        by_partition: dict[TopicPartition, FetchedPartition] = {}
-        names = list(self._known)
-        if first := broker.fetch_turn % len(names):
-            names = names[first:] + names[:first]
-        for name in names:
-            result = self._known[name]
+        results: list[FetchedPartition] = []
+        for name, known in self._known.items():
+            result = known
             if result is None:
                 requested = self._wanted[name]
                 paths = requested.paths
@@ -370,11 +365,11 @@ class SharedFetch:
                 if result.records:
                     left_bytes -= result.size_bytes
                     has_batch = True
-            by_partition[name] = result
+            results.append(result)
         for next_fetch in lagging:
             # The response is sent first.
             broker.deadlines.loop.call_soon(reader_of(log).prefetch, *next_fetch)
-        return by_partition
+        return results
 
     def _suits_backlog(
         self, requested: _Wanted, result: FetchedPartition, left_bytes: int, limit_bytes: int

@@ -77,7 +77,8 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         refused = dict.fromkeys(
             session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
         )
-        shares = await broker.sharing.fetch(session_key, _in_turn(broker, allowed), limits)
+        rotated = _rotated(allowed, request.share_session_epoch)
+        shares = await broker.sharing.fetch(session_key, rotated, limits)
         for name in allowed:
             del refused[name]
         shares = {**added, **refused, **shares}
@@ -142,9 +143,9 @@ def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
     return partition is None or context.allows(READ_TOPIC, partition.topic)
 
 
-def _in_turn(broker: Broker, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
-    """Rotate the partition order on each request, so that no partition is starved."""
-    first = broker.next_fetch_turn() % len(names) if names else 0
+def _rotated(names: Sequence[TopicIdPartition], epoch: int) -> Sequence[TopicIdPartition]:
+    """Rotate the partition order with each request of a session, so that no partition starves."""
+    first = epoch % len(names) if names else 0
     return [*names[first:], *names[:first]]
 
 

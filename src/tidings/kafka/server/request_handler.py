@@ -304,7 +304,7 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> InlineRequest | None:
     """
     api, prefix, frame = pending.api, pending.prefix, pending.frame
     if api.key == FETCH_KEY:
-        if peer.turn.first_partition or broker.quotas.concerns(peer.client):
+        if peer.turn.fetch_queue or broker.quotas.concerns(peer.client):
             return None
         return fetch_fast_path.begin(broker, peer.client, prefix, frame)
     if api.begin is None or len(frame) > BYTES_ON_LOOP_MAX:

@@ -85,6 +85,8 @@ class FetchSession:
         self.used_s = _now_s()
         """The time of the last request."""
         self.wanted: dict[TopicPartition, SessionPartition] = {}
+        self.queue: Mapping[TopicPartition, int] = {}
+        """The partitions that the next request reads first; see `fetch_planning`."""
         # The partitions that may have changed.
         self._due: dict[TopicPartition, None] = {}
         # High watermark and log start offset that the client knows; None after an error.
