@@ -34,16 +34,56 @@ SERVE = {
     "--metrics-host ::1": ("", "--metrics-port 0"),
     "--blob-delete-delay-ms 1": ("", "--store postgres://localhost/a"),
     "--client-zones a=10.0.0.0/8": ("", "--store postgres://localhost/a"),
-    "--listener-security-protocol-map A:PLAINTEXT": ("", "--listen A=localhost:1"),
-    "--sasl-enabled-mechanisms PLAIN": ("", "--listen SASL_PLAINTEXT://localhost:1"),
-    "--connections-max-reauth-ms 1": ("", "--listen SASL_PLAINTEXT://localhost:1"),
-    "--ssl-keystore-location file": ("", "--listen SSL://localhost:1"),
-    "--ssl-key-location file": ("--host ::1", "--host ::1 --ssl-keystore-location file"),
-    "--ssl-client-auth required": (
-        "--host ::1 --ssl-keystore-location file",
-        "--listen SSL://localhost:1 --ssl-keystore-location file",
-    ),
 }
+
+PLAIN, SASL, SSL, SASL_SSL = (
+    f"--listen A={protocol}://localhost:1"
+    for protocol in ("PLAINTEXT", "SASL_PLAINTEXT", "SSL", "SASL_SSL")
+)
+KEYSTORE = "--ssl-keystore-location file"
+CLIENT_AUTH = "--ssl-client-auth required"
+
+REFUSED = [
+    ("serve --listener-security-protocol-map A:PLAINTEXT", "", "--listen A=localhost:1"),
+    ("serve --sasl-enabled-mechanisms PLAIN", "", SASL),
+    ("serve --connections-max-reauth-ms 1", "", SASL),
+    (f"serve {KEYSTORE}", "", SSL),
+    (
+        f"serve {KEYSTORE}",
+        "--host 0.0.0.0 --console-host 0.0.0.0",
+        "--store postgres://localhost/a",
+    ),
+    (f"serve {KEYSTORE}", "--http-follows-listeners", f"{SASL} --http-follows-listeners"),
+    (f"serve {KEYSTORE}", f"{SASL} --console-host ::1", f"{SASL} --console-host 0.0.0.0"),
+    (
+        f"serve {KEYSTORE}",
+        f"{SASL} --metrics-port 0",
+        f"{SASL} --metrics-port 0 --metrics-host 0.0.0.0",
+    ),
+    ("serve --ssl-key-location file", SSL, f"{SSL} {KEYSTORE}"),
+    (f"serve {CLIENT_AUTH}", f"--store postgres://localhost/a {KEYSTORE}", f"{SSL} {KEYSTORE}"),
+    (f"serve {CLIENT_AUTH}", f"{SASL_SSL} {KEYSTORE}", f"{SSL} {KEYSTORE}"),
+    (
+        "serve --ssl-truststore-location file",
+        f"{SSL} {KEYSTORE}",
+        f"{SASL_SSL} {KEYSTORE} --listener-name-a-ssl-client-auth required",
+    ),
+    (
+        "serve --ssl-principal-mapping-rules DEFAULT",
+        f"{SSL} {KEYSTORE}",
+        f"{SSL} {KEYSTORE} --ssl-client-auth none",
+    ),
+    ("serve --listener-name-a-ssl-keystore-location file", PLAIN, SSL),
+    ("serve --listener-name-a-sasl-enabled-mechanisms PLAIN", f"{SSL} {KEYSTORE}", SASL),
+    (
+        "acls add --prefixed",
+        "--principal a --allow alter --cluster",
+        "--principal a --allow read --topic a",
+    ),
+    ("acls remove --prefixed", "--all", "--topic a"),
+    ("acls remove --prefixed", "--principal a", "--principal a --group a"),
+]
+"""Commands with an option, arguments with which it is refused, and others that it accepts."""
 
 CASES = {
     "serve": SERVE,
@@ -58,13 +98,6 @@ CASES = {
         "--mechanism PLAIN": ("a --token-file file", "a --user user"),
     },
     "groups reset": {"--json": ("g --all-topics --to 0 --export", "g --all-topics --to 0")},
-    "acls add": {
-        "--prefixed": (
-            "--principal a --allow alter --cluster",
-            "--principal a --allow read --topic a",
-        )
-    },
-    "acls remove": {"--prefixed": ("--all", "--topic a")},
     "topics": {"--json": ("create a", "list")},
     "groups": {"--json": ("delete a", "list")},
     "users": {"--json": ("delete a", "list")},
@@ -104,7 +137,8 @@ EVERYWHERE = """
 """
 
 BROKER = """
-    --config --kafka-environment --data --memory --listen --advertise --ssl-* --sasl-oauthbearer-*
+    --config --kafka-environment --data --memory --listen --advertise --ssl-* --sasl-*
+    --listener-security-protocol-map --connections-max-reauth-ms
     --users-file --topic --host --port --metrics-port --auto-create --partitions --retention-*
     --topic-defaults --compaction-interval-ms --offsets-* --hold-format-level --super-users
     --erasure-max-lag-ms
@@ -127,9 +161,9 @@ STORES = "--order --blobs --store"
 SCHEMA_FILE = "--schema-registry --type --reference --proto-path"
 
 REVIEWED = {
-    "acls add": f"{RESOURCES} --allow --deny --host",
+    "acls add": f"{RESOURCES} --prefixed --allow --deny --host",
     "acls list": RESOURCES,
-    "acls remove": f"{RESOURCES} --all",
+    "acls remove": f"{RESOURCES} --prefixed --all",
     "adopt": f"{STORES} --force",
     "challenge": """
         --workload --bin --compare --node-count --concurrency --time-limit --rate --latency
@@ -216,9 +250,9 @@ def run(monkeypatch, tmp_path):
     monkeypatch.setenv("TIDINGS_PASSWORD", "secret")
     (tmp_path / "file").write_text("n1")
 
-    def run_line(line, **variables):
+    def run_line(line, status=0, **variables):
         result = CliRunner().invoke(main, shlex.split(line), env=variables, catch_exceptions=False)
-        assert result.exit_code == 0, result.output
+        assert result.exit_code == status, result.output
         warnings = [line for line in result.stderr.splitlines() if "has no effect" in line]
         return SimpleNamespace(warnings=warnings, stdout=result.stdout)
 
@@ -236,6 +270,23 @@ def test_option_without_effect_warns_and_keeps_the_exit_status(run, command, opt
     assert "has no effect" not in result.stdout
     if with_effect is not None:
         assert run(f"{command} {option} {with_effect}").warnings == []
+
+
+@pytest.mark.parametrize(("command", "without_effect", "with_effect"), REFUSED)
+def test_protective_option_without_effect_is_refused(run, command, without_effect, with_effect):
+    name = next(word for word in command.split() if word.startswith("--"))
+    (error,) = run(f"{command} {without_effect}", status=2).warnings
+    assert error.startswith(f"Error: {name} has no effect")
+    assert run(f"{command} {with_effect}").warnings == []
+
+
+def test_unused_certificate_outside_the_command_line_is_accepted(run, tmp_path):
+    (warning,) = run("serve", TIDINGS_SERVE_SSL_KEYSTORE_LOCATION="file").warnings
+    assert warning.startswith("Warning: TIDINGS_SERVE_SSL_KEYSTORE_LOCATION in the environment")
+    (tmp_path / "server.properties").write_text(
+        "listeners=PLAINTEXT://localhost:1\nssl.keystore.location=file\nssl.client.auth=required"
+    )
+    assert run("serve --config server.properties").warnings == []
 
 
 @pytest.mark.parametrize("command", COMMANDS)

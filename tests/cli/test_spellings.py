@@ -47,6 +47,7 @@ def test_aliases_are_translated_to_native_options(command_line, expected):
         ("topics --create --topic a", "`tidings topics create`"),
         ("topics consume a", "`tidings consume`"),
         ("groups reset g --shift-by 5", "--to +N"),
+        ("groups reset g --all-topics --to-latest --export --execute", "once with each"),
     ],
 )
 def test_unsupported_alias_gets_advice(line, advice):

@@ -11,7 +11,7 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `command_list` and `option_list` group commands and options by task. `spellings` translates the
   options of other Kafka tools, and `examples` has the examples in the help. `outline` shows help
   and completions without importing a command, from a file that `make generated` writes.
-- `output` prints, and `ignored_options` warns of options without effect. `startup` prepares the
+- `output` prints, and `ignored_options` reports options without effect. `startup` prepares the
   process. `image` is an alias of `tidings.image`.
 """
 

@@ -12,7 +12,7 @@ ANSWER_BYTES_MAX = 64
 
 def is_interactive() -> bool:
     """Return whether a user can see and answer a prompt."""
-    return _reads_terminal() and sys.stderr.isatty()
+    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def confirm(question: str) -> None:
@@ -23,7 +23,7 @@ def confirm(question: str) -> None:
     Raises:
         ClickException: The answer is not yes.
     """
-    if not _reads_terminal():
+    if not sys.stdin.isatty():
         say(f"{question} Answer yes on standard input, or add --yes.", err=True)
         if _piped_answer() not in (b"y", b"yes"):
             raise click.ClickException("Nothing was changed. Add --yes to skip the confirmation.")
@@ -36,14 +36,10 @@ def confirm(question: str) -> None:
     raise click.ClickException("Nothing was changed.")
 
 
-def _reads_terminal() -> bool:
-    return sys.stdin is not None and sys.stdin.isatty()
-
-
 def _piped_answer() -> bytes:
     """Read one line only. A script's input may be a list, in which a later `y` is no consent."""
     try:
-        line = b"" if sys.stdin is None else sys.stdin.buffer.readline(ANSWER_BYTES_MAX)
+        line = sys.stdin.buffer.readline(ANSWER_BYTES_MAX)
     except OSError:  # nohup leaves an input that cannot be read.
         return b""
     return line.strip().lower()

@@ -157,6 +157,12 @@ def translate(path: str, command: click.Command, words: Sequence[str]) -> list[s
                 _check_offset(name, result[-1])
             case Argument():
                 arguments.append(_value(name, attached, rest))
+            case Flag() if word == "--execute" and "--export" in words:
+                # Kafka's tool would also move the group.
+                raise click.UsageError(
+                    "--export changes nothing, so it cannot be combined with --execute. Run the "
+                    "command once with each option."
+                )
             case Flag(ours) if attached is None:
                 result += ours
             case _ if isinstance(command, click.Group) and word in command.commands:

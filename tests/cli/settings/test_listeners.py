@@ -101,7 +101,11 @@ def test_listener_option_overrides_its_variable(command: Command) -> None:
         ([], 2),
     ):
         settings, _ = command.startup_config(
-            "--listen", "INSIDE=h:1", *options, variables=variables, file=f"{name} = 3"
+            "--listen",
+            "INSIDE=SASL_PLAINTEXT://h:1",
+            *options,
+            variables=variables,
+            file=f"{name} = 3",
         )
         assert settings.login_of(settings.listeners[0]).reauth_ms_max == expected
 
@@ -112,10 +116,10 @@ def test_sasl_listener_ignores_global_ssl_client_auth(
     base = ["--listen", "SASL_SSL://h:2", "--ssl-keystore-location", issue_certificate("broker")]
     listener_option = ["--listener-name-sasl_ssl-ssl-client-auth", "required"]
     for options, expected in (
-        (["--ssl-client-auth", "required"], ClientAuth.NONE),
+        ([], ClientAuth.NONE),
         (listener_option, ClientAuth.REQUIRED),
     ):
-        settings, _ = command.startup_config(*base, *options)
+        settings, _ = command.startup_config(*base, *options, file='ssl_client_auth = "required"')
         tls = settings.tls_of(settings.listeners[0])
         assert tls is not None
         assert tls.client_auth is expected
@@ -191,7 +195,7 @@ def test_sasl_mechanisms_can_differ_per_listener(command: Command, tmp_path: Pat
         (MECHANISMS, True),
     ]
     login = command.startup_config(
-        "--sasl-enabled-mechanisms", "OAUTHBEARER", *jwks_option
+        "--listen", listeners, "--sasl-enabled-mechanisms", "OAUTHBEARER", *jwks_option
     ).settings.login
     assert login.mechanisms == ()
     message = command.usage_error("--sasl-enabled-mechanisms", "OAUTHBEARER")

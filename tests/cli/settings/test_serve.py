@@ -171,6 +171,7 @@ def test_certificate_and_key_come_from_files(command: Command, tmp_path: Path) -
     for file in files.values():
         file.write_text("secret\n")
     options = {
+        "--listen": "SSL://h:1",
         "--ssl-keystore-location": files["both"],
         "--ssl-key-location": files["key"],
         "--ssl-key-password-file": files["password"],
@@ -214,17 +215,17 @@ def test_oauthbearer_settings_require_jwks_url(command: Command, tmp_path: Path)
     file = tmp_path / "keys.json"
     file.touch()
     url = "https://id.example/keys"
-    jwks_option = "--sasl-oauthbearer-jwks-endpoint-url"
-    assert command.startup_config(jwks_option, str(file)).settings.login.tokens == TokenSettings(
+    jwks_option = ["--listen", "SASL_PLAINTEXT://h:1", "--sasl-oauthbearer-jwks-endpoint-url"]
+    assert command.startup_config(*jwks_option, str(file)).settings.login.tokens == TokenSettings(
         str(file)
     )
     assert command.startup_config(
-        jwks_option, file.as_uri()
+        *jwks_option, file.as_uri()
     ).settings.login.tokens == TokenSettings(str(file))
     options = ["--sasl-oauthbearer-expected-issuer", "us"]
     options += ["--sasl-oauthbearer-expected-audience", "log, x"]
     options += ["--sasl-oauthbearer-sub-claim-name", "name"]
-    tokens = command.startup_config(jwks_option, url, *options).settings.login.tokens
+    tokens = command.startup_config(*jwks_option, url, *options).settings.login.tokens
     assert tokens == TokenSettings(url, "us", ("log", "x"), "name")
     assert "Add --sasl-oauthbearer-jwks-endpoint-url" in " ".join(
         command.usage_error(*options).split()

@@ -13,7 +13,7 @@ from tidings.cli.client_options import (
     run_with_cluster,
     warn_of_unused_json,
 )
-from tidings.cli.ignored_options import warn_if_given
+from tidings.cli.ignored_options import refuse_if_given
 from tidings.cli.output import say_json, say_table
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import acls as client
@@ -170,7 +170,7 @@ def add(
     if not rules:
         raise click.UsageError("Specify operations with --allow or --deny.")
     _check_operations([kind for kind, _ in resources], [operation for _, operation in rules])
-    _warn_of_unused_prefix(resources)
+    _check_prefix(resources)
     added = [
         Acl(kind, name, _pattern(kind, prefixed=prefixed), principal, host, operation, permission)
         for (kind, name), (permission, operation) in itertools.product(resources, rules)
@@ -195,9 +195,9 @@ def _check_operations(kinds: Sequence[ResourceType], operations: Iterable[Operat
             )
 
 
-def _warn_of_unused_prefix(resources: Iterable[tuple[ResourceType, str]]) -> None:
+def _check_prefix(resources: Iterable[tuple[ResourceType, str]]) -> None:
     if all(kind == ResourceType.CLUSTER for kind, _ in resources):
-        warn_if_given("--prefixed", "without --topic, --group or --transactional-id")
+        refuse_if_given("--prefixed", "without --topic, --group or --transactional-id")
 
 
 def _pattern(kind: ResourceType, *, prefixed: bool) -> PatternType:
@@ -226,7 +226,7 @@ def remove(
     resources = _resources(topic, group, transactional_id, cluster=cluster)
     if every == bool(resources or principal):
         raise click.UsageError("Specify a resource, --principal or --all.")
-    _warn_of_unused_prefix(resources)
+    _check_prefix(resources)
     filters = [
         AclFilter(kind, name, _pattern(kind, prefixed=prefixed), principal)
         for kind, name in resources

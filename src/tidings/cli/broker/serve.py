@@ -14,7 +14,7 @@ from tidings.cli.logs import logs
 from tidings.cli.settings.cluster import cluster_location
 from tidings.cli.settings.console import console_part
 from tidings.cli.settings.http_addresses import http_defaults
-from tidings.cli.settings.ignored_settings import warn_of_ignored_settings
+from tidings.cli.settings.ignored_settings import check_ignored_settings
 from tidings.cli.settings.listener_overrides import Serving, own_settings
 from tidings.cli.settings.listeners import UNNAMED, ListenerAddresses, Protocols, named_listeners
 from tidings.cli.settings.memory import fit_into_memory
@@ -181,7 +181,7 @@ def validated_settings(
         check_held(settings, dict(settings.topic_defaults))
     except InvalidConfig as error:
         raise click.UsageError(f"{error}.") from error
-    warn_of_ignored_settings(context, values, settings)
+    check_ignored_settings(context, values, settings)
     return fit_into_memory(context, settings, is_in_memory=location is None)
 
 

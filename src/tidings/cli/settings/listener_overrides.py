@@ -86,6 +86,17 @@ def own_settings(
     return overrides
 
 
+def options_of_listener(context: click.Context, name: str) -> dict[str, str]:
+    """Return the command line's options for one listener, by the key of their setting."""
+    options: dict[str, ResolvedValue] = context.meta[_CONTEXT_KEY]
+    prefix = f"{LISTENER_PREFIX}{key_of(name)}_"
+    return {
+        key.removeprefix(prefix): option.place
+        for key, option in options.items()
+        if key.startswith((f"{prefix}ssl_", f"{prefix}sasl_", f"{prefix}connections_"))
+    }
+
+
 def _merged_overrides(context: click.Context) -> dict[str, ResolvedValue]:
     """Merge the per-listener values from all sources in order of precedence."""
     values = {
