@@ -159,6 +159,9 @@ def test_optimized_python_is_rejected() -> None:
         ("--latency -1", "x>=0"),
         ("--latency-dist normal", "constant"),
         ("-- --verbose", "Add --bin"),
+        ("5a --bin /bin/true", "For challenge 5a, use --node-count 1 "),
+        ("5B", "For challenge 5B, use --node-count 2 "),
+        ("--bin /bin/true node.py -- --verbose", "'node.py'. Arguments for your node go after --"),
     ],
 )
 def test_invalid_option_exits_2_with_advice(options: str, advice: str) -> None:

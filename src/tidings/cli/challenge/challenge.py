@@ -52,6 +52,12 @@ _KEYS_MAX = 1000
 """The maximum key count. Each key is twice as popular as the previous one, so more keys would
 overflow a float."""
 
+_OPTIONS_OF_PART = {
+    part: f"--node-count {count} --concurrency 2n --time-limit 20 --rate 1000"
+    for part, count in (("5a", 1), ("5b", 2), ("5c", 2))
+}
+"""The options with which Gossip Glomers tests each part of challenge 5."""
+
 
 class _Workload(Word):
     def get_invalid_choice_message(self, value: object, ctx: click.Context | None) -> str:
@@ -60,6 +66,21 @@ class _Workload(Word):
             "This command runs only the kafka workload, for challenges 5a to 5c. Maelstrom runs "
             f"the other workloads, with the same options: maelstrom test -w {value} --bin NODE"
         )
+
+
+class _Challenge(CommandBySection):
+    """Takes the node's arguments only after `--`, because a node may ignore a stray word."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        separated = args[args.index("--") + 1 :] if "--" in args else []
+        rest = super().parse_args(ctx, args)
+        words = ctx.params.get("node_arguments") or ()
+        if len(words) > len(separated) and not ctx.resilient_parsing:
+            advice = "Arguments for your node go after --."
+            if options := _OPTIONS_OF_PART.get(words[0].lower()):
+                advice = f"For challenge {words[0]}, use {options} instead."
+            ctx.fail(f"Unexpected argument {words[0]!r}. {advice}")
+        return rest
 
 
 def _own_node(design: str) -> tuple[str, ...]:
@@ -154,7 +175,7 @@ _strict_commits_option = click.option(
 )
 
 
-@click.command(cls=CommandBySection)
+@click.command(cls=_Challenge)
 @click.option(
     "-w",
     "--workload",
