@@ -283,3 +283,16 @@ def test_describe_warns_about_partitions_without_committed_offset(run, kafka) ->
     result = run("groups", "describe", "couriers", "--json")
     assert [row["partition"] for row in json.loads(result.stdout)["partitions"]] == [0]
     assert "omits 2 records in 1 partition without a committed offset" in result.stderr
+
+
+def test_purge_of_a_compacted_topic_names_the_cause_and_a_remedy(run, kafka) -> None:
+    kafka.create_topic("prices", configs={"cleanup.policy": "compact"})
+    run("produce", "prices", "-k", "tea", stdin="3")
+    command = ["topics", "purge", "prices", "--before", "latest", "--yes"]
+    error = run(*command, status=1).stderr
+    assert "the topic is compacted" in error
+    assert "POLICY_VIOLATION" in error
+    run(*error.split("`")[1].split()[1:])
+    run(*command)
+    assert kafka.records("prices") == []
+    assert "retention.ms=-1" in run("topics", "describe", "prices").stdout

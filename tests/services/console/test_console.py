@@ -200,6 +200,13 @@ def test_topic_is_created_altered_purged_and_deleted(
     assert console.request("/api/topics/made")[0] == 404
 
 
+def test_purge_of_a_compacted_topic_names_the_cause(console: Console, kafka: RunningBroker) -> None:
+    kafka.create_topic("prices", configs={"cleanup.policy": "compact"})
+    status, body = console.request("/api/topics/prices/records", method="DELETE")
+    assert status == 409
+    assert b"the topic is compacted, and its cleanup.policy lacks delete" in body
+
+
 def test_stale_topic_id_does_not_affect_recreated_topic(
     console: Console, kafka: RunningBroker
 ) -> None:
