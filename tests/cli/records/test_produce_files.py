@@ -202,6 +202,16 @@ def test_partition_and_repeated_headers_apply_to_all_records(run, kafka) -> None
     assert (record.partition, record.headers) == (2, (("h", b"1"), ("h", b"2")))
 
 
+def test_header_without_a_value_is_null_as_in_kcat(run, kafka) -> None:
+    run("produce", "orders", "-H", "null", "-H", "empty=", "-H", "urn:a=b=c", stdin="a")
+    assert kafka.records("orders")[0].headers == (("null", None), ("empty", b""), ("urn:a", b"b=c"))
+
+
+@pytest.mark.parametrize("header", ["", "=a", "source:web", "source: web"])
+def test_header_without_a_name_or_in_the_style_of_rpk_is_refused(run, header) -> None:
+    assert "NAME=VALUE" in run("produce", "orders", "-H", header, stdin="a", status=2).stderr
+
+
 @pytest.mark.parametrize("line", ['{"id": 1}', '{"key": "a"}', '{"value": 1, "header": []}'])
 def test_json_line_with_unrecognized_shape_is_rejected(run, kafka, line) -> None:
     kafka.create_topic("orders")

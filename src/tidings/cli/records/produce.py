@@ -9,7 +9,7 @@ from typing import BinaryIO, NamedTuple, TypeVar
 
 import click
 
-from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster, split_pair
+from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, show_progress, warn
@@ -46,9 +46,16 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
-    """Parse `--header`. A name may repeat."""
+    """Parse `--header`. A name may repeat. As in kcat, a name alone has a null value."""
     del context, parameter
-    return [(name, os.fsencode(value)) for name, value in map(split_pair, texts)]
+    headers = []
+    for text in texts:
+        name, equals, value = text.partition("=")
+        # In rpk and curl, a colon separates the value, which must not become part of a name.
+        if not name or (not equals and ":" in name):
+            raise click.BadParameter(f"Expected NAME=VALUE, or NAME for null, not {text!r}.")
+        headers.append((name, os.fsencode(value) if equals else None))
+    return headers
 
 
 def _csv_options(command: _Command) -> _Command:
@@ -163,9 +170,9 @@ class _SchemaChoice(NamedTuple):
     "--header",
     "headers",
     multiple=True,
-    metavar="NAME=VALUE",
+    metavar="NAME[=VALUE]",
     callback=_headers,
-    help="Add a header to all records. Can be repeated.",
+    help="Add a header to all records. A name alone has a null value. Can be repeated.",
 )
 @click.option(
     "-p", "--partition", type=click.IntRange(min=0), help="Send all records to this partition."
