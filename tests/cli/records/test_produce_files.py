@@ -126,42 +126,34 @@ def test_constant_key_matching_a_field_name_warns(
     assert advice in result.stderr if advice else "Warning" not in result.stderr
 
 
-def test_headerless_csv_is_sent_as_lines_by_default(run, kafka, write) -> None:
-    file = write("orders.csv", "1,apples\n")
-    for options in (["--format", "csv"], ["--key-field", "id"], ["--delimiter", ","]):
-        result = run("produce", "orders", "--file", file, *options, status=1)
-        assert "does not look like a header" in result.stderr
-    assert "add --columns" in run("produce", "orders", "--file", file).stderr
-    assert stored(kafka) == [(None, b"1,apples")]
-
-
+@pytest.mark.parametrize("options", [[], ["--key", "shop"], ["--format", "csv"]])
 @pytest.mark.parametrize(
-    ("text", "key"),
+    ("name", "text"),
     [
-        ("country,2023,2024\nNorway,5.5,5.6\n", "country"),
-        ('\ufeff"Country name";2023\nCountry name 1;5,5\n', "Country name"),
-        ("Country\t2026-01-31\nNorway\t5.5\n", "country"),
-        ("country,2023,2024\nNorway,5.5,5.6\n", "contry"),
-        ("country,2023,2024\nNorway,5.5,5.6\n", "2023"),
-        ("Updated,2026-01-31\ncountry,2022,2023,2024\nA,1,2,3\nB,1,2,3\n", "country"),
+        ("a.csv", "1,apples\n2,pears\n"),
+        ("a.tsv", "1\tapples\n"),
+        ("a.csv", "1\n2\n"),
+        ("a.csv", "country,2023,2024\nNorway,5.5,5.6\n"),
+        ("a.csv", "Updated,2026-01-31\ncountry,2022,2023,2024\nA,1,2,3\nB,1,2,3\n"),
     ],
 )
-def test_key_that_names_a_cell_of_a_numeric_header_is_no_constant(run, kafka, write, text, key):
-    result = run("produce", "orders", "--file", write("a.csv", text), "--key", key, status=1)
-    assert "--skip-lines" in result.stderr
+def test_csv_without_a_clear_header_is_refused(run, kafka, write, *, name, text, options):
+    error = run("produce", "orders", "--file", write(name, text), *options, status=1).stderr
+    assert re.search("Nothing was sent.*--columns.*--skip-lines.*--format lines", error)
     assert stored(kafka) == []
+
+
+def test_headerless_csv_is_sent_as_the_user_chooses(run, kafka, write) -> None:
+    for options in ("--columns id,fruit", "--format lines", "--key-separator ,"):
+        run("produce", "orders", "--file", write("a.csv", "1,apples\n"), *options.split())
+    row = b'{"id":1,"fruit":"apples"}'
+    assert stored(kafka) == [(None, row), (None, b"1,apples"), (b"1", b"apples")]
 
 
 def test_numeric_header_loads_with_skip_lines(run, kafka, write) -> None:
     file = write("a.csv", "country,2023\nNorway,5.5\n")
     run("produce", "orders", "--file", file, "--key", "country", "--skip-lines", "0")
     assert stored(kafka) == [(b"Norway", b'{"country":"Norway","2023":5.5}')]
-
-
-@pytest.mark.parametrize("text", ["shop,1\nshop,2\n", "shop-1,1\nshop-2,2\n"])
-def test_key_that_recurs_in_a_column_stays_a_constant(run, kafka, write, text) -> None:
-    run("produce", "orders", "--file", write("a.csv", text), "--key", "shop")
-    assert stored(kafka) == [(b"shop", line.encode()) for line in text.split()]
 
 
 def test_file_as_an_argument_gets_advice(run) -> None:

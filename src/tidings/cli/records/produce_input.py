@@ -28,9 +28,9 @@ from tidings.client.loading.source_offsets import Source
 from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
-from tidings.inputs.rows.delimited import lacks_header
 from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format, open_rows
 from tidings.inputs.rows.json_rows import json_line
+from tidings.inputs.rows.layout import MissingHeader
 from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of, resembles_field
 
 LINES, WHOLE = "lines", "whole"
@@ -117,12 +117,6 @@ class Input:
         self._may_be_records = settings.format is None and settings.key_field is None
         self.notes: list[str] = []
         """Messages that tell the user how the input was interpreted."""
-        if self._is_headerless_csv():
-            self._format = LINES
-            self.notes.append(
-                "The file has no header, so each line is sent unchanged. To send rows as JSON, add "
-                "--columns NAME,…, or --skip-lines 0 if the first line is the header."
-            )
         self._key_field, self._key = settings.key_field, settings.constant_key
         self._may_mean_field = False
         if settings.key is not None and self._format in ROW_FORMATS:
@@ -136,21 +130,6 @@ class Input:
         if settings.format is None and self._format in ("json", "jsonl"):
             self._detect_constant_key()
 
-    def _is_headerless_csv(self) -> bool:
-        """Whether the input is a CSV file without a header, and no option asks for its rows."""
-        settings = self._settings
-        wants_rows = (
-            settings.format is not None
-            or settings.key_field is not None
-            or settings.encoders.value is not None
-            or settings.rows != RowOptions(settings.rows.encoding)
-        )
-        return (
-            self._format == "csv"
-            and not wants_rows
-            and lacks_header(self._source, settings.rows.encoding, settings.key)
-        )
-
     def _open_file(self, cleanup: ExitStack) -> None:
         source = self._source
         if self._start != 0:
@@ -160,7 +139,11 @@ class Input:
         if self._format != WHOLE:
             types = self.encoders.value.field_types() if self.encoders.value else {}
             options = replace(self._settings.rows, schema_types=types)
-            self._rows = open_file(self._source, self._format, options)
+            try:
+                self._rows = open_file(self._source, self._format, options)
+            except MissingHeader as error:
+                hint = "To send each line unchanged, use --format lines."
+                raise InvalidRequest(f"{error} {hint}") from error
             self.notes += self._rows.notes
             if self._may_be_records and self._format == "json":
                 with suppress(InvalidRequest, StopIteration):  # `chunks` reports an invalid row.

@@ -18,13 +18,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_whole_lines
 from tidings.inputs.rows.cells import Block, Cells, MalformedRow, is_blank, split_blocks
 from tidings.inputs.rows.columns import NUMBER, STRING, Column, Converter, converter
-from tidings.inputs.rows.layout import (
-    declared_delimiter,
-    detect_dialect,
-    find_header,
-    sample_rows,
-    starts_with_data,
-)
+from tidings.inputs.rows.layout import declared_delimiter, detect_dialect, find_header, sample_rows
 from tidings.inputs.rows.model import Row, RowFile, RowOptions, Summary
 from tidings.inputs.text import decode_line
 
@@ -99,18 +93,6 @@ def _profiled(file: BinaryIO, options: RowOptions) -> tuple["_Table", list[Colum
                 table.notes.append("Quotation marks do not enclose cells, so they are kept.")
                 return table, table.profile()
         raise error from None
-
-
-def lacks_header(file: BinaryIO, encoding: str | None, column: str | None = None) -> bool:
-    """Return whether a seekable file clearly starts with data. Its position is kept.
-
-    `column` is a name that the user may have taken from the header, if there is one.
-    """
-    position = file.tell()
-    lines = chain.from_iterable(read_whole_lines(file, encoding))
-    sample = [line.decode(errors="replace") for line in islice(lines, SAMPLE_LINES)]
-    file.seek(position)
-    return starts_with_data(sample, column)
 
 
 class _Table:

@@ -8,11 +8,9 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from itertools import dropwhile
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.cells import Cells, Dialect, split_rows
-from tidings.inputs.rows.model import resembles
 
 DELIMITERS = ",;\t|"
 
@@ -21,6 +19,10 @@ TITLE_ROWS_MAX = 30
 
 _SEP_LINE = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
 """Matches Excel's `sep=` line, which declares the delimiter."""
+
+
+class MissingHeader(InvalidRequest):
+    """No row of a file looks like a header."""
 
 
 def sample_rows(sample: Sequence[str], dialect: Dialect, first_line: int = 1) -> list[Cells]:
@@ -76,47 +78,18 @@ def find_header(rows: Sequence[Cells]) -> Cells:
     """Return the header row. This is the first row, unless the file clearly starts with a title.
 
     Raises:
-        InvalidRequest: No row looks like a header.
+        MissingHeader: No row looks like a header.
     """
     if header := _header_below_titles(rows):
         return header
     first = rows[0]
     if first.has_data or (first.filled == 1 and _usual_width(rows) > 2):
-        raise InvalidRequest(
+        raise MissingHeader(
             f"line {first.line} does not look like a header. Name the columns with --columns, or "
             f"give the number of lines above the header with --skip-lines ({first.line - 1} if "
             "this is the header)."
         )
     return first
-
-
-def starts_with_data(sample: Sequence[str], column: str | None = None) -> bool:
-    """Return whether the first row of a sample is data rather than a header or a title.
-
-    A header can have numbers too, such as years. So a row that names `column` is not clearly data.
-    """
-    try:
-        dialects = [detect_dialect(sample)]
-    except InvalidRequest:
-        dialects = [Dialect(delimiter) for delimiter in DELIMITERS]
-    tables = [rows for dialect in dialects if (rows := sample_rows(sample, dialect))]
-    if column is not None and any(_may_name(column, rows) for rows in tables):
-        return False
-    return any(rows[0].has_data and not _header_below_titles(rows) for rows in tables)
-
-
-def _may_name(column: str, rows: Sequence[Cells]) -> bool:
-    """Whether the first row below any titles has a cell like `column`, and no later row has."""
-    width = _usual_width(rows)
-    first, *later = list(dropwhile(lambda row: _is_title(row, width), rows)) or rows
-    for index, cell in enumerate(map(str.strip, first.cells)):
-        below = [row.cells[index].strip() for row in later if index < len(row.cells)]
-        if cell.lower() == column.lower():
-            if cell not in below:
-                return True
-        elif resembles(column, cell) and not any(resembles(column, other) for other in below):
-            return True
-    return False
 
 
 def _usual_width(rows: Sequence[Cells]) -> int:

@@ -102,11 +102,11 @@ def resembles_field(document: bytes, name: str) -> bool:
         members = _members(document)
     except (ValueError, RecursionError):
         return False
-    return any(resembles(name, member) for member in members)
+    return any(_resembles(name, member) for member in members)
 
 
 @lru_cache(maxsize=_CACHED_NAMES)
-def resembles(name: str, member: str) -> bool:
+def _resembles(name: str, member: str) -> bool:
     """Whether `name` is a field's name, a path into it, one of its words, or a likely typo."""
     if name == member:
         return True
