@@ -175,8 +175,7 @@ REVIEWED = {
     "console": "--host --port --name --metrics --schema-registry --read-only",
     "consume": """
         --partition --from --until --last --count --follow --group --key --grep --where
-        --uncommitted
-        --format --decode
+        --uncommitted --commit --format --decode
     """,
     "copy": "--from --from-blobs --to --to-blobs --keep-source --topic --exclude-topic --strict",
     "cost": """
@@ -184,7 +183,9 @@ REVIEWED = {
         --blob-linger-ms --prices --price
     """,
     "export": "--to --from --until --partition --overwrite",
-    "groups reset": "--topic --all-topics --partition --to --from-file --create --export --dry-run",
+    "groups reset": """
+        --topic --all-topics --partition --to --from-file --create --clamp --export --dry-run
+    """,
     "health": "--timeout --wait",
     "maelstrom": "--design --gossip",
     "produce": """

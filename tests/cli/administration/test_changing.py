@@ -45,7 +45,7 @@ def committed_offsets(run: Run, group: str = "readers") -> list[int]:
         ("earliest", [0, 0]),
         ("latest", [10, 4]),
         ("current", [5, 2]),
-        ("7", [7, 4]),
+        ("4", [4, 4]),
         ("+3", [8, 4]),
         ("-3", [2, 0]),
         ("-1h", [0, 0]),
@@ -124,7 +124,7 @@ def test_reset_rejects_ambiguous_options(run: Run, options: str, error: str) -> 
 
 def test_reset_fails_unless_it_can_move_what_was_named(run: Run, kafka: RunningBroker) -> None:
     reset = ["groups", "reset", "readers", "--topic", "news", "--yes"]
-    assert "no committed offsets" in run(*reset, "--to", "+1", status=1).stderr
+    assert "no committed offsets" in run(*reset, "--to", "+1", "--create", status=1).stderr
     commit(kafka, 5, 2)
     partitions = ["--partition", "0", "--partition", "9"]
     assert "no partition 9" in run(*reset, *partitions, "--to", "latest", status=1).stderr
@@ -213,8 +213,10 @@ def test_misspelled_group_is_created_only_with_create_option(
 @pytest.mark.parametrize("group", ["billing", "readers-v2", "readers2"])
 def test_offsets_can_be_set_before_a_group_exists(run, kafka, group) -> None:
     commit(kafka, 5, 2)
-    result = run("groups", "reset", group, "--topic", "news", "--to", "latest", "--yes")
-    assert f"group {group} does not exist" in result.stderr
+    command = ["groups", "reset", group, "--topic", "news", "--to", "latest", "--yes"]
+    assert "Add --create" in run(*command, status=1).stderr
+    assert kafka.committed(group, "news") == {}
+    assert "Warning" not in run(*command, "--create").stderr
     assert committed_offsets(run, group) == [10, 4]
 
 
@@ -223,7 +225,20 @@ def test_reset_rejects_epoch_seconds_as_offset(run: Run, kafka: RunningBroker) -
     command = ["groups", "reset", "readers", "--topic", "news", "--yes", "--to"]
     assert "2023-11-14T22:13:20Z" in run(*command, "1700000000", status=1).stderr
     assert committed_offsets(run) == [5, 2]
-    assert "offset 7 is out of range for partition 1" in run(*command, "7").stderr
+
+
+@pytest.mark.parametrize("source", ["--topic news --to 7", "--from-file -"])
+@pytest.mark.parametrize("committed", [(5, 2), (5,)])
+def test_offset_beyond_the_end_skips_unread_records_only_with_clamp(run, kafka, source, committed):
+    commit(kafka, *committed)
+    command, lines = ["groups", "reset", "readers", *source.split()], "news,0,7\nnews,1,7\n"
+    for option in ("--yes", "--dry-run"):
+        error = run(*command, option, stdin=lines, status=1).stderr
+        assert "partition 1 of news ends at 4" in error
+    assert committed_offsets(run) == list(committed)
+    run(*command, "--yes", "--clamp", stdin=lines)
+    assert committed_offsets(run) == [7, 4]
+    run(*command, "--yes", stdin=lines)  # Nothing is left to skip.
 
 
 def test_active_group_cannot_be_reset(run: Run, kafka: RunningBroker) -> None:
@@ -279,7 +294,8 @@ def test_purge_deletes_records_before_offset(run: Run) -> None:
 def test_describe_warns_about_partitions_without_committed_offset(run, kafka) -> None:
     kafka.create_topic("parcels", 3)
     kafka.append("parcels", [b"1", b"2"], partition=1)
-    run("groups", "reset", "couriers", "--topic", "parcels", "-p", "0", "--to", "latest", "--yes")
+    options = ["--topic", "parcels", "-p", "0", "--to", "latest", "--create", "--yes"]
+    run("groups", "reset", "couriers", *options)
     result = run("groups", "describe", "couriers", "--json")
     assert [row["partition"] for row in json.loads(result.stdout)["partitions"]] == [0]
     assert "omits 2 records in 1 partition without a committed offset" in result.stderr

@@ -35,10 +35,6 @@ _SAMPLE_LINES = 100
 _COLUMNS = ["topic", "partition", "offset"]
 _INTEGER = re.compile(r"[0-9]{1,19}")
 _SHIFT = re.compile(r"[+-][0-9]{1,18}")
-_VERSION_SUFFIX = re.compile(r"[-_.]?v?[0-9]+$")
-
-_TYPO_SIMILARITY = 0.75
-"""The `difflib` ratio from which a name counts as a typo: one wrong letter in four."""
 
 
 class Shift(NamedTuple):
@@ -102,8 +98,11 @@ def _target(
     type=click.File("rb"),
     help="Read the offsets from a CSV file with topic,partition,offset, in the format of --export.",
 )
+@click.option("--create", is_flag=True, help="Create the group if it does not exist.")
 @click.option(
-    "--create", is_flag=True, help="Create the group even if its name resembles an existing one."
+    "--clamp",
+    is_flag=True,
+    help="Move to the end of a partition if the offset is beyond it, even past unread records.",
 )
 @click.option("--export", is_flag=True, help="Print the new offsets as CSV, and change nothing.")
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
@@ -119,6 +118,7 @@ def reset(
     target: ResetTarget | None,
     file: BinaryIO | None,
     create: bool,
+    clamp: bool,
     export: bool,
     dry_run: bool,
     yes: bool,
@@ -127,8 +127,7 @@ def reset(
 ) -> None:
     """Reset the committed offsets of GROUP. The group must have no active members.
 
-    The command shows the old and new offset of each partition, and asks for confirmation. A group
-    that does not exist is created with a warning, unless its name looks like a typo.
+    The command shows the old and new offset of each partition, and asks for confirmation.
     """
     if (target is None) == (file is None):
         raise click.UsageError("Specify either --to or --from-file.")
@@ -147,7 +146,7 @@ def reset(
     async def act(cluster: Cluster) -> None:
         described = await admin.describe_group(cluster, group)
         if described.state == "Dead" and not create:
-            _check_new_group(group, await admin.groups(cluster))
+            raise _missing(group, await admin.groups(cluster))
         if described.members and not (export or dry_run):
             raise click.ClickException(
                 f"Cannot reset group {group} while it is active. Stop its members first: "
@@ -156,11 +155,14 @@ def reset(
         kind = described.type
         if requested is not None:
             offsets = await _offsets(cluster, group, kind, tuple({topic for topic, _ in requested}))
-            moves = moves_to(offsets, requested)
+            destinations = requested
         else:
             offsets = await _offsets(cluster, group, kind, None if all_topics else topics)
-            chosen = _choose(offsets, numbers, topics)
-            moves = moves_to(chosen, await _destinations(cluster, chosen, target))
+            offsets = _choose(offsets, numbers, topics)
+            destinations = await _destinations(cluster, offsets, target)
+        if not (clamp or export) and isinstance(target, int | None):
+            _check_ends(offsets, destinations)
+        moves = moves_to(offsets, destinations)
         if not moves:
             raise click.ClickException(f"Group {group} has no committed offsets for these topics.")
         if export:
@@ -178,19 +180,26 @@ def reset(
     run_with_cluster(broker, act)
 
 
-def _check_new_group(group: str, existing: Iterable[str]) -> None:
-    """Warn that a group does not exist, or fail if it looks like a typo of an existing one.
+def _missing(group: str, existing: Iterable[str]) -> click.ClickException:
+    names = {name.lower(): name for name in existing}
+    similar = get_close_matches(group.lower(), names, 1)
+    hint = f" Did you mean {names[similar[0]]}?" if similar else ""
+    return click.ClickException(f"Group {group} does not exist.{hint} Add --create to create it.")
 
-    A name that differs only in a trailing number, such as `billing-v2`, is not a typo.
+
+def _check_ends(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey, int]) -> None:
+    """Refuse an offset beyond the end of its partition if clamping it would skip unread records.
+
+    Such an offset is mistyped, or belongs to another partition or cluster.
     """
-    stem = _VERSION_SUFFIX.sub("", group)
-    others = {name.lower(): name for name in existing if _VERSION_SUFFIX.sub("", name) != stem}
-    if similar := get_close_matches(group.lower(), others, 1, _TYPO_SIMILARITY):
-        raise click.ClickException(
-            f"Group {group} does not exist. Did you mean {others[similar[0]]}? Add --create to "
-            "create it."
-        )
-    warn(f"group {group} does not exist. Setting its offsets creates it.")
+    for current in offsets:
+        offset = requested.get((current.topic, current.partition), 0)
+        if offset > current.end and (current.lag or current.uncommitted):
+            raise click.ClickException(
+                f"Offset {offset} is out of range: partition {current.partition} of "
+                f"{current.topic} ends at {current.end}. To move the group to the end, past its "
+                "unread records, add --clamp."
+            )
 
 
 async def _offsets(
