@@ -51,7 +51,7 @@ SECTIONS = {
     },
     "consume": {
         COMMON: "from last follow where json broker help",
-        "Selection": "partition until count group key grep uncommitted",
+        "Selection": "partition until count group commit key grep uncommitted",
         "Output": "keys format decode",
         "TLS and authentication": _SECURITY,
     },

@@ -1,7 +1,11 @@
 """Prints the output of commands, and escapes control characters in untrusted text."""
 
+import io
+import os
+import stat
 import sys
 from collections.abc import Iterable, Sequence
+from pathlib import Path
 
 import click
 import msgspec
@@ -17,6 +21,33 @@ _echo = click.echo  # noqa: TID251 -- everything passes here
 def is_terminal() -> bool:
     """Return whether standard output is a terminal."""
     return sys.stdout.isatty()
+
+
+def is_final_output() -> bool:
+    """Return whether a write to standard output reaches its destination, with no reader to fail.
+
+    That holds for a terminal, a regular file, the null device and a stream in memory.
+    """
+    status = _output_status()
+    return (
+        status is None
+        or is_terminal()
+        or stat.S_ISREG(status.st_mode)
+        or (stat.S_ISCHR(status.st_mode) and os.path.samestat(status, Path(os.devnull).stat()))
+    )
+
+
+def sync_output() -> None:
+    """Write standard output to disk if it is a regular file. A full disk may raise only here."""
+    if (status := _output_status()) is not None and stat.S_ISREG(status.st_mode):
+        os.fsync(sys.stdout.fileno())
+
+
+def _output_status() -> os.stat_result | None:
+    try:
+        return os.fstat(sys.stdout.fileno())
+    except io.UnsupportedOperation:  # an in-memory stream
+        return None
 
 
 def say(line: str, *, err: bool = False) -> None:
@@ -38,8 +69,12 @@ def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
     """Print record bytes unchanged, or as escaped text on a terminal."""
     if is_terminal():
         _echo(visible(data.decode(errors="backslashreplace"), keep="\n\t"), nl=ends_line)
-    else:
-        _echo(data, nl=ends_line)
+        return
+    # With PYTHONUNBUFFERED, a nearly full disk takes part of a write, and only the next one fails.
+    rest = memoryview(data + b"\n" if ends_line else data)
+    while rest:
+        rest = rest[sys.stdout.buffer.write(rest) :]
+    sys.stdout.buffer.flush()
 
 
 def counted(count: int, noun: str) -> str:

@@ -207,7 +207,7 @@ def mirror(address: str) -> Json:
     """Mirror a topic to another broker with MirrorMaker; return the mirrored state."""
     tidings("topics", "create", "files", "--config", "retention.ms=8d", "-b", address)
     tidings("produce", "files", "-b", address, text="one\ntwo\nthree\n")
-    tidings("consume", "files", "--group", "readers", "-b", address)
+    tidings("consume", "files", "--group", "readers", "--commit", "-b", address)
     with brokers.tidings() as target, tempfile.TemporaryDirectory() as name:
         internal_topics = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic")
         internal_topics += ("offset.storage", "status.storage", "config.storage")

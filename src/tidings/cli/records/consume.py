@@ -1,5 +1,6 @@
 """`tidings consume`: prints records."""
 
+import shlex
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -15,7 +16,7 @@ from tidings.cli.client_options import Brokers, broker_option, json_option, run_
 from tidings.cli.completion import topics_argument
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
-from tidings.cli.output import say, say_bytes, warn
+from tidings.cli.output import is_final_output, say, say_bytes, sync_output, warn
 from tidings.cli.positions import Position, offsets_of_position, position
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import ParsedValue
@@ -88,7 +89,13 @@ _PRINTED = JsonDialect.PRINTED
     "-g",
     "--group",
     help="Start at the committed offsets of this consumer group, and commit as records are read. "
-    "The group must have no active members, because this command does not join it.",
+    "To commit, the group must have no active members, because this command does not join it.",
+)
+@click.option(
+    "--commit/--no-commit",
+    default=None,
+    help="Whether --group commits the records that were printed. Default: commit, but a pipe "
+    "requires one of these options, because its reader may fail.",
 )
 @click.option(
     "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."
@@ -130,6 +137,7 @@ def consume(  # noqa: PLR0913 -- one for each option
     count: int | None,
     follow: bool,
     group: str | None,
+    commit: bool | None,
     wanted_keys: tuple[str, ...],
     search: str,
     conditions: tuple[Condition, ...],
@@ -158,6 +166,7 @@ def consume(  # noqa: PLR0913 -- one for each option
     has_start = click.get_current_context().get_parameter_source("start") != ParameterSource.DEFAULT
     if last is not None and (group is not None or has_start):
         raise click.UsageError("--last cannot be combined with --from or --group.")
+    committer = group if _commits(group, choice=commit) else None
     schemas = RegisteredSchemas()
     names = list(dict.fromkeys(topics))
     try:
@@ -179,7 +188,7 @@ def consume(  # noqa: PLR0913 -- one for each option
     printer = _Printer(schemas if decode else None, formatter, as_json, keys, len(names) > 1)
 
     async def act(cluster: Cluster) -> None:
-        reader = _Reader(cluster, schemas, filters, printer, group, uncommitted, count)
+        reader = _Reader(cluster, schemas, filters, printer, committer, uncommitted, count)
         cursors = [await reader.open(topic, partition, start, stop) for topic in names]
         try:
             for cursor in cursors:
@@ -196,6 +205,19 @@ def consume(  # noqa: PLR0913 -- one for each option
                     printer.warn_once(warning)
 
     run_with_cluster(broker, act)
+
+
+def _commits(group: str | None, *, choice: bool | None) -> bool:
+    """Return whether to commit offsets, or raise UsageError if the user must say so."""
+    if group is None and choice is not None:
+        raise click.UsageError("--commit and --no-commit require --group.")
+    if group is not None and choice is None and not is_final_output():
+        raise click.UsageError(
+            f"The output is a pipe, so {group} would skip records that the pipe's reader fails to "
+            "process. Add --no-commit to leave the group's offsets unchanged, or --commit to "
+            "commit each record that enters the pipe."
+        )
+    return choice is not False
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,13 +372,29 @@ class _Reader:
     async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
         """Seek to the group's committed offset in each partition that has one."""
         offsets = await admin.committed(self._cluster, group, {cursor.topic: list(cursor.leaders)})
-        cursor.positions |= {number: offset for (_, number), offset in offsets.items()}
+        committed = {number: offset for (_, number), offset in offsets.items()}
+        await self._check_range(cursor, group, committed)
+        cursor.positions |= committed
         cursor.committed = dict(cursor.positions)
         if offsets and warns:
             warn(
                 f"--from is ignored for partitions of {cursor.topic} in which {group} has "
                 "committed offsets. Use `tidings groups reset` to move them."
             )
+
+    async def _check_range(self, cursor: _Cursor, group: str, offsets: Mapping[int, int]) -> None:
+        """Refuse an offset beyond the end, which would hide new records, or a deleted offset."""
+        # An active group may have committed since the cursor read its end offsets.
+        starts = await admin.offsets(self._cluster, cursor.topic, cursor.leaders, admin.EARLIEST)
+        ends = await admin.offsets(self._cluster, cursor.topic, cursor.leaders, admin.LATEST)
+        for number, offset in offsets.items():
+            if not starts[number] <= offset <= ends[number]:
+                raise click.ClickException(
+                    f"The committed offset {offset} of {group} is out of range: partition {number} "
+                    f"of {cursor.topic} starts at {starts[number]} and ends at {ends[number]}. To "
+                    f"read it from the start, run `tidings groups reset {shlex.quote(group)} "
+                    f"--topic {cursor.topic} --partition {number} --to earliest`."
+                )
 
     async def print_last(self, cursor: _Cursor, count: int) -> None:
         """Search backwards from the end, and print the matches in order."""
@@ -402,8 +440,13 @@ class _Reader:
             wait_ms = max(MAX_WAIT_MS // len(cursors), 1) if is_idle else 0
 
     async def commit(self, cursor: _Cursor) -> None:
-        """Commit the current offsets for a topic if `--group` was given."""
+        """Commit the current offsets for a topic, if the reader has a group to commit for."""
         if self._group is not None and cursor.positions != cursor.committed:
+            try:
+                sync_output()
+            except OSError:
+                self._group = None  # The next sync would succeed, although the records are lost.
+                raise
             await admin.commit(self._cluster, self._group, cursor.topic, cursor.positions)
             cursor.committed = dict(cursor.positions)
 

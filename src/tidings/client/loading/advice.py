@@ -11,8 +11,8 @@ def for_missing_records(account: Account) -> Iterator[str]:
     """Say how to get the records that the position requires, or how to go on without them."""
     position = account.offsets(SENT)
     yield (
-        "A consumer group commits the records that enter a pipe, even if they are never sent. To "
-        "get them again, move the group back:"
+        "`consume --group --commit` commits the records that enter a pipe, even if they are never "
+        "sent. To get them again, move the group back:"
     )
     for (topic, number), offset in sorted(position.required.items()):
         name = shlex.quote(topic or "TOPIC")
