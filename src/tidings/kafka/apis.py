@@ -29,6 +29,7 @@ from tidings.kafka.handlers import (
     fetch,
     find_coordinator,
     group_admin,
+    leader_epochs,
     list_offsets,
     log_dirs,
     metadata,
@@ -138,8 +139,17 @@ async def _api_versions(broker: Broker, context: Context, request: Entity) -> Re
         return api_versions.body((), error)
     software_name = field(request, "client_software_name", "")
     broker.early_joiners.note(context.client.host, context.client_id, software_name)
-    context.turn.librdkafka = api_versions.librdkafka_release(api_versions.software_of(request))
-    ranges = ((api.key, advertised(api), api.highest) for api in APIS)
+    context.turn.needs_hidden_epoch = leader_epochs.needs_hidden_epoch(
+        api_versions.software_of(request), context.api_version
+    )
+    # Without an epoch, librdkafka 2.4 to 2.6 would validate its offsets after each Metadata
+    # response, and stop reading until the order store has confirmed them.
+    skips_validation = context.turn.needs_hidden_epoch and broker.brokers.hides_leader_epochs
+    ranges = (
+        (api.key, advertised(api), api.highest)
+        for api in APIS
+        if not (skips_validation and api.key == OFFSET_FOR_LEADER_EPOCH_KEY)
+    )
     return api_versions.body(ranges, version=context.api_version)
 
 
@@ -149,6 +159,7 @@ def advertised(api: Api) -> int:
 
 
 SASL_HANDSHAKE_KEY = 17
+OFFSET_FOR_LEADER_EPOCH_KEY = 23
 SASL_AUTHENTICATE_KEY = 36
 
 APIS = (
@@ -182,7 +193,13 @@ APIS = (
     Api(20, "delete_topics", 0, 6, topics.delete_topics),
     Api(21, "delete_records", 0, 2, delete_records.delete_records),
     Api(22, "init_producer_id", 0, 5, transactions.init_producer_id),
-    Api(23, "offset_for_leader_epoch", 2, 4, offset_for_leader_epoch.offset_for_leader_epoch),
+    Api(
+        OFFSET_FOR_LEADER_EPOCH_KEY,
+        "offset_for_leader_epoch",
+        2,
+        4,
+        offset_for_leader_epoch.offset_for_leader_epoch,
+    ),
     Api(24, "add_partitions_to_txn", 0, 3, transactions.add_partitions_to_txn),
     Api(25, "add_offsets_to_txn", 0, 4, transactions.add_offsets_to_txn),
     Api(26, "end_txn", 0, 5, transactions.end_txn),

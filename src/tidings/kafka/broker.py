@@ -342,7 +342,7 @@ class Turn(Sender):
         "fetch_queue",
         "is_hurried",
         "is_stuck",
-        "librdkafka",
+        "needs_hidden_epoch",
     )
 
     def __init__(self) -> None:
@@ -355,8 +355,8 @@ class Turn(Sender):
         """The partitions that the next Fetch request reads first; see `fetch_planning`."""
         self.is_stuck: Callable[[], bool] | None = None
         """Returns whether the client, if it stays silent, needs a disconnect to continue."""
-        self.librdkafka: tuple[int, ...] = ()
-        """The release of librdkafka that the client's ApiVersions request named, if any."""
+        self.needs_hidden_epoch = False
+        """Whether a cluster must not report leader epochs to the client; see `leader_epochs`."""
 
     @asynccontextmanager
     async def waiting(self, timeout_s: float) -> AsyncIterator[None]:

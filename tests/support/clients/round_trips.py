@@ -1,6 +1,6 @@
 """A producer and a consumer of confluent-kafka that stay connected between round trips.
 
-    python round_trips.py BOOTSTRAP TOPIC PARTITIONS TIMEOUT_S
+    python round_trips.py BOOTSTRAP TOPIC PARTITIONS TIMEOUT_S [PROPERTY=VALUE ...]
 
 For each line of input, the program writes that line to every partition. It then prints the number
 of partitions from which it has read the line back in time. It imports nothing from the project, so
@@ -13,8 +13,9 @@ import time
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 
-def main(bootstrap: str, topic: str, partitions: int, timeout_s: float) -> None:
+def main(bootstrap: str, topic: str, partitions: int, timeout_s: float, *properties: str) -> None:
     config = {"bootstrap.servers": bootstrap, "log_level": 0}
+    config |= dict(line.split("=") for line in properties)
     producer = Producer(config)
     consumer = Consumer(config | {"group.id": topic, "enable.auto.commit": False})
     consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)])
@@ -31,4 +32,4 @@ def main(bootstrap: str, topic: str, partitions: int, timeout_s: float) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], sys.argv[2], int(sys.argv[3]), float(sys.argv[4]))
+    main(sys.argv[1], sys.argv[2], int(sys.argv[3]), float(sys.argv[4]), *sys.argv[5:])

@@ -24,25 +24,15 @@ def last_release() -> str:
 def install(commit: str) -> Path:
     """Build and install a commit into a cached folder, and return the folder."""
     commit_hash = _git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
-    folder = dependencies.cache_folder() / f"tidings-{commit_hash}"
-    if not folder.exists():
-        folder.parent.mkdir(parents=True, exist_ok=True)
-        with TemporaryDirectory(dir=folder.parent) as source:
+
+    def build(folder: Path) -> None:
+        with TemporaryDirectory() as source:
             with ZipFile(BytesIO(_git("archive", "--format=zip", commit_hash))) as archive:
                 archive.extractall(source)
-            target = Path(source) / "installed"
-            pip_arguments = [
-                "-m",
-                "pip",
-                "install",
-                "--quiet",
-                "--no-deps",
-                "--target",
-                str(target),
-            ]
-            subprocess.run([sys.executable, *pip_arguments, source], check=True)
-            target.rename(folder)
-    return folder
+            options = ["--quiet", "--no-deps", "--target", str(folder)]
+            subprocess.run([sys.executable, "-m", "pip", "install", *options, source], check=True)
+
+    return dependencies.cached_build("tidings", [commit_hash], build)
 
 
 @contextmanager

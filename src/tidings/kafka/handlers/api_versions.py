@@ -30,7 +30,6 @@ _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 
 _SOFTWARE_FIELDS = ("client_software_name", "client_software_version")
 _LIBRDKAFKA = re.compile(r"rdkafka|confluent-kafka|kcat", re.IGNORECASE)
-_RELEASE = re.compile(r"(\d{1,4})\.(\d{1,4})\.\d")
 
 _FEATURE_LEVEL_0_SINCE = 4
 _NO_NODE = -1
@@ -75,15 +74,6 @@ def software_of(request: Entity) -> str:
 def is_librdkafka(software: str) -> bool:
     """Whether a result of `software_of` names librdkafka, or a binding of it."""
     return _LIBRDKAFKA.search(software) is not None
-
-
-def librdkafka_release(software: str) -> tuple[int, ...]:
-    """Return the major and minor version of a client's librdkafka; empty if it names none.
-
-    A binding that sends its own version puts that of librdkafka last.
-    """
-    releases = _RELEASE.findall(software) if is_librdkafka(software) else []
-    return tuple(map(int, releases[-1])) if releases else ()
 
 
 def check(request: Entity, cluster_id: str) -> ErrorCode:

@@ -22,6 +22,7 @@ from tidings.core.topics import Topic
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
+from tidings.kafka.handlers.leader_epochs import HIDDEN_SINCE_METADATA_VERSION
 from tidings.kafka.known_brokers import broker_count, partition_key, replicas
 from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.kafka.security.rights import (
@@ -39,12 +40,6 @@ from tidings.protocol.wire.paced_encoding import EncodingPace
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor, stored_configs
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
-
-_NO_EPOCH_SINCE = (2, 4)
-"""The first release of librdkafka that gets no leader epoch.
-
-Consumers of 2.1 to 2.3 that have once seen an epoch ignore every new leader without one.
-"""
 
 OPERATIONS_NOT_REQUESTED = -(2**31)
 """The sentinel value for authorized operations that the client did not request."""
@@ -253,12 +248,15 @@ async def _create_topic(broker: Broker, name: str) -> None:
 
 
 def _leader_epoch(broker: Broker, context: Context) -> int:
-    """Return the leader epoch to report. It never rises, because every broker can append.
+    """Return the leader epoch to report; see `leader_epochs`.
 
-    Most releases of librdkafka follow a new leader reliably only if they get no epoch. All brokers
-    must agree on that, or each response with an epoch would be a rise. See decision 0019.
+    All brokers must agree on hiding it, or each response with an epoch would be a rise.
     """
-    is_hidden = context.turn.librdkafka >= _NO_EPOCH_SINCE and broker.brokers.hides_leader_epochs
+    is_hidden = (
+        context.turn.needs_hidden_epoch
+        and context.api_version >= HIDDEN_SINCE_METADATA_VERSION
+        and broker.brokers.hides_leader_epochs
+    )
     return NO_LEADER_EPOCH if is_hidden else LEADER_EPOCH
 
 
