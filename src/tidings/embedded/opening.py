@@ -5,10 +5,12 @@ import os
 import random
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from tidings.clock import SystemClock
 from tidings.deployment.memory_budget import memory_scale, scaled_engine
+from tidings.deployment.ownership import Owner, check_owner
 from tidings.deployment.standalone import ENGINE, NoPeers, Storage, in_folder, in_memory
 from tidings.deployment.stored_configs import (
     CONFIGS_CELL,
@@ -28,12 +30,14 @@ from tidings.deployment.stored_retention import (
 )
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
+from tidings.embedded.topic_source import LogSource
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
-from tidings.errors import TidingsError
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.file_permissions import make_private
 from tidings.inputs.paths import read_place
 from tidings.ports import Clock
+from tidings.stores.folder import IDENTITY_FILE, open_folder
 from tidings.system.memory_limit import read_memory_limit
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
@@ -87,19 +91,46 @@ async def _private_folder(path: Path) -> AsyncIterator[Storage]:
 
 
 @asynccontextmanager
+async def open_source(path: Path) -> AsyncIterator[LogSource]:
+    """Open an existing data folder for queries, without changing its data.
+
+    No upkeep runs, so queries also see the records that a broker would delete.
+
+    Raises:
+        Unavailable, InvalidRequest, Corrupt: See `open_log`.
+    """
+    if not (path / IDENTITY_FILE).exists():
+        raise InvalidRequest(f"{path} is not a Tidings data folder")
+    rng = random.Random()
+    async with open_folder(path, rng) as folder:
+        await check_owner(folder.order, folder.blobs, Owner(folder.cluster_id))
+        async with _running(folder, SystemClock(), rng, is_read_only=True) as (log, lifetime):
+            yield LogSource(log, lifetime, skips_open_transactions=True)
+
+
+@asynccontextmanager
 async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIterator[EmbeddedLog]:
     """Run a log for the duration of the block. No other process may use its stores.
 
     Raises:
         Corrupt: The stored data is damaged.
     """
+    async with _running(storage, clock, rng, is_read_only=False) as (log, lifetime):
+        yield EmbeddedLog(log, clock, lifetime)
+
+
+@asynccontextmanager
+async def _running(
+    storage: Storage, clock: Clock, rng: random.Random, *, is_read_only: bool
+) -> AsyncIterator[tuple[Log, Lifetime]]:
+    settings = scaled_engine(ENGINE, memory_scale(read_memory_limit()))
     log = Log(
         storage.order,
         storage.blobs,
         peers=NoPeers(_NODE),
         clock=clock,
         rng=rng,
-        settings=scaled_engine(ENGINE, memory_scale(read_memory_limit())),
+        settings=replace(settings, is_read_only=is_read_only),
         batch_format=KeyedBatches(),
     )
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
@@ -115,25 +146,26 @@ async def running(storage: Storage, clock: Clock, rng: random.Random) -> AsyncIt
     failure: Exception | None = None
     try:
         async with asyncio.TaskGroup() as tasks:
-            node = tasks.create_task(log.run(), name="log")
-            # Kafka clients may have left transactions open in this folder.
-            transactions = tasks.create_task(
-                TransactionCoordinator(log, clock).run(), name="transactions"
-            )
+            background = [tasks.create_task(log.run(), name="log")]
+            if not is_read_only:
+                # Kafka clients may have left transactions open in this folder.
+                coordinator = TransactionCoordinator(log, clock)
+                background.append(tasks.create_task(coordinator.run(), name="transactions"))
             await log.barrier()
             lifetime = Lifetime(asyncio.get_running_loop())
             try:
-                yield EmbeddedLog(log, clock, lifetime)
+                yield log, lifetime
             except Exception as error:  # noqa: BLE001 -- it is raised below, but not in a group
                 failure = error
             finally:
                 lifetime.end()
             await lifetime.drain()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(TIDY_S_MAX):
-                    await log.tidied()
-            transactions.cancel()
-            node.cancel()
+            if not is_read_only:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(TIDY_S_MAX):
+                        await log.tidied()
+            for task in reversed(background):
+                task.cancel()
     except BaseExceptionGroup as group:
         _raise_single(group)
         raise

@@ -7,7 +7,7 @@ from tidings.embedded.lifetime import Lifetime
 from tidings.engine.log import Log
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import add_stamped
-from tidings.topics.aborted import committed_of
+from tidings.topics.aborted import committed_of, without_uncommitted
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.types import Offset, TopicPartition
 
@@ -15,9 +15,21 @@ from tidings.types import Offset, TopicPartition
 class LogSource:
     """A query source that reads an embedded log on the log's event loop."""
 
-    def __init__(self, log: Log, lifetime: Lifetime, *, committed: bool = True) -> None:
-        """If `committed` is true, `read` omits the records of open and aborted transactions."""
+    def __init__(
+        self,
+        log: Log,
+        lifetime: Lifetime,
+        *,
+        committed: bool = True,
+        skips_open_transactions: bool = False,
+    ) -> None:
+        """If `committed` is true, `read` omits the records of open and aborted transactions.
+
+        A partition then ends at its first open transaction, unless `skips_open_transactions` is
+        true. That is for a log in which no transaction can end.
+        """
         self._committed = committed
+        self._skips_open_transactions = skips_open_transactions
         self._log = log
         self._lifetime = lifetime
 
@@ -46,7 +58,7 @@ class LogSource:
         """See `Source`."""
         state = self._log.state
         return {
-            name.partition: (state.log_start_offset(name), state.stable_offset(name))
+            name.partition: (state.log_start_offset(name), self._committed_end(name))
             for name in self._names(topic)
         }
 
@@ -67,13 +79,14 @@ class LogSource:
         """Return a partition's batches in Fetch response format, skipping deleted offsets."""
         state = self._log.state
         offset = max(offset, state.log_start_offset(name))
-        end = state.stable_offset(name) if self._committed else state.end_offset(name)
+        end = self._committed_end(name) if self._committed else state.end_offset(name)
         if offset >= end:
             if offset == state.log_start_offset(name) > 0:
                 return Part(name.partition, b"", (), offset, offset)
             raise OffsetOutOfRange(f"partition {name.partition} of {name.topic} ends at {end}")
         batches = await self._log.fetch(name, offset, size)
-        visible = committed_of(self._log, name, batches) if self._committed else batches
+        hide = without_uncommitted if self._skips_open_transactions else committed_of
+        visible = hide(self._log, name, batches) if self._committed else batches
         data = bytearray()
         for batch in batches[: len(visible)]:
             add_stamped(data, batch.data, batch.base_offset)
@@ -85,6 +98,10 @@ class LogSource:
             # Without a batch, compaction has removed the remaining records.
             visible[-1].last_offset + 1 if visible else end,
         )
+
+    def _committed_end(self, name: TopicPartition) -> Offset:
+        state = self._log.state
+        return (state.end_offset if self._skips_open_transactions else state.stable_offset)(name)
 
     def _names(self, topic: str) -> list[TopicPartition]:
         topic_state = self._log.state.topics.get(topic)

@@ -95,6 +95,7 @@ class Parts:
 
         # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
+        self._is_read_only = settings.is_read_only
         self._has_remote_blobs = settings.has_remote_blobs
         self.background_reads = BackgroundReads(
             reader, self.watchers.stir, settings.read_ahead_bytes
@@ -222,6 +223,8 @@ class Parts:
     @property
     def tasks(self) -> dict[str, Callable[[], Coroutine[None, None, None]]]:
         """Return the background tasks of the node, by name."""
+        if self._is_read_only:
+            return {"journal": self.journal.run, "read-ahead": self.reader.run}
         for_peers: dict[str, Callable[[], Coroutine[None, None, None]]] = {
             "gossip": self.gossip.run,
             "blob gossip": self.blob_gossip.run,

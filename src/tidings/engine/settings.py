@@ -139,6 +139,9 @@ class Settings:
 
     If the store is remote, their verified copies briefly take as much memory again.
     """
+    is_read_only: bool = False
+    """Whether the node only reads. It then runs no upkeep, and a write would wait forever."""
+
     has_remote_blobs: bool = False
     """Whether each read of a blob is slow and costs money. Partitions then share blocks, and slow
     reads continue in the background.

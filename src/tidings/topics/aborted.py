@@ -37,3 +37,16 @@ def committed_of(
         for batch in batches
         if batch.base_offset < stable
     ]
+
+
+def without_uncommitted(
+    log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
+) -> list[RecordBatch]:
+    """Like `committed_of`, but treat open transactions as aborted, and return every batch."""
+    if not batches:
+        return []
+    end = Offset(batches[-1].last_offset + 1)
+    hidden = log.state.aborted_between(name, batches[0].base_offset, end)
+    open_since = log.state.partitions[name].isolation.open_since
+    hidden += [AbortedTransaction(producer, first, end) for producer, first in open_since.items()]
+    return [replace(batch, data=b"") if is_aborted(batch, hidden) else batch for batch in batches]

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-import tidings
 from tidings.cli.client_options import (
     Brokers,
     broker_option,
@@ -42,7 +41,7 @@ _Action = Callable[["QuerySession"], Awaitable[None]]
     "--data",
     "folder",
     type=FilePath(exists=True, file_okay=False),
-    help="Query a data folder directly. Its broker must be stopped.",
+    help="Query a data folder directly, without changing it. Its broker must be stopped.",
 )
 @click.option(
     "--format",
@@ -148,12 +147,10 @@ async def _with_session(source: Source, act: _Action) -> None:
 
 async def _query_folder(folder: Path, act: _Action) -> None:
     """Query a data folder that no other process uses."""
-    from tidings.stores.folder import IDENTITY_FILE  # noqa: PLC0415 -- a cluster needs no stores
+    from tidings.embedded.opening import open_source  # noqa: PLC0415 -- a cluster needs no engine
 
-    if not (folder / IDENTITY_FILE).exists():
-        raise InvalidRequest(f"{folder} is not a Tidings data folder")
     try:
-        async with tidings.open(folder) as log:
-            await _with_session(log.source(), act)
+        async with open_source(folder) as source:
+            await _with_session(source, act)
     except Unavailable as error:
         raise Unavailable(f"{error}, or query its broker with --broker") from error
