@@ -34,6 +34,12 @@ BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_DEFAULTS} | {OFF
 KEEP_ALL = TOPIC_DEFAULTS | {OFFSETS: str(2**31 - 1)}
 """The values that together delete nothing."""
 
+FOR_EXISTING_DATA = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, OFFSETS)}
+"""The values for data that has none, because the library or an early version wrote it.
+
+Nobody has agreed to a default retention for that data. The topics' own configs still apply.
+"""
+
 
 class BrokerOptions(msgspec.Struct, frozen=True, array_like=True):
     """The retention options with which a broker was started. A single broker has no identity."""
@@ -48,7 +54,7 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
     """The contents of the cell. Fields may be added at the end, with defaults."""
 
     values: dict[str, str] = {}
-    """By config name. Data of earlier versions lacks them until a broker has inspected it."""
+    """By config name. They are missing until a broker has served the data."""
     brokers: tuple[BrokerOptions, ...] = ()
     """The brokers that run, or may be restarting."""
 
@@ -58,9 +64,8 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
         """Return the contents for other brokers. `initial` stands in for missing values."""
         values = {**initial, **self.values}
         for name in _customized(values, brokers):
-            if name in values or all(name in broker.explicit for broker in brokers):
-                wanted = [(values | broker.explicit)[name] for broker in brokers]
-                values[name] = most_retaining(name, wanted)
+            wanted = [(values | broker.explicit)[name] for broker in brokers]
+            values[name] = most_retaining(name, wanted)
         return StoredRetention(values, tuple(brokers))
 
     @property
@@ -71,7 +76,7 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
     def effective(self, name: str) -> str:
         """Return the value that every broker applies."""
         wanted = [broker.explicit.get(name, BUILT_IN[name]) for broker in self.brokers]
-        return most_retaining(name, [*wanted, self.values.get(name, KEEP_ALL[name])])
+        return most_retaining(name, [*wanted, self.values[name]])
 
 
 def _customized(values: Mapping[str, str], brokers: Sequence[BrokerOptions]) -> list[str]:

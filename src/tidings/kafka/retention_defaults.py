@@ -1,25 +1,21 @@
 """Makes a broker delete only what the stored defaults and all other brokers would delete too.
 
 `tidings.deployment.stored_retention` has the rules. This module enters the broker's options,
-follows those of the others, and infers the values of data that has none.
+and follows those of the others.
 """
 
 import asyncio
 import logging
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from tidings.core.membership.document import decode_group
 from tidings.deployment import registrations
 from tidings.deployment.cells import update_cell
-from tidings.deployment.stored_configs import topic_defaults_of
 from tidings.deployment.stored_retention import (
     BUILT_IN,
-    KEEP_ALL,
+    FOR_EXISTING_DATA,
     OFFSETS,
-    POLICY,
     RETENTION_CELL,
     SIZE,
     TIME,
@@ -31,16 +27,13 @@ from tidings.deployment.stored_retention import (
 )
 from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.wakeup import Wakeup
-from tidings.errors import Corrupt, TidingsError, Unavailable
-from tidings.inputs.topic_configs import TopicDefaults
+from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.cluster_configs import REFRESH_S
 from tidings.kafka.configs.held_format import PREVIOUS_VERSION
-from tidings.kafka.groups.offset_retention import find_expired
 from tidings.kafka.settings import BrokerSettings
-from tidings.pacing import Pace
 from tidings.system.outage_log import OutageLog
-from tidings.types import Slot, TopicPartition
+from tidings.types import Slot
 
 if TYPE_CHECKING:
     from tidings.kafka.cluster.presence import Presence
@@ -50,17 +43,8 @@ logger = logging.getLogger(__name__)
 RESTART_S = 600.0
 """How long the options of a broker still count after its registration is gone."""
 
-OVERDUE_MS = 60 * 60 * 1000
-"""What has outlived the built-in retention by this much was kept on purpose."""
-
-INFERENCE_WAIT_S = 5.0
-"""How long the first start on data without stored values may be delayed."""
-
 _FIELDS = {TIME: "retention_ms", SIZE: "retention_bytes", OFFSETS: "offsets_retention_minutes"}
 """The `BrokerSettings` field of each default, except for those in `topic_defaults`."""
-
-_INFERRED = (TIME, POLICY, OFFSETS)
-"""The defaults for which data without stored values can show that it was kept for longer."""
 
 
 class RetentionDefaults:
@@ -70,9 +54,8 @@ class RetentionDefaults:
         """`presence` is None for a single broker."""
         self._broker = broker
         self._explicit = _explicit_options(broker.settings)
-        # The values for data that has none. The others depend on its contents.
-        self._initial = {name: value for name, value in BUILT_IN.items() if name not in _INFERRED}
-        self._is_complete = asyncio.Event()
+        # The values that the cell gets if it lacks them.
+        self._initial = FOR_EXISTING_DATA
         self._stored = StoredRetention()
         self._is_saved = False
         # By incarnation: the loop time at which this broker first missed its registration.
@@ -97,33 +80,19 @@ class RetentionDefaults:
 
     async def run(self) -> None:
         """Follow the cell until cancelled, or until a single broker has nothing left to store."""
-        broker = self._broker
-        await broker.log.wait_until_recovered()
-        # A checkpoint does not have the time of its last entry.
-        last_write_ms = broker.log.state.now_ms or broker.clock.now_ms()
+        await self._broker.log.wait_until_recovered()
         outage = OutageLog(
             logger, "cannot update the stored retention yet", "the stored retention is updated"
         )
-        while not (broker.known is None and self._is_saved and self._is_complete.is_set()):
+        while not (self._broker.known is None and self._is_saved):
             self._wakeup.clear()
             try:
-                if not self._is_complete.is_set():
-                    self._initial = await self._infer(last_write_ms - OVERDUE_MS)
                 await self._refresh()
             except TidingsError as error:
                 outage.note_failure(error)
             else:
                 outage.note_success()
             await self._wakeup.wait_for(REFRESH_S)
-
-    async def wait_until_inferred(self) -> None:
-        """Wait a limited time for all values. Until then, clients would see unlimited retention."""
-        if not self._is_complete.is_set():
-            with suppress(TimeoutError):
-                async with asyncio.timeout(INFERENCE_WAIT_S):
-                    await self._is_complete.wait()
-
-    # The cell -----------------------------------------------------------------------------------
 
     async def _refresh(self) -> None:
         order = self._broker.order
@@ -142,8 +111,6 @@ class RetentionDefaults:
         if updated != self._stored:
             self._stored = updated
             self._apply()
-            is_complete = updated.values.keys() >= BUILT_IN.keys()
-            (self._is_complete.set if is_complete else self._is_complete.clear)()
 
     async def _note_absences(self, brokers: Sequence[BrokerOptions]) -> None:
         if self._broker.known is None:
@@ -204,8 +171,6 @@ class RetentionDefaults:
     def _warning(self, name: str) -> str | None:
         """Explain why a default is not what a broker's options say, and how to change it."""
         stored = self._stored
-        if name not in stored.values:
-            return None
         value = stored.values[name]
         if stored.brokers == (self._own,) and value == self._explicit.get(name, BUILT_IN[name]):
             return None
@@ -236,49 +201,6 @@ class RetentionDefaults:
             if is_held
             else ""
         )
-
-    # Data of earlier versions -------------------------------------------------------------------
-
-    async def _infer(self, at_ms: int) -> dict[str, str]:
-        """Return the built-in values, except for those that would have deleted data by `at_ms`."""
-        values, pace = dict(BUILT_IN), Pace()
-        for name in list(self._broker.log.state.partitions):
-            for default in await self._contradicted(name, at_ms):
-                values[default] = KEEP_ALL[default]
-            await pace.step()
-        for group in list(self._broker.log.state.groups.values()):
-            is_empty = not group.document or not decode_group(group.document).members
-            if is_empty and find_expired(group, at_ms, int(BUILT_IN[OFFSETS]) * 60_000):
-                return values | {OFFSETS: KEEP_ALL[OFFSETS]}
-            await pace.step()
-        return values
-
-    async def _contradicted(self, name: TopicPartition, at_ms: int) -> Sequence[str]:
-        """Return the defaults that cannot be trusted, given a partition's oldest batch."""
-        log = self._broker.log
-        topic = log.state.topics.get(name.topic)
-        if topic is None:
-            return ()
-        overrides = topic_defaults_of(self._broker.configs.changed) | topic.configs
-        config = TopicDefaults(self._explicit).resolve(overrides)
-        if TIME not in overrides:
-            suspects = [] if TIME in self._stored.values else [TIME, OFFSETS]
-        else:
-            # Besides the policy, a table that is behind can keep expired records.
-            suspects = [] if POLICY in overrides or config.table_enable else [POLICY]
-        if not suspects or not config.deletes or config.retention_ms < 0:
-            return ()
-        try:
-            batches = await log.fetch(name, log.state.log_start_offset(name), 0)
-        except Corrupt:
-            # Their age is unknown, and a wrong guess in the other direction could not be undone.
-            return suspects if TIME in suspects else ()
-        for oldest in batches:
-            # An empty policy also suspends the retention that topics set, so it needs more proof.
-            has_waited = TIME in suspects or oldest.appended_ms < at_ms
-            if has_waited and oldest.max_timestamp_ms < at_ms - config.retention_ms:
-                return suspects
-        return ()
 
 
 def _explicit_options(settings: BrokerSettings) -> dict[str, str]:

@@ -428,7 +428,6 @@ async def working(
         ]
         running += [tasks.create_task(coroutine) for coroutine in around.running(log, broker)]
         try:
-            await retention.wait_until_inferred()
             yield broker
         finally:
             broker.workers.close()

@@ -124,38 +124,36 @@ async def test_old_offsets_expire_only_with_an_option(is_released, options, is_k
         assert ("audit" in broker.log.state.groups) is is_kept
 
 
-@pytest.mark.parametrize(
-    ("ages", "idle_days", "options", "left"),
-    [(AGES, 0, {}, AGES), (AGES, 0, WEEK, [3, 0]), ([7, 6, 0], 5, {}, [0])],
-)
+@pytest.mark.parametrize("idle_days", [0, 10])
+@pytest.mark.parametrize(("options", "left"), [({}, [3, 0]), ({"retention_ms": 1}, [])])
 @on_virtual_time
-async def test_released_data_is_judged_at_its_last_write(ages, idle_days, options, left, caplog):
+async def test_data_without_stored_values_expires_only_with_an_option(
+    idle_days, options, left, caplog
+):
     stores = new_memory()
     async with single_broker(order=stores.order, blobs=stores.blobs) as broker:
-        broker.clock.ahead_ms = -idle_days * DAY_MS
-        await fill(broker, ages)
-        # These are old for a reason of their own.
-        for topic, value in ("retention.ms", "-1"), ("cleanup.policy", "compact"):
-            await broker.log.create_topic(topic, configs={topic: value})
-            batch = encode_batch([RecordFields(1, b"", b"", ())], Compression.NONE)
-            await broker.log.append(TopicPartition(topic, 0), batch, max_timestamp_ms=1)
-    async with working_broker(stores, **options, **OFTEN) as broker:
-        assert await ages_left(broker, ages) == left
-    assert ("--retention-ms" in caplog.text) is (left == ages)
+        broker.clock.ahead_ms = -idle_days * DAY_MS - 60_000
+        await fill(broker, [3, 0])
+        await broker.log.commit_offsets("audit", {LEDGER: 0})
+    for _ in range(2):
+        async with working_broker(stores, **options, **OFTEN) as broker:
+            assert await ages_left(broker, [3, 0]) == left
+            assert "audit" in broker.log.state.groups
+    assert ("--retention-ms" in caplog.text) is bool(left)
 
 
-@pytest.mark.parametrize(("stored_days", "left"), [(1, [3, 0]), (0, [0])])
 @on_virtual_time
-async def test_released_data_that_only_its_policy_has_kept_stays(stored_days, left):
+async def test_topic_configs_apply_to_data_without_stored_values():
     stores = new_memory()
+    compacted = TopicPartition("compacted", 0)
     async with single_broker(order=stores.order, blobs=stores.blobs) as broker:
-        broker.log.set_topic_defaults({"cleanup.policy": "compact"})
-        broker.clock.ahead_ms = -stored_days * DAY_MS
-        await fill(broker, [3], **{"retention.ms": str(DAY_MS)})
-        broker.clock.ahead_ms = 0
-        await fill(broker, [0])
+        await fill(broker, **{"retention.ms": str(DAY_MS)})
+        await broker.log.create_topic(compacted.topic, configs={"cleanup.policy": "compact"})
     async with working_broker(stores, **OFTEN) as broker:
-        assert await ages_left(broker, [3, 0]) == left
+        assert await ages_left(broker) == [0]
+        config = broker.log.config_of(broker.log.state.topics[compacted.topic])
+        assert (config.compacts, config.segment_ms) == (True, 7 * DAY_MS)
+        assert config.min_compaction_lag_ms == 0
 
 
 @on_virtual_time
