@@ -63,6 +63,10 @@ class AccessDenied(Unavailable):
     """
 
 
+class RangeIgnored(AccessDenied):
+    """The blob store has responded to `get_range` with other bytes, such as the whole blob."""
+
+
 AppendOutcome = Appended | Occupied | Trimmed | Unsettled
 
 

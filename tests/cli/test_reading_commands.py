@@ -133,7 +133,10 @@ def test_upkeep_would_change_the_folder(data):
 
 def test_query_of_a_folder_sees_expired_records_and_skips_an_open_transaction(data):
     result = invoke("sql --data {data} --json 'select value from expired order by 1'", data=data)
-    assert [*map(json.loads, result.stdout.splitlines())] == [{"value": "after"}, {"value": "before"}]
+    assert [*map(json.loads, result.stdout.splitlines())] == [
+        {"value": "after"},
+        {"value": "before"},
+    ]
 
 
 @pytest.fixture(scope="module")

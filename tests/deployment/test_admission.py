@@ -26,6 +26,7 @@ from tidings.deployment.ownership import WrongBlobStore, check_store, claim_stor
 from tidings.deployment.proof import LEASE_S, REQUEST_LIFETIME_S, SILENCE_S
 from tidings.deployment.store_check import adopt, check_source
 from tidings.errors import Unavailable
+from tidings.ports import RangeIgnored
 from tidings.stores.transfer import Transfer, encode_end
 
 ALIAS = "s3a://bucket/log/?endpoint=http://gateway"
@@ -413,3 +414,36 @@ async def test_clone_lists_none_of_the_copied_registrations() -> None:
         for incarnation in (clone.presence.own.incarnation, ""):
             assert not await first.is_peer(2, incarnation)
             assert not await first.is_peer(3, incarnation)
+
+
+def fail_ranged_reads(stores, error) -> None:
+    async def get_range(*_):
+        if error is None:
+            await asyncio.Event().wait()
+        raise error
+
+    stores.blobs.get_range = get_range
+
+
+@on_virtual_time
+async def test_blob_store_that_ignores_ranges_is_refused_at_the_start() -> None:
+    fail_ranged_reads(stores := new_stores(), RangeIgnored("no ranges"))
+    for _ in range(2):
+        with pytest.raises(WrongBlobStore, match="no ranges"):
+            await Admission(stores, Random(0)).start()
+
+
+@pytest.mark.parametrize("error", [Unavailable("down"), None], ids=["refused", "hung"])
+@pytest.mark.parametrize("ignores_ranges", [False, True])
+@on_virtual_time
+async def test_ranges_are_checked_once_an_outage_has_ended(error, ignores_ranges) -> None:
+    fail_ranged_reads(stores := new_stores(), error)
+    async with machines() as hosts:
+        broker = await hosts.start(stores)
+        await asyncio.sleep(60)
+        assert not broker.exit_reason
+        del stores.blobs.get_range
+        if ignores_ranges:
+            fail_ranged_reads(stores, RangeIgnored("no ranges"))
+        await asyncio.sleep(60)
+        assert ("no ranges" in broker.exit_reason) == ignores_ranges

@@ -37,6 +37,7 @@ from tidings.deployment.proof import (
     Inquiry,
     Responder,
 )
+from tidings.deployment.range_check import check_ranges
 from tidings.deployment.retrying_stores import retrying
 from tidings.errors import Unavailable
 from tidings.ports import AccessDenied, BlobStore
@@ -52,13 +53,13 @@ STARTUP_WAIT_S = 1.25 * POLL_INTERVAL_S
 BUSY_S = 0.5
 """How long a broker polls quickly after the cell has changed."""
 
-PROBE_BLOB = "probe"
-"""The blob with which a running broker tests the blob store."""
+PROBE_BLOBS = "probe"
+"""The prefix of the blobs with which running brokers test the blob store."""
 
 
 def is_admission_blob(name: str) -> bool:
     """Whether a blob serves only to check the stores, so that no journal refers to it."""
-    return name in (OWNER_BLOB, MARKER_BLOB, PROBE_BLOB) or name.startswith(PROOF_BLOBS)
+    return name in (OWNER_BLOB, MARKER_BLOB) or name.startswith((PROOF_BLOBS, PROBE_BLOBS))
 
 
 class Admission:
@@ -82,6 +83,7 @@ class Admission:
         self._confirmed_at = -math.inf
         self._inquiry = Inquiry(self._stores, rng, advertised)
         self._has_just_joined = False
+        self._serves_ranges = stores.address == JOINT
         self._refusal: WrongBlobStore | None = None
         self._guard = DeletionGuard(self._stores, rng)
         self._is_joint = stores.address == JOINT
@@ -103,9 +105,18 @@ class Admission:
         it starts promptly after a crash, and also while the blob store refuses writes.
 
         Raises:
-            WrongBlobStore: The blob store is not the cluster's.
+            WrongBlobStore: The blob store is not the cluster's, or it ignores ranges.
             Corrupt, Unavailable: A store is damaged or did not respond.
         """
+        await self._start()
+        await self._check_ranges(STARTUP_WAIT_S)
+
+    async def _check_ranges(self, timeout_s: float) -> None:
+        """An outage must not prevent a start, so `run` repeats this until the store responds."""
+        if not self._serves_ranges:
+            self._serves_ranges = await check_ranges(self._stores.blobs, OWNER_BLOB, timeout_s)
+
+    async def _start(self) -> None:
         stores = self._stores
         evidence = await gather_evidence(stores, self._page_format, Proof.PENDING)
         if enforce(evidence) is Verdict.WAIT:
@@ -136,13 +147,16 @@ class Admission:
         """Stay a member and respond to proof requests, until cancelled.
 
         Raises:
-            WrongBlobStore: The cluster has moved to another blob store.
+            WrongBlobStore: The cluster has moved to another blob store, or this one ignores ranges.
             Corrupt: A store is damaged.
         """
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._follow(Responder(self._stores, tasks)))
             if not self._is_joint:
                 tasks.create_task(self._watch_marker())
+            while not self._serves_ranges:
+                await asyncio.sleep(POLL_INTERVAL_S)
+                await self._check_ranges(RESPONSE_TIMEOUT_S)
 
     async def _follow(self, responder: Responder) -> None:
         loop = asyncio.get_running_loop()

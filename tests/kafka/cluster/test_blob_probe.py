@@ -10,12 +10,18 @@ import pytest
 from tests.support.stores.scripted import ScriptedBlobs
 from tests.support.virtual_time import on_virtual_time
 from tidings.clock import SystemClock
-from tidings.deployment.admission import PROBE_BLOB
+from tidings.deployment.admission import is_admission_blob
 from tidings.deployment.standalone import NoPeers, new_memory
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
-from tidings.kafka.cluster.blob_probe import INTERVAL_S, RETRY_S, TIMEOUT_S, BlobProbe
+from tidings.kafka.cluster.blob_probe import (
+    CONFIRMING_PROBES,
+    INTERVAL_S,
+    RETRY_S,
+    TIMEOUT_S,
+    BlobProbe,
+)
 from tidings.kafka.cluster.peer_heartbeats import PeerHeartbeats
 from tidings.kafka.metrics.http import PlainResponse
 from tidings.kafka.metrics.service import readiness
@@ -24,6 +30,7 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.store_wrappers import HUNG_PUT_S
 from tidings.testing.loop import run
 
+PROBE_BLOB = "probe/1-0"
 GET_ERROR, PUT_ERROR = "away", "no space"
 
 
@@ -32,7 +39,7 @@ class Harness:
 
     def __init__(self) -> None:
         self.blobs = ScriptedBlobs()
-        self.probe = BlobProbe(self.blobs, random.Random(1))
+        self.probe = BlobProbe(self.blobs, 1, random.Random(1))
         self.watched = self.probe.watch(self.blobs)
 
     async def statuses_after(self, *failures: bool) -> list[str | None]:
@@ -151,7 +158,7 @@ def test_unhealthy_blob_store_fails_the_readiness_check() -> None:
 @on_virtual_time
 async def test_cancelled_put_counts_as_a_failure_only_if_it_hung(waited_s, failures) -> None:
     blobs, metrics = ScriptedBlobs(), StoreMetrics(asyncio.get_running_loop().time, lambda: 0)
-    probe = BlobProbe(blobs, random.Random(1))
+    probe = BlobProbe(blobs, 1, random.Random(1))
     blobs.hang("*")
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(waited_s):
@@ -167,3 +174,17 @@ async def test_slow_store_that_responds_is_healthy() -> None:
         for _ in range(100):
             await asyncio.sleep(1)
             assert harness.probe.trouble is None
+
+
+@on_virtual_time
+async def test_probes_that_run_together_write_different_blobs() -> None:
+    blobs = ScriptedBlobs()
+    async with asyncio.TaskGroup() as tasks:
+        for node_id in range(8):
+            probe = BlobProbe(blobs, node_id, random.Random(node_id))
+            probe.has_put_failed = True
+            tasks.create_task(probe.look("a peer"))
+            tasks.create_task(probe._can_put_and_get())
+    names = [call.subject for call in blobs.requests if call.kind == "put"]
+    assert len(set(names)) == len(names) == 8 * (CONFIRMING_PROBES + 1)
+    assert all(map(is_admission_blob, names))

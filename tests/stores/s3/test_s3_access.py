@@ -17,7 +17,7 @@ from tests.support.servers.ports import free_port
 from tests.support.stores.real_loop import run_real
 from tests.support.stores.small_s3 import SmallS3, error_response, small_s3
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.ports import AccessDenied
+from tidings.ports import AccessDenied, RangeIgnored
 from tidings.stores.s3 import S3BlobStore, container_credentials, open_s3, profiles
 from tidings.system import extras
 
@@ -198,3 +198,17 @@ def test_errors_give_cause_without_secrets() -> None:
     error = open_error(f"s3://blobs?{KEYS}&colour=red")
     assert "colour" in str(error)
     assert "secret" not in str(error)
+
+
+@isolated
+def test_whole_object_in_place_of_a_range_is_reported() -> None:
+    async def main(server: SmallS3) -> None:
+        async with open_s3(f"s3://bucket/log?endpoint={server.endpoint}&{KEYS}") as blobs:
+            await blobs.put("owner", b"a few bytes")
+            assert await blobs.get_range("owner", 1, 1) == b" "
+            for server.whole_object_status in 200, 206:
+                with pytest.raises(RangeIgnored, match="header Range"):
+                    await blobs.get_range("owner", 1, 1)
+
+    with small_s3() as server:
+        run_real(main(server))

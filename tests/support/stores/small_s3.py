@@ -24,6 +24,8 @@ class SmallS3(ThreadingHTTPServer):
         self.refusals: dict[str, tuple[int, bytes]] = {}
         # The HTTP methods that get no response.
         self.ignored: set[str] = set()
+        self.whole_object_status: int | None = None
+        """If set, a ranged read gets the whole object with this status."""
         self.authorization = ""
         """The Authorization header of the latest request."""
 
@@ -115,6 +117,11 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(200, data, **headers)
             return
         first, last = int(byte_range[1]), min(int(byte_range[2]), len(data) - 1)
+        if status := self.server.whole_object_status:
+            self._respond(
+                status, data, Content_Range=f"bytes 0-{len(data) - 1}/{len(data)}", **headers
+            )
+            return
         if first >= len(data):
             self._respond(416, b"<Error><Code>InvalidRange</Code></Error>")
             return

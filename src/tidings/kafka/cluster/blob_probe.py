@@ -1,8 +1,10 @@
 """Periodically probes the blob store, so that its state is always known.
 
 The cheapest probe reads a nonexistent blob, which transfers no data and lists nothing. It does not
-show whether the store accepts writes, so after a failed put the probe writes a few constant bytes
-under a fixed name. The state changes only after two consecutive failures or successes.
+show whether the store accepts writes, so after a failed put the probe writes a few constant bytes.
+Probes that can run at the same time have different names, because R2 and Google Cloud Storage
+accept one write a second for each name. The state changes only after two consecutive failures or
+successes.
 
 After a failure, the broker asks its peers to test the store. A peer is a *witness* if its test has
 succeeded between two failed probes of this broker. The store is then not down for everybody, and
@@ -12,9 +14,10 @@ has not just come back either, so this broker should leave its partitions to oth
 import asyncio
 import logging
 import math
+from functools import partial
 from random import Random
 
-from tidings.deployment.admission import PROBE_BLOB
+from tidings.deployment.admission import PROBE_BLOBS
 from tidings.engine.retries import Retries, RetryingBlobStore
 from tidings.engine.settings import Settings
 from tidings.errors import TidingsError, Unavailable
@@ -48,7 +51,8 @@ _PROBE_BYTES = b"Put to see whether anything can be put."
 class BlobProbe:
     """Probes one blob store."""
 
-    def __init__(self, blobs: BlobStore, rng: Random) -> None:
+    def __init__(self, blobs: BlobStore, node_id: int, rng: Random) -> None:
+        self._prefix = f"{PROBE_BLOBS}/{node_id}-"
         self._blobs = RetryingBlobStore(blobs, Retries(RETRIES, rng))
         self.has_put_failed = False
         """Whether a put of the broker has failed, and no put has succeeded since."""
@@ -82,7 +86,7 @@ class BlobProbe:
         count = 1 if reporter in (None, self.witness) else CONFIRMING_PROBES
         puts = self.has_put_failed
         async with asyncio.TaskGroup() as tasks:
-            probes = [tasks.create_task(self._probe(puts=puts)) for _ in range(count)]
+            probes = [tasks.create_task(self._probe(n, puts=puts)) for n in range(count)]
         failures = [probe.result() for probe in probes]
         is_working = None in failures
         self._note(None if is_working else failures[0])
@@ -93,17 +97,19 @@ class BlobProbe:
         return is_working
 
     async def _can_put_and_get(self) -> bool:
-        return await self._probe(puts=True) is None and await self._probe(puts=False) is None
+        probe = partial(self._probe, CONFIRMING_PROBES)
+        return await probe(puts=True) is None and await probe(puts=False) is None
 
-    async def _probe(self, *, puts: bool) -> str | None:
-        """Return why the store is unavailable right now, or None."""
+    async def _probe(self, number: int, *, puts: bool) -> str | None:
+        """Return why the store is unavailable right now, or None. `number` selects the blob."""
+        name = f"{self._prefix}{number}"
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 if puts:
-                    await self._blobs.put(PROBE_BLOB, _PROBE_BYTES)
+                    await self._blobs.put(name, _PROBE_BYTES)
                     self.has_put_failed = False
                 else:
-                    await self._blobs.get(PROBE_BLOB)
+                    await self._blobs.get(name)
         except TimeoutError:
             return f"no response within {TIMEOUT_S:g} s"
         except TidingsError as error:

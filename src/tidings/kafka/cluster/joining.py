@@ -127,7 +127,7 @@ async def join(
         encryption=_encryption(settings),
         incarnation=own.incarnation,
     )
-    probe = BlobProbe(storage.blobs, runtime.rng)
+    probe = BlobProbe(storage.blobs, own.node_id, runtime.rng)
     presence = Presence(
         storage.order,
         own,

@@ -9,7 +9,7 @@ import re
 from obstore.exceptions import BaseError, NotFoundError, PermissionDeniedError, UnauthenticatedError
 
 from tidings.errors import Unavailable
-from tidings.ports import AccessDenied
+from tidings.ports import AccessDenied, RangeIgnored
 
 MISSES = (FileNotFoundError, NotFoundError)
 FAILURES = (BaseError, OSError)
@@ -36,6 +36,8 @@ unknown path.
 
 _CREDENTIAL_PATHS = ("/latest/api/token", "/latest/meta-data/iam/", "/computeMetadata/")
 """The paths of the metadata services, which obstore queries if it has no other credentials."""
+
+_RANGE_IGNORED = re.compile(r"non-partial response when range requested|Requested \d+\.\.\d+, got ")
 
 _CODE = re.compile(r"<Code>(\w+)</Code>")
 _MESSAGE = re.compile(r"<Message>([^<]+)</Message>")
@@ -67,6 +69,11 @@ def translated(error: Exception) -> Unavailable:
     if NO_CONTAINER_CREDENTIALS in str(error) or NO_PROFILE_CREDENTIALS in str(error):
         # obstore reports every failure of a credential provider as a denial.
         return Unavailable(cause)
+    if _RANGE_IGNORED.search(cause):
+        return RangeIgnored(
+            "the object store ignores the HTTP header Range, so its records could not be read. "
+            f"Use a server, and a proxy before it, that support ranged reads: {cause}"
+        )
     if isinstance(error, MISSES):
         if code is None:
             return Unexplained(
