@@ -57,7 +57,11 @@ def test_restore_after_refused_starts_brings_the_stored_retention(tmp_path):
                 ).stderr
             )
         restore = ["--keep-source", "--from", str(tmp_path / "backup"), "--to"]
-        assert "belongs to cluster" in CliRunner().invoke(copy, [*restore, other]).output
+        tried = CliRunner().invoke(copy, [*restore, other]).output
+        assert "is not empty: it belongs to cluster" in tried
+        assert "a new database" in tried
+        wrong_blobs = CliRunner().invoke(copy, [*restore, url, "--to-blobs", other]).output
+        assert "a blob store of its own" in wrong_blobs
         result = CliRunner().invoke(copy, [*restore, url])
         assert result.exit_code == 0, result.output
         run_real(check_retention())

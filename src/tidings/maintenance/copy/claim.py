@@ -28,6 +28,11 @@ BROKER_CELLS = (CHECKPOINT_CELL, CONFIGS_CELL, CLAIM_CELL, "brokers")
 It may have an identity, which a broker writes before it knows whether it can start.
 """
 
+EMPTY_DESTINATION = (
+    "Choose an empty destination: a new folder, a new database, or a new etcd prefix and bucket "
+    "path. If nothing in a database is needed, stop its brokers, drop it, and create it again"
+)
+
 
 class Mark(Transfer, frozen=True):
     """The value of the destination's `cluster` cell while a copy is in progress."""
@@ -70,9 +75,7 @@ async def check_empty(destination: Destination) -> None:
     has_cells = any(cell is not None for cell in cells)
     has_slots = await with_retries(order.read, Slot(0), 1) != []
     if has_cells or has_slots or not await with_retries(blobs.is_empty):
-        raise InvalidRequest(
-            f"{destination.place} already holds other data: choose an empty destination"
-        )
+        raise InvalidRequest(f"{destination.place} already holds other data. {EMPTY_DESTINATION}")
 
 
 class DestinationClaim:

@@ -7,11 +7,19 @@ from typing import cast
 
 from tidings.deployment.identity import Identity
 from tidings.deployment.location import ClusterLocation
-from tidings.deployment.ownership import Owner, StorePair, adopt_store, read_owner
+from tidings.deployment.ownership import (
+    Owner,
+    StorePair,
+    WrongBlobStore,
+    adopt_store,
+    read_claim,
+    read_owner,
+)
 from tidings.deployment.shared import open_stores
 from tidings.deployment.store_check import check_source
+from tidings.errors import InvalidRequest
 from tidings.maintenance.cluster import open_cluster
-from tidings.maintenance.copy.claim import resumed_or_new_identity
+from tidings.maintenance.copy.claim import EMPTY_DESTINATION, resumed_or_new_identity
 from tidings.maintenance.copy.stores import ReadOnlyStores, WritableStores, with_retries
 from tidings.ports import BlobStore, LoadableOrderStore, OrderStore, SearchableBlobStore
 
@@ -73,5 +81,14 @@ async def open_shared_destination(
         order, blobs = await open_stores(stack, location.order, location.blobs)
         identity = identity or await resumed_or_new_identity(order)
         user = Owner.at(identity.cluster_id, location)
-        await with_retries(read_owner, blobs, user)
+        try:
+            await with_retries(read_owner, blobs, user)
+        except WrongBlobStore as error:
+            # If brokers have used both stores, another blob store would not help.
+            if claimed := await with_retries(read_claim, order):
+                raise InvalidRequest(
+                    f"{location} is not empty: it belongs to {claimed.describe()}, because a "
+                    f"broker has been started there. {EMPTY_DESTINATION}"
+                ) from error
+            raise
         yield SharedDestination(str(location), StorePair(order, blobs, user), identity)
