@@ -95,7 +95,7 @@ def check_backup_and_move(source, folder):
     run("verify", backup)
     count = run("sql", "--data", backup, "select count(*) as n from sales", "--format", "jsonl")
     assert json.loads(count) == {"n": 2}
-    run("copy", "--from", backup, "--to", moved)
+    run("copy", "--yes", "--from", backup, "--to", moved)
     run("verify", moved)
 
 

@@ -61,9 +61,9 @@ SECTIONS = {
         "TLS and authentication": _SECURITY,
     },
     "copy": {
-        COMMON: "from to keep-source yes help",
+        COMMON: "from to keep-source yes strict help",
         "Separate blob stores": "*-blobs",
-        "A copy from Kafka": f"*topic strict json {_SECURITY}",
+        "A copy from Kafka": f"*topic json {_SECURITY}",
     },
     "challenge": {
         COMMON: "bin design node-count concurrency time-limit rate nemesis help",

@@ -15,6 +15,7 @@ import tidings
 from tidings.cli.operations.copy import copy
 from tidings.errors import Unavailable
 from tidings.maintenance.copy import blobs
+from tidings.maintenance.copy.copier import Copier
 from tidings.maintenance.copy.folders import FolderDestination
 from tidings.maintenance.verify import verify_folder
 from tidings.stores.folder import fill_folder, finish_folder
@@ -22,8 +23,8 @@ from tidings.stores.folder import fill_folder, finish_folder
 VALUES = [b"%d" % number for number in range(20)] + [b"." * 200_000]
 
 
-def run_copy(*options: object) -> Result:
-    return CliRunner().invoke(copy, [str(option) for option in options])
+def run_copy(*options: object, answer: str = "yes\n") -> Result:
+    return CliRunner().invoke(copy, [str(option) for option in options], input=answer)
 
 
 async def fill(folder: Path) -> None:
@@ -119,12 +120,15 @@ def test_move_on_terminal_requires_confirmation(source: Path, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("option", ["--yes", "--keep-source"])
-def test_yes_and_keep_source_skip_the_prompt(
-    source: Path, tmp_path: Path, option: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setitem(copy.callback.__globals__, "is_interactive", lambda: True)
-    assert run_copy("--from", source, "--to", tmp_path / "new").exit_code == 1
-    result = run_copy(option, "--from", source, "--to", tmp_path / "new")
+def test_script_must_confirm_a_move(source: Path, tmp_path: Path, option: str) -> None:
+    before = contents(source)
+    for answer in ("", "no\n", "orders\nyes\n"):
+        refused = run_copy("--from", source, "--to", tmp_path / "new", answer=answer)
+        assert refused.exit_code == 1
+        assert "--yes" in refused.output
+        assert "--keep-source" in refused.output
+    assert (contents(source), (tmp_path / "new").exists()) == (before, False)
+    result = run_copy(option, "--from", source, "--to", tmp_path / "new", answer="")
     assert result.exit_code == 0, result.output
 
 
@@ -229,3 +233,19 @@ def test_invalid_location_error_omits_password(
     assert reason in result.output
     assert "secret" not in result.output
     assert "ret@" not in result.output
+
+
+@pytest.mark.parametrize(("options", "status"), [((), 3), (("--no-strict",), 0)])
+def test_move_that_loses_data_after_the_source_has_ended_is_incomplete(
+    source: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: tuple[str], status: int
+) -> None:
+    copy_round = Copier._copy_round
+
+    async def lose_a_blob_at_the_end(copier: Copier, stores):
+        failures = await copy_round(copier, stores)
+        return failures | ({"data/1": "blob data/1 is missing"} if copier.slots.ended else {})
+
+    monkeypatch.setattr(Copier, "_copy_round", lose_a_blob_at_the_end)
+    result = run_copy("--from", source, "--to", tmp_path / "new", *options)
+    assert result.exit_code == status
+    assert "All data that the source has not lost has moved" in result.output

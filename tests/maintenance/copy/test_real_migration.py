@@ -113,7 +113,8 @@ def test_broker_moves_to_postgresql_without_losing_records(tmp_path: Path) -> No
             old.start()
             clients = Clients(old.address)
             clients.wait_for_records(RECORDS_BEFORE)
-            command = [sys.executable, "-m", "tidings", "copy", "--from", folder, "--to", url]
+            command = [sys.executable, "-m", "tidings", "copy", "--yes"]
+            command += ["--from", folder, "--to", url]
             with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as copying:
                 assert copying.stderr is not None
                 stderr = copying.stderr.readline()

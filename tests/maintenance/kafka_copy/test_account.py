@@ -257,6 +257,7 @@ async def test_account_predicts_the_first_start_for_records_that_arrive_late(lim
         is_confirmed = True
     account = move.result()
     assert not copy.operator.accounts[0].deletions
+    assert (account.is_complete, account.lagging_groups) == (False, {"at-1", "workers"})
     assert of(account, names[0]).unread_by == {"at-1": 1, "workers": 0}
     assert text(account).count("The first start deletes offsets 0 to 1.") == len(names)
     assert text(account).count("Group at-1 has not read offset 1.") == len(names)
@@ -265,6 +266,126 @@ async def test_account_predicts_the_first_start_for_records_that_arrive_late(lim
         for partition in account.partitions:
             name = TopicPartition(partition.topic, partition.partition)
             assert new.log.state.log_start_offset(name) == partition.first_retained_offset
+
+
+@pytest.mark.parametrize("limit", [{"retention.ms": str(DAY_MS)}, {"retention.bytes": "1"}])
+@pytest.mark.parametrize("remedy", ["raise", "catch up", "delete"])
+@on_virtual_time
+async def test_strict_move_waits_for_a_remedy_for_unread_records(limit, remedy):
+    copy = Copy()
+    copy.is_strict = True
+    async with source(retention_check_interval_ms=10**9) as broker:
+        await asyncio.sleep(5)
+        await broker.log.alter_topic(ORDERS.topic, limit)
+        for age_days in (3, 2, 0):
+            await append(broker, ORDERS, ONE, age_ms=age_days * DAY_MS)
+        await broker.log.commit_offsets("billing", {ORDERS: 1})
+        held = await copy.run(broker, lambda: True)
+        assert (held.is_complete, held.is_released, copy.is_released) == (False, False, False)
+        assert "billing would lose unread records" in text(copy.operator.accounts[0])
+        assert "at the source and run the same command again" in text(held)
+        if remedy == "raise":
+            await broker.log.alter_topic(ORDERS.topic, dict.fromkeys(limit, "-1"))
+        elif remedy == "catch up":
+            await broker.log.commit_offsets("billing", {ORDERS: 2})
+        else:
+            await broker.log.delete_group("billing")
+        account = await copy.run(broker, lambda: True)
+    assert (account.is_complete, account.is_released) == (True, True)
+    async with working_broker(copy.stores) as new:
+        await asyncio.sleep(5)
+        assert new.log.state.log_start_offset(ORDERS) == (0 if remedy == "raise" else 2)
+
+
+@on_virtual_time
+async def test_unread_records_follow_the_default_retention_of_the_source():
+    copy = Copy()
+    copy.is_strict = True
+    async with source(retention_ms=DAY_MS, retention_check_interval_ms=10**9) as broker:
+        await append(broker, ORDERS, TWO, age_ms=2 * DAY_MS)
+        for group, offsets in {
+            "within a batch": {ORDERS: 1},
+            "done": {ORDERS: 2},
+            "other partition": {TopicPartition(ORDERS.topic, 1): 0},
+            "other topic": {PRICES: 0},
+        }.items():
+            await broker.log.commit_offsets(group, offsets)
+        account = await copy.run(broker)
+    assert of(account, ORDERS).unread_by == {"within a batch": 1, "other partition": 0}
+    assert (account.is_complete, account.is_released) == (False, True)
+    assert "copy again to an empty destination" in text(account)
+
+
+@on_virtual_time
+async def test_group_that_is_only_before_markers_and_aborted_records_loses_nothing():
+    async with source(retention_check_interval_ms=10**9) as broker:
+        broker.clock.ahead_ms = -30 * DAY_MS
+        for is_commit in (True, False):
+            transaction = await begin(broker, "shop")
+            await append(broker, ORDERS, ONE, transaction=transaction)
+            await end(broker, transaction, is_commit=is_commit)
+        broker.clock.ahead_ms = 0
+        await append(broker, ORDERS, ONE)
+        await broker.log.commit_offsets("billing", {ORDERS: 1})
+        account = await Copy().run(broker)
+    assert (of(account, ORDERS).first_retained_offset, account.is_complete) == (4, True)
+
+
+TOPICS = ResourceType.TOPIC
+PREFIXED = {"pattern_type": PatternType.PREFIXED}
+DENIED = Operation.DESCRIBE, Permission.DENY
+
+
+@pytest.mark.parametrize(
+    ("granted", "options", "gap"),
+    [
+        ([], {"super_users": ("User:ANONYMOUS",)}, None),
+        ([_acl(TOPICS, "*", *DENIED)], {"super_users": ("User:ANONYMOUS",)}, None),
+        ([], {"allow_everyone_if_no_acl_found": True}, None),
+        ([*READER, CLUSTER], {}, None),
+        ([*READER, CLUSTER, _acl(TOPICS, "prices", *DENIED, principal="User:other")], {}, None),
+        ([*READER, CLUSTER, _acl(TOPICS, "secret.", *DENIED, **PREFIXED)], {}, None),
+        ([*READER, CLUSTER, _acl(TOPICS, "__consumer_offsets", *DENIED)], {}, None),
+        (READER, {}, "Describe on the cluster"),
+        ([CLUSTER, _acl(TOPICS, "orders", Operation.ALL)], {}, "Describe on all topics"),
+        ([*READER, CLUSTER, _acl(TOPICS, "prices", *DENIED)], {}, "the topics prices"),
+        ([*READER, CLUSTER, _acl(TOPICS, "pr", *DENIED, **PREFIXED)], {}, "the topics pr*"),
+        (
+            [_acl(TOPICS, "prices", Operation.READ, principal="User:other")],
+            {"allow_everyone_if_no_acl_found": True},
+            "the topics prices",
+        ),
+    ],
+)
+@on_virtual_time
+async def test_copy_is_complete_only_if_the_source_shows_that_it_hides_nothing(
+    granted, options, gap
+):
+    async with source(**{"super_users": ("User:root",)} | options) as broker:
+        for acl in granted:
+            await broker.log.save_documents(dict([document(acl)]))
+        account = await Copy().run(broker, excluded=["secret.*"])
+        selected = await Copy().run(broker, included=["orders"])
+        assert broker.log.state.topics.keys() == {"orders", "prices"}
+    assert (account.is_complete, selected.is_complete) == (gap is None, True)
+    assert gap in account.visibility_gap if gap else account.visibility_gap is None
+
+
+@on_virtual_time
+async def test_user_who_may_describe_all_topics_notices_each_hidden_group():
+    async with source(super_users=("User:root",)) as broker:
+        await broker.log.save_documents(dict(map(document, [READER[0], CLUSTER])))
+        await broker.log.commit_offsets("billing", {ORDERS: 0})
+        account = await Copy().run(broker)
+    assert (account.is_complete, account.hidden_groups) == (False, ["billing"])
+
+
+@pytest.mark.parametrize("changes", [serving(describe_acls=None), serving(metadata=3)])
+@on_virtual_time
+async def test_source_that_cannot_show_the_permissions_may_hide_topics(changes):
+    async with source(super_users=("User:ANONYMOUS",)) as broker:
+        account = await Copy().run(broker, cluster=await service_of(broker, changes))
+    assert account.describe_losses() == "any topics and groups that ACLs hide"
 
 
 @on_virtual_time

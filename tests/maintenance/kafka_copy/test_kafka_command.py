@@ -11,10 +11,12 @@ from confluent_kafka import Producer
 
 from tests.support.cli.copy_process import copying
 from tidings import testing
+from tidings.cli import main
 from tidings.cli.operations import copy_from_kafka
 from tidings.cli.operations.copy import copy
 from tidings.client.configs import Config
 from tidings.client.consumer import Fetched
+from tidings.embedded import NewRecord
 from tidings.errors import Corrupt
 from tidings.maintenance.kafka_copy.batches import placed, source_batches
 from tidings.maintenance.kafka_copy.configs import retention_defaults, topic_configs
@@ -61,7 +63,7 @@ def test_move_needs_a_confirmation_and_keeps_schema_ids(tmp_path):
 
 
 @pytest.mark.real
-def test_incomplete_snapshot_keeps_its_status_unless_strict(tmp_path):
+def test_incomplete_snapshot_exits_with_3_by_default(tmp_path):
     with testing.broker() as old:
         old.create_topic("orders")
         settings = {"bootstrap.servers": old.bootstrap_servers, "log_level": 0}
@@ -75,15 +77,60 @@ def test_incomplete_snapshot_keeps_its_status_unless_strict(tmp_path):
             places = [f"--from=kafka://{old.bootstrap_servers}", f"--to={tmp_path / name}"]
             return CliRunner().invoke(copy, [*places, "--keep-source", *options])
 
-        assert run("normal", "--strict").exit_code == 0
+        assert run("normal").exit_code == 0
         old.append("orders", [b"paid"])
-        plain, strict = run("plain"), run("strict", "--strict", "--json")
+        plain, strict = run("plain", "--no-strict"), run("strict", "--json")
         stuck.abort_transaction(60)
     assert (plain.exit_code, strict.exit_code) == (0, 3)
     assert "partial copy, which lacks 1 acknowledged record" in plain.stdout
     assert "complete" not in plain.output.replace(str(tmp_path), "")
     (partition,) = json.loads(strict.stdout)["partitions"]
     assert partition["remainder"]["transaction"]["transactional_id"] == "stuck"
+
+
+@pytest.mark.real
+def test_user_who_may_not_see_all_topics_must_name_them(tmp_path):
+    with testing.broker(security=Security(protocol="SASL_PLAINTEXT", super_users=["admin"])) as old:
+        for topic in ("orders", "payments"):
+            old.create_topic(topic)
+        old.allow("alice", "ALL", topic="orders")
+        file = tmp_path / "client.properties"
+        file.write_text("\n".join(map("=".join, old.client("alice").properties.items())))
+
+        def run(name, *options):
+            places = [f"--from=kafka://{old.bootstrap_servers}", f"--to={tmp_path / name}"]
+            return CliRunner().invoke(copy, [*places, f"--command-config={file}", *options])
+
+        for options in (["--yes"], ["--keep-source"], ["--keep-source", "--exclude-topic=other"]):
+            refused = run("named", *options)
+            assert refused.exit_code == 3
+            assert all(text in refused.output for text in ("super user", "--topic", "--no-strict"))
+            assert not (tmp_path / "named").exists()
+        named = run("named", "--keep-source", "--topic=orders")
+        lenient = run("lenient", "--keep-source", "--no-strict")
+    assert (named.exit_code, lenient.exit_code) == (0, 0)
+    assert "complete copy of the selected topics and groups that this user can see" in named.stdout
+    assert "partial copy, which lacks any topics and groups that ACLs hide" in lenient.stdout
+
+
+@pytest.mark.extended
+@pytest.mark.real
+def test_move_that_would_lose_unread_records_ends_only_with_no_strict(tmp_path):
+    with testing.broker() as old:
+        old.create_topic("orders", configs={"retention.ms": "1000"})
+        old.append("orders", [NewRecord(b"old", timestamp_ms=1), NewRecord(b"old", timestamp_ms=2)])
+        address = f"--broker={old.bootstrap_servers}"
+        reset = ["groups", "reset", "billing", "--topic=orders", "--to=1", "--create", "--yes"]
+        assert CliRunner().invoke(main, [*reset, address]).exit_code == 0
+        with copying(old.bootstrap_servers, tmp_path) as process:
+            process.wait_for("Then enter yes")
+            assert "billing would lose unread records. Raise the retention" in process.output
+            process.answer("yes")
+            assert "add --no-strict" in process.finish(3)
+        with pytest.raises(Corrupt, match="tidings copy"), testing.broker(data=tmp_path):
+            pass
+        with copying(old.bootstrap_servers, tmp_path, "--yes", "--no-strict") as process:
+            assert "holds a partial copy" in process.finish()
 
 
 @pytest.mark.parametrize("is_interactive", [False, True])
@@ -136,7 +183,6 @@ def test_snapshot_uses_tls_and_a_login(tmp_path):
     ("options", "message"),
     [
         ("--from old --to new --topic orders", "--topic requires --from kafka://"),
-        ("--from old --to new --strict", "--strict requires --from kafka://"),
         ("--from old --to new --json", "--json requires --from kafka://"),
         ("--from old --to new --tls", "--tls requires --from kafka://"),
         ("--from old --to kafka://127.0.0.1:1", "MirrorMaker"),

@@ -224,7 +224,7 @@ async def test_configs_groups_acls_and_quotas_are_copied_without_a_write_to_the_
             assert topic.configs["max.message.bytes"] == "5000000"
             assert topic.configs["retention.ms"] == str(90 * DAY_MS)
             assert new.configs.topic_defaults["retention.ms"] == str(90 * DAY_MS)
-    for warning in ("can hide topics", "passwords", "message.max.bytes=5000000"):
+    for warning in ("--super-users", "passwords", "message.max.bytes=5000000"):
         assert sum(warning in note for note in account.notes) == 1
 
 

@@ -146,6 +146,24 @@ async def test_unknown_retention_of_tombstones_keeps_them(value):
         assert new.log.config_of(new.log.state.topics[PRICES.topic]).delete_retention_ms > 10**18
 
 
+@on_virtual_time
+async def test_copy_of_a_source_without_a_cleaner_compacts_nothing():
+    def disable(response):
+        for result in response["results"]:
+            if result["resource_type"] == BROKER:
+                first = result["configs"][0]
+                result["configs"].append(first | {"name": "log.cleaner.enable", "value": "false"})
+
+    copy = Copy()
+    async with source() as broker:
+        for _ in range(3):
+            await append(broker, PRICES, ONE)
+        await copy.run(broker, cluster=await service_of(broker, {"describe_configs": disable}))
+    async with working_broker(copy.stores, compaction_interval_ms=1000) as new:
+        await asyncio.sleep(60)
+        assert len((await contents(new))[PRICES.topic][2]) == 3
+
+
 @pytest.mark.parametrize("is_restarted", [False, True])
 @on_virtual_time
 async def test_groups_are_copied_after_the_source_has_stopped_listing_them(is_restarted):

@@ -85,7 +85,7 @@ async def values_in(folder: Path) -> list[bytes | None]:
 
 @pytest.mark.parametrize(
     ("layout", "options"),
-    [("data blob", []), ("segment", ["--keep-source"]), ("extent", ["--keep-source"])],
+    [("data blob", ["--yes"]), ("segment", ["--keep-source"]), ("extent", ["--keep-source"])],
 )
 def test_copy_ignores_damage_to_deleted_records(tmp_path, layout, options) -> None:
     source, target = damaged_folder(tmp_path / "data", layout, 1), tmp_path / "copy"

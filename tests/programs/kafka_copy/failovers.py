@@ -140,7 +140,7 @@ def move(cluster: KafkaCluster, admin: AdminClient, folder: Path) -> None:
     commit(old, 0)
     with (
         repeating(lambda _: write_token(token), pause_s=TOKEN_S / 4),
-        copying(cluster.logins[2], folder / "moved", f"--token-file={token}", "--strict") as copy,
+        copying(cluster.logins[2], folder / "moved", f"--token-file={token}") as copy,
     ):
         with load(old, admin):
             copy.wait_for("has caught up")
@@ -184,9 +184,7 @@ async def hang(address: str) -> None:
 
 
 def snapshot(address: str, folder: Path, status: int) -> dict:
-    with copying(
-        address, folder, "--keep-source", "--topic=payments", "--strict", "--json"
-    ) as copy:
+    with copying(address, folder, "--keep-source", "--topic=payments", "--json") as copy:
         lines = copy.finish(status).splitlines()
     print_line("\n".join(line for line in lines if "Not copied" not in line and line[0] != "{"))
     return next(json.loads(line) for line in lines if line.startswith("{"))
@@ -231,7 +229,7 @@ def _copy_through_proxy(relay: ServiceRelay, folder: Path) -> None:
     admin = AdminClient({"bootstrap.servers": relay.address, "log_level": 0})
     admin.create_topics([NewTopic("orders", 1, 1)])["orders"].result()
     commit(relay.address, 0)
-    with copying(relay.address, folder, "--strict") as copy:
+    with copying(relay.address, folder) as copy:
         copy.wait_for("has caught up")
         relay.changes = MSK_SERVERLESS | EVENT_HUBS
         commit(relay.address, 5)

@@ -203,7 +203,7 @@ def main() -> None:
             fill(old.address, now_ms)
         add_distant_segment(folder, now_ms)
         old = stack.enter_context(kafka()).address
-        with copying(old, folder / "copy", "--yes", "--strict") as copy:
+        with copying(old, folder / "copy", "--yes") as copy:
             copy.finish()
         copied = stack.enter_context(brokers.tidings("--data", str(folder / "copy"), *TIDINGS))
         native = stack.enter_context(brokers.tidings(*TIDINGS))

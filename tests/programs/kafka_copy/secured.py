@@ -6,6 +6,7 @@ The destination is etcd with S3.
 import asyncio
 import os
 import tempfile
+import time
 
 from tests.programs.chaos.command import print_line
 from tests.programs.comparisons.scans import java_tool
@@ -21,6 +22,7 @@ from tidings.client.share_offsets import move_share_group
 from tidings.client.users import set_password
 from tidings.inputs.addresses import read_addresses
 from tidings.protocol.security.acls import (
+    CLUSTER_NAME,
     Acl,
     AclFilter,
     Operation,
@@ -92,13 +94,51 @@ def main() -> None:
             )
             assert int(first) == 10, first
         print_line("a super user has copied the ACLs, quotas and groups")
-        with (
-            tempfile.TemporaryDirectory() as folder,
-            copying(login, folder, "--user=ann", "--keep-source", env=variables) as copy,
-        ):
-            print_line(copy.finish())
-        for text in ("can hide topics", "Not copied: ACLs", "Not copied: quotas", "of 1 topics"):
-            assert text in copy.output, text
+        check_hidden(old.address, login, variables)
+
+
+def check_hidden(address: str, login: str, variables: dict[str, str]) -> None:
+    """Grant ann more and more, and copy as her after each step."""
+
+    def expect(status: int, text: str, *options: str) -> None:
+        deadline_s = time.monotonic() + TIMEOUT_S  # noqa: TID251 -- for a real broker
+        # Kafka applies an ACL a moment after it has confirmed it.
+        while True:
+            with (
+                tempfile.TemporaryDirectory() as folder,
+                copying(
+                    login, folder, "--user=ann", "--keep-source", *options, env=variables
+                ) as copy,
+            ):
+                output = copy.stdout.read()
+                if copy.wait() == status and text in output:
+                    print_line(f"status {status}: {output.splitlines()[-1]}")
+                    return
+            assert time.monotonic() < deadline_s, output  # noqa: TID251
+
+    def grant(kind, name, permission=Permission.ALLOW, pattern=PatternType.LITERAL) -> None:
+        acl = Acl(kind, name, pattern, "User:ann", "*", Operation.ALL, permission)
+
+        async def add() -> None:
+            async with join(*read_addresses(address)) as cluster:
+                await add_acls(cluster, [acl])
+
+        asyncio.run(add())
+
+    expect(3, "lacks Describe on the cluster")
+    expect(0, "Not copied: quotas", "--topic=orders")
+    expect(0, "partial copy, which lacks any topics", "--no-strict")
+    grant(ResourceType.CLUSTER, CLUSTER_NAME)
+    expect(3, "lacks Describe on all topics")
+    grant(ResourceType.TOPIC, "*")
+    expect(3, "Left out: the offsets of billing, workers")
+    grant(ResourceType.GROUP, "*")
+    expect(0, "of 2 topics with 2 groups")
+    grant(ResourceType.TOPIC, "sal", Permission.DENY, PatternType.PREFIXED)
+    expect(3, "lacks Describe on the topics sal*")
+    expect(0, "holds a complete copy. Brokers", "--exclude-topic=sal*")
+    grant(ResourceType.TOPIC, "orders", Permission.DENY)
+    expect(3, "lacks Describe on the topics orders, sal*")
 
 
 if __name__ == "__main__":

@@ -94,6 +94,7 @@ class Copy:
     """The destination of a copy."""
 
     place = "new"
+    is_strict = False
 
     def __init__(self):
         self.stores = new_memory()
@@ -114,7 +115,7 @@ class Copy:
         self.operator = is_confirmed and ScriptedOperator(is_confirmed)
         copier = KafkaCopier(source, self, broker.clock, Random(next(self._seeds)), report)
         try:
-            return await copier.run(self.operator)
+            return await copier.run(self.operator, is_strict=self.is_strict)
         except ExceptionGroup as group:
             while isinstance(group, ExceptionGroup):
                 group = group.exceptions[0]

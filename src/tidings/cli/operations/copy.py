@@ -40,6 +40,7 @@ from tidings.maintenance.copy.shared import open_shared_destination, open_shared
 from tidings.maintenance.copy.stores import CopySource, Destination
 from tidings.maintenance.kafka_copy.account import Account
 from tidings.maintenance.kafka_copy.copier import KafkaCopier
+from tidings.maintenance.kafka_copy.visibility import find_visibility_gap
 from tidings.protocol.batches.fetched import OldFormat
 from tidings.system.event_loop import loop_factory
 
@@ -54,7 +55,13 @@ REFRESH_INTERVAL_S = 0.2
 MEGABYTE = 1_000_000
 
 INCOMPLETE = 3
-"""The exit status of an incomplete copy with `--strict`."""
+"""The exit status of an incomplete copy, unless `--no-strict` is given."""
+
+
+class Incomplete(click.ClickException):
+    """A copy has not begun or not ended, because it would be incomplete."""
+
+    exit_code = INCOMPLETE
 
 
 @click.command(cls=CommandBySection)
@@ -120,9 +127,9 @@ INCOMPLETE = 3
     help="Do not copy these topics from Kafka, and drop them from an interrupted copy. Repeatable.",
 )
 @click.option(
-    "--strict",
-    is_flag=True,
-    help="Exit with status 3 if a copy from Kafka lacks acknowledged records or a group's offsets.",
+    "--strict/--no-strict",
+    default=True,
+    help="With --no-strict, finish an incomplete copy, and exit with status 0 instead of 3.",
 )
 @click.option(
     "--json",
@@ -148,7 +155,8 @@ def copy(
 
     Without --keep-source this is a move. The source's brokers serve until nearly everything is
     copied. Then they stop permanently, and brokers that were started on the destination take over.
-    On a terminal, the command asks for confirmation first.
+    The command asks for confirmation first. Without a terminal, it needs --yes, or `yes` on its
+    input.
 
     The copy includes topics, records with their offsets, groups, users, schemas and open
     transactions. If it is interrupted, run the same command again to resume.
@@ -156,7 +164,9 @@ def copy(
     A Kafka cluster is only read, with the TLS and login options below. The copy keeps all offsets,
     and follows the source until you have stopped its clients and confirm. With --yes, it ends once
     the source has been quiet for two seconds. Before it asks and at its end, it prints an account
-    of what was left out, and of what the first start will delete.
+    of what was left out, and of what the first start will delete. A copy is incomplete if it lacks
+    acknowledged records or a group's offsets, if ACLs may hide topics, or if the first start would
+    delete records that a group has not read.
 
     Pass URLs with passwords in environment variables, which process listings do not show.
     """
@@ -168,13 +178,13 @@ def copy(
             kafka = kafka_location(without_quotes(source), topics, excluded)
             show = partial(_show_account, as_json=as_json)
             confirmation = None if keep_source else Confirmation(_report, show, is_given=yes)
-            work = _copy_kafka(kafka, new, confirmation, as_json=as_json)
+            work = _copy_kafka(kafka, new, confirmation, is_strict=strict, as_json=as_json)
         else:
             _refuse_kafka_options()
             old = _place("--from", source, source_blobs)
             new = _place("--to", destination, destination_blobs)
             _check_not_nested(old, new)
-            if not keep_source and not yes and is_interactive():
+            if not keep_source and not yes:
                 _confirm_move(old, new)
             work = _copy(old, new, keeps_source=keep_source)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
@@ -200,9 +210,7 @@ def _refuse_kafka_options() -> None:
     context = click.get_current_context()
     for option in context.command.params:
         # The connection options keep their values in the context.
-        is_for_kafka = (
-            option.name in ("topics", "excluded", "strict", "as_json") or not option.expose_value
-        )
+        is_for_kafka = option.name in ("topics", "excluded", "as_json") or not option.expose_value
         source = context.get_parameter_source(str(option.name))
         if is_for_kafka and source is click.core.ParameterSource.COMMANDLINE:
             raise InvalidRequest(f"{option.opts[0]} requires --from {SCHEME}HOST:PORT.")
@@ -267,14 +275,19 @@ async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_sour
         copier = Copier(old, new, SystemRandom(), _report)
         async with asyncio.TaskGroup() as tasks:
             progress = tasks.create_task(_show_progress(lambda: _progress(copier)))
-            await (copier.back_up() if keeps_source else copier.move())
+            is_complete = True
+            if keeps_source:
+                await copier.back_up()
+            else:
+                is_complete = await copier.move()
             progress.cancel()
         _report(f"Copied {_progress(copier)}.")
         if keeps_source:
             say(f"{new.place} holds a complete copy.")
         else:
-            say(f"All data has moved to {new.place}. Brokers can now start there.")
-    return True
+            moved = "All data" if is_complete else "All data that the source has not lost"
+            say(f"{moved} has moved to {new.place}. Brokers can now start there.")
+    return is_complete
 
 
 async def _copy_kafka(
@@ -282,10 +295,18 @@ async def _copy_kafka(
     destination: StoreLocation,
     confirmation: Confirmation | None,
     *,
+    is_strict: bool,
     as_json: bool,
 ) -> bool:
     """Run a copy from Kafka, and return whether it is complete."""
-    async with open_kafka(source) as old, _open_destination(destination, None) as new:
+    async with open_kafka(source) as old, AsyncExitStack() as stack:
+        if is_strict and not source.selection.included and (gap := await find_visibility_gap(old)):
+            raise Incomplete(
+                f"ACLs may hide topics and groups from the copy, because {gap}. Nothing was "
+                "copied. Log in as a super user, or name the topics with --topic. To copy whatever "
+                "this user can see, add --no-strict."
+            )
+        new = await stack.enter_async_context(_open_destination(destination, None))
         copier = KafkaCopier(old, new, SystemClock(), SystemRandom(), _report)
 
         def describe() -> str:
@@ -294,11 +315,19 @@ async def _copy_kafka(
 
         async with asyncio.TaskGroup() as tasks:
             progress = tasks.create_task(_show_progress(describe))
-            account = await copier.run(confirmation)
+            account = await copier.run(confirmation, is_strict=is_strict)
             progress.cancel()
         _show_account(account, as_json=as_json)
         _report(f"Copied and compared {_kafka_progress(copier, has_share=account.is_complete)}.")
+        if not account.is_released:
+            raise Incomplete(
+                f"The copy is unfinished, because it lacks {account.describe_losses()}. No broker "
+                f"can start on {new.place} yet. Apply the remedies above, and run the same command "
+                "again. To finish the copy as it is, add --no-strict."
+            )
         result = "a complete copy"
+        if account.visibility_gap:
+            result += " of the selected topics and groups that this user can see"
         if not account.is_complete:
             result = f"a partial copy, which lacks {account.describe_losses()}"
         say(f"{new.place} holds {result}. Brokers can now start there.", err=as_json)

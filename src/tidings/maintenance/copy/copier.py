@@ -85,8 +85,10 @@ class Copier:
         self.blobs = BlobCopier(destination.blobs, self._claim.check)
         self.slots = SlotCopier(destination.order, self._claim.check, page_format)
 
-    async def move(self) -> None:
+    async def move(self) -> bool:
         """Copy all data, write the source's end marker, and release the destination to brokers.
+
+        Return False if the source lost data so late that the move could only go on without it.
 
         Raises:
             InvalidRequest: The destination holds other data, or the source has already moved.
@@ -113,6 +115,7 @@ class Copier:
                 )
             await set_cell(source.order, CELL, encode_cell(self._forwarding_note()))
             await self._open_destination(source)
+        return not failures
 
     async def back_up(self) -> None:
         """Copy a consistent snapshot and release the destination. The source is not changed.

@@ -2,7 +2,7 @@
 
 - `copier` runs the rounds of a copy, and decides when it ends.
 - `source` reads a `snapshot` of the cluster, and its records. `groups` reads its groups, and
-  `configs` translates its configs.
+  `configs` translates its configs. `visibility` finds out whether ACLs can hide topics.
 - `records` copies partitions, in the form that `batches` gives them. `tombstones` proves that
   compaction has hidden no deletion from the copy. `schema_writes` finds the records that
   Redpanda's schema registry ignores.

@@ -149,7 +149,13 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     is_final: bool
     """False while the operator is asked for confirmation."""
     is_complete: bool
-    """Whether the copy has all acknowledged records of its topics, and their listed groups."""
+    """Whether the copy has all topics, acknowledged records and groups, and keeps unread ones."""
+    is_released: bool = False
+    """Whether brokers can start on the copy."""
+    visibility_gap: str | None = None
+    """Why the source may hide topics and groups from this user."""
+    selects_topics: bool = False
+    """Whether the user has named the topics to copy, so that a `visibility_gap` is no loss."""
     estimated_pause_s: int | None = None
     partitions: list[PartitionAccount]
     group_count: int
@@ -168,6 +174,11 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
             for group in (None, *partition.unread_by)
         }
 
+    @property
+    def lagging_groups(self) -> set[str]:
+        """The groups that have not read some records that the first start deletes."""
+        return {group for partition in self.partitions for group in partition.unread_by}
+
     def describe_losses(self) -> str:
         """Say what an incomplete copy lacks."""
         remainders = [p.remainder for p in self.partitions if p.remainder and p.remainder.is_loss]
@@ -181,6 +192,10 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
             )
         if self.hidden_groups:
             losses.append(f"the offsets of {_counted(len(self.hidden_groups), 'group')}")
+        if self.visibility_gap and not self.selects_topics:
+            losses.append("any topics and groups that ACLs hide")
+        if groups := self.lagging_groups:
+            losses.append(f"the retention to keep records that {listed(groups)} must still read")
         return ", and ".join(losses)
 
     def lines(self) -> Iterator[str]:
@@ -220,6 +235,15 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
                 "superseded records sooner than the source would."
             )
 
+    @property
+    def _next(self) -> str:
+        """The end of a sentence that says when a remedy at the source takes effect."""
+        if not self.is_final:
+            return "before you confirm"
+        if self.is_released:
+            return "and copy again to an empty destination"
+        return "and run the same command again"
+
     def _warnings(self) -> Iterator[str]:
         unknown: dict[tuple[str, ...], set[str]] = {}
         for partition in self.partitions:
@@ -229,6 +253,11 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
             yield (
                 f"The source reports no valid {', '.join(configs)} for {listed(topics)}. The copy "
                 "has values that delete nothing. Set them with `tidings topics alter`."
+            )
+        if self.visibility_gap:
+            yield (
+                f"ACLs may hide topics and groups from the copy, because {self.visibility_gap}. "
+                "To be sure that nothing is missing, copy as a super user."
             )
         if self.hidden_groups:
             yield (
@@ -241,13 +270,16 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
                 "they commit from now on are not copied."
             )
         if topics := {topic for topic, _ in self.deletions}:
-            remedy = (
-                "and copy again to an empty destination" if self.is_final else "before you confirm"
-            )
             yield (
                 f"Some records of {listed(topics)} are beyond their retention. Kafka keeps them "
                 "until their whole segment has expired, but Tidings deletes them when it starts. "
-                f"To keep them, raise the retention at the source {remedy}."
+                f"To keep them, raise retention.ms or retention.bytes at the source {self._next}."
+            )
+        if groups := self.lagging_groups:
+            yield (
+                f"The copy is incomplete, because {listed(groups)} would lose unread records. "
+                "Raise the retention, let each group catch up, or delete a group that is no longer "
+                f"needed. Do that at the source {self._next}."
             )
         if self.estimated_pause_s is not None:
             yield (

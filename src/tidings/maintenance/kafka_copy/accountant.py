@@ -1,5 +1,7 @@
 """Computes the account of a copy from the destination and a snapshot of the source."""
 
+from collections.abc import Mapping
+
 from tidings.client.users import users
 from tidings.engine.log import Log
 from tidings.maintenance.kafka_copy.account import Account, PartitionAccount, Remainder, Run
@@ -9,7 +11,9 @@ from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
 from tidings.maintenance.kafka_copy.snapshot import Snapshot
 from tidings.maintenance.kafka_copy.source import KafkaSource
 from tidings.maintenance.kafka_copy.transactions import find_remainders
+from tidings.maintenance.kafka_copy.visibility import find_visibility_gap
 from tidings.ports import Clock
+from tidings.protocol.batches.record_batch import read_header
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, TopicPartition
 
@@ -64,10 +68,20 @@ class Accountant:
         for group in sorted(groups):
             for name, (offset, _) in groups[group].items():
                 offsets.setdefault(name, {})[group] = offset
+        readers: dict[str, dict[str, None]] = {}
+        for name, committed in offsets.items():
+            readers.setdefault(name.topic, {}).update(dict.fromkeys(committed))
         retained: dict[TopicPartition, Offset] = {}
+        unread: dict[TopicPartition, dict[str, int]] = {}
 
         async def find_retained(name: TopicPartition) -> None:
-            retained[name] = await log.first_retained_offset(name)
+            start = log.state.log_start_offset(name)
+            retained[name], unread[name] = await log.first_retained_offset(name), {}
+            if retained[name] > start:
+                # A group of the topic that has no offset in a partition has read none of it.
+                positions = dict.fromkeys(readers.get(name.topic, ()), start)
+                positions |= offsets.get(name, {})
+                unread[name] = await _unread_by(log, name, positions, retained[name])
 
         def account_of(name: TopicPartition) -> PartitionAccount:
             start, end = log.state.log_start_offset(name), snapshot.partitions[name].stable
@@ -88,21 +102,26 @@ class Accountant:
                 },
                 lost_schema_writes=sorted(offset for offset in lost_writes if offset >= start),
                 first_retained_offset=retained[name],
-                unread_by={
-                    group: offset
-                    for group, offset in committed.items()
-                    if max(offset, start) < retained[name]
-                },
+                unread_by=unread[name],
                 is_compacted=_is_compacted(log, name),
                 oversized_batches=[last for last in self._oversized.get(name, ()) if last >= start],
                 unknown_configs=snapshot.topics[name.topic].unknown_configs,
             )
 
         await concurrently(snapshot.partitions, find_retained)
-        has_losses = any(remainder.is_loss for remainder in remainders.values())
+        gap = await find_visibility_gap(self._source)
+        selects_topics = bool(self._source.selection.included)
+        has_losses = (
+            any(remainder.is_loss for remainder in remainders.values())
+            or any(unread.values())
+            or bool(snapshot.hidden_groups)
+            or (gap is not None and not selects_topics)
+        )
         return Account(
             is_final=is_final,
-            is_complete=not has_losses and not snapshot.hidden_groups,
+            is_complete=not has_losses,
+            visibility_gap=gap,
+            selects_topics=selects_topics,
             partitions=[account_of(name) for name in snapshot.partitions],
             group_count=len(groups),
             hidden_groups=sorted(snapshot.hidden_groups),
@@ -110,6 +129,30 @@ class Accountant:
             excluded_topics=sorted(snapshot.excluded_topics),
             notes=[*leftovers(snapshot, self._source.refusals, self.broker_configs, self._users)],
         )
+
+
+async def _unread_by(
+    log: Log, name: TopicPartition, positions: Mapping[str, Offset], retained: Offset
+) -> dict[str, int]:
+    """Return the groups that have a record between their position and `retained`.
+
+    A group that has caught up may still be before a transaction marker, or before a gap.
+    """
+    start = log.state.log_start_offset(name)
+    for position in sorted({p for p in positions.values() if p < retained}, reverse=True):
+        if await _has_record(log, name, max(position, start), retained):
+            return {group: offset for group, offset in positions.items() if offset <= position}
+    return {}
+
+
+async def _has_record(log: Log, name: TopicPartition, start: Offset, end: Offset) -> bool:
+    async for batch in stored_batches(log, name, start):
+        if batch.base_offset >= end:
+            break
+        header = read_header(batch.data)
+        if header.record_count and not header.is_control:
+            return True
+    return False
 
 
 def _is_compacted(log: Log, name: TopicPartition) -> bool:

@@ -24,6 +24,11 @@ TOMBSTONES = "delete.retention.ms"
 RETAINING = (*TOPIC_RETENTION, TOMBSTONES)
 """The configs for which a guess could delete what the source keeps."""
 
+NO_COMPACTION = {
+    name: KEEP_ALL[name] for name in ("min.compaction.lag.ms", "max.compaction.lag.ms")
+}
+"""The configs of a compacted topic whose source runs no cleaner."""
+
 TRANSLATIONS_MAX = 256
 """The number of cached translations. Every round describes all topics, and most are alike."""
 
@@ -85,6 +90,16 @@ def topic_configs(effective: tuple[Config, ...]) -> TopicConfigs:
         del stored[TOMBSTONES]
     unknown = tuple(n for n in (RETAINING if compacts else TOPIC_RETENTION) if n not in stored)
     return TopicConfigs(stored | {name: KEEP_ALL[name] for name in unknown}, unknown, tuple(notes))
+
+
+def has_cleaner(broker: Mapping[str, str]) -> bool:
+    """Return whether a broker with these configs compacts topics."""
+    return broker.get("log.cleaner.enable") != "false"
+
+
+def without_compaction(stored: dict[str, str]) -> dict[str, str]:
+    """Return a topic's configs with those that keep all records of a compacted topic."""
+    return stored | NO_COMPACTION if "compact" in split_list(stored[POLICY]) else stored
 
 
 def retention_defaults(broker: Mapping[str, str]) -> dict[str, str]:

@@ -149,10 +149,11 @@ class KafkaCopier:
             sum(source.stable - source.start for _, source in partitions),
         )
 
-    async def run(self, operator: Operator | None) -> Account:
+    async def run(self, operator: Operator | None, *, is_strict: bool) -> Account:
         """Copy the source, compare the result, and release the destination to brokers.
 
-        Without an `operator`, the copy ends at a snapshot.
+        Without an `operator`, the copy ends at a snapshot. If a move `is_strict` and incomplete, it
+        does not release the destination, because brokers may be waiting there. It can be resumed.
 
         Raises:
             InvalidRequest: The destination holds other data.
@@ -187,10 +188,12 @@ class KafkaCopier:
                 break
             else:
                 operator.ask(msgspec.structs.replace(account, is_final=False))
+        if operator is not None and is_strict and not account.is_complete:
+            return account
         await with_retries(self._claim.check)
         await self._destination.release()
         await self._claim.release()
-        return account
+        return msgspec.structs.replace(account, is_released=True)
 
     async def _begin(self) -> None:
         """Claim the destination, which must be empty or hold a copy of the same cluster."""

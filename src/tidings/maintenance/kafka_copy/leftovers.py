@@ -6,8 +6,10 @@ from kio.schema.errors import ErrorCode
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.kafka.configs.broker_configs import CLUSTER_CONFIGS
+from tidings.maintenance.kafka_copy.configs import NO_COMPACTION, has_cleaner
 from tidings.maintenance.kafka_copy.snapshot import Snapshot, listed
 from tidings.maintenance.kafka_copy.source import ACLS, BROKER_CONFIGS, QUOTAS, Refusal
+from tidings.protocol.security.acls import DOCUMENTS as ACL_DOCUMENTS
 
 USERS = "user names"
 """The subject of the optional read of SCRAM users."""
@@ -23,11 +25,8 @@ def leftovers(
     users: Sequence[str],
 ) -> Iterator[str]:
     """Describe everything that the copy cannot read, or that does not belong to the data."""
-    if ACLS not in refusals or refusals[ACLS].code is ErrorCode.cluster_authorization_failed:
-        yield (
-            "The source has ACLs, which can hide topics and groups from the copy without an error. "
-            "Copy as a super user. Brokers enforce the copied ACLs only with --super-users."
-        )
+    if any(name.startswith(ACL_DOCUMENTS) for name in snapshot.documents):
+        yield "Copied: the ACLs. Start the brokers with --super-users to enforce them."
     for subject in (ACLS, QUOTAS, BROKER_CONFIGS, USERS):
         if subject in refusals and refusals[subject].code is not ErrorCode.security_disabled:
             yield _describe_refusal(subject, refusals[subject])
@@ -46,10 +45,10 @@ def leftovers(
         f"{f', such as {listed(changed)}' if changed else ''}. Set them on the new brokers. Copied "
         "topics keep the values that they inherited."
     )
-    if broker_configs.get("log.cleaner.enable") == "false":
+    if not has_cleaner(broker_configs):
         yield (
-            "The source has log.cleaner.enable=false, but Tidings compacts every topic whose "
-            "cleanup.policy includes compact. To keep all records, change it at the source."
+            "The source has log.cleaner.enable=false, so the copy compacts nothing either. To "
+            f"compact a topic, remove its {' and '.join(NO_COMPACTION)}."
         )
     if SCHEMAS_TOPIC not in snapshot.topics:
         yield (

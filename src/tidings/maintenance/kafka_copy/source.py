@@ -23,7 +23,13 @@ from tidings.client.topics import TopicSummary, offsets_of, summary_of
 from tidings.deployment.stored_retention import most_retaining
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.kafka.security import quota_limits
-from tidings.maintenance.kafka_copy.configs import RETAINING, TopicConfigs, topic_configs
+from tidings.maintenance.kafka_copy.configs import (
+    RETAINING,
+    TopicConfigs,
+    has_cleaner,
+    topic_configs,
+    without_compaction,
+)
 from tidings.maintenance.kafka_copy.groups import SourceGroups
 from tidings.maintenance.kafka_copy.snapshot import (
     Selection,
@@ -87,6 +93,7 @@ class KafkaSource:
         They are not tried in each round, because Kafka logs every refusal as an error.
         """
         self._answered: set[str] = set()
+        self._has_cleaner = True
 
     async def identify(self) -> str:
         """Return the cluster id. Raises `InvalidRequest` if a selected topic is missing."""
@@ -119,7 +126,7 @@ class KafkaSource:
         return snapshot
 
     async def broker_configs(self) -> dict[str, str]:
-        """Return the configs of one broker, or nothing if they are hidden."""
+        """Return the configs of one broker, or nothing if they are hidden. Snapshots use them."""
 
         async def read() -> dict[str, str]:
             node_id = min(broker.node_id for broker in (await self.cluster.metadata([])).brokers)
@@ -129,7 +136,9 @@ class KafkaSource:
             )
             return {config.name: config.value for config in configs if config.value is not None}
 
-        return await self.optional("describe_configs", BROKER_CONFIGS, read) or {}
+        values = await self.optional("describe_configs", BROKER_CONFIGS, read) or {}
+        self._has_cleaner = has_cleaner(values)
+        return values
 
     async def offsets(
         self, leaders: Mapping[TopicPartition, int], time: int
@@ -238,6 +247,7 @@ class KafkaSource:
                 configs[name] = _most_retaining(configs[name], other)
         for topic in summaries:
             stored, unknown, _ = configs[topic.name]
+            stored = stored if self._has_cleaner else without_compaction(stored)
             topic_id = topic.topic_id.bytes if topic.topic_id else b""
             snapshot.topics[topic.name] = SourceTopic(topic_id, len(topic.leaders), stored, unknown)
         snapshot.notes.extend(dict.fromkeys(note for t in configs.values() for note in t.notes))
