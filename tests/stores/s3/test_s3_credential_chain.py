@@ -186,6 +186,10 @@ def test_failing_or_incomplete_source_never_falls_back_to_the_machine(tmp_path: 
             (cloud.sources["web"] | {"AWS_WEB_IDENTITY_TOKEN_FILE": missing}, "missing"),
             ({container: f"{cloud.plain}/broken"}, "HTTP Error 500"),
             ({container: f"http://{not_loopback}/container"}, "https://"),
+            (
+                cloud.sources["container_file"] | {container: f"http://{not_loopback}/container"},
+                "https://",
+            ),
             ({container: cloud.plain.removeprefix("http://")}, "https://"),
             (
                 {"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": f"@{not_loopback}/container"},

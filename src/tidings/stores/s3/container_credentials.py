@@ -59,14 +59,10 @@ def container_credentials(options: Mapping[str, str]) -> "ContainerCredentials |
         return None
     token_file = option(options, "container_authorization_token_file")
     if not _is_protected(url):
-        problem = (
+        raise InvalidRequest(
             f"AWS_CONTAINER_CREDENTIALS_{'RELATIVE' if path else 'FULL'}_URI must lead to an "
             "https:// URL, or to an http:// URL on loopback or at the agent of ECS or EKS"
         )
-        # obstore accepts any host with a token file, and deployments may rely on that.
-        if not token_file:
-            raise InvalidRequest(problem)
-        logger.warning("%s", problem)
     return ContainerCredentials(url, option(options, "container_authorization_token"), token_file)
 
 
