@@ -24,5 +24,6 @@ in compiled code, `_fold.c`. `idle_producers` finds the producers that can be fo
   `needed_levels` finds the level that an operation requires. `space` classifies operations by disk
   usage.
 - `steps` lets a caller interrupt a long computation.
-- `collection`, `rewriting` and `blob_numbers` track which stored data is garbage.
+- `collection`, `rewriting` and `blob_numbers` track which stored data is garbage. `live_blobs`
+  finds the blobs that a state needs.
 """

@@ -6,7 +6,8 @@
 - `identity` reads or creates the cluster's id and secret.
 - `registrations` is the stored list of the cluster's brokers, and `liveness` judges them.
 - `decision` says whether a process may use a blob store. The evidence comes from `ownership`,
-  `contents`, `proof` and `deletion_guard`, whose calls `retrying_stores` retries.
+  `contents`, `completeness`, `proof` and `deletion_guard`, whose calls
+  `retrying_stores` retries.
 - `admission` applies the decision to a broker and keeps it in its `generation`. `store_check`
   applies it to `tidings copy` and `tidings adopt`.
 - `range_check` refuses a blob store that ignores ranges.

@@ -14,7 +14,8 @@ from contextlib import suppress
 from random import Random
 
 from tidings.core.pages import IN_SEGMENTS, PageFormat
-from tidings.deployment.decision import Address, Claim, Proof, Verdict, decide
+from tidings.deployment.completeness import check_completeness
+from tidings.deployment.decision import Address, Blobs, Claim, Evidence, Proof, Verdict, decide
 from tidings.deployment.deletion_guard import MARKER_BLOB, DeletionGuard
 from tidings.deployment.generation import PROOF_BLOBS, Generation, read_generation
 from tidings.deployment.location import JOINT
@@ -39,7 +40,7 @@ from tidings.deployment.proof import (
 )
 from tidings.deployment.range_check import check_ranges
 from tidings.deployment.retrying_stores import retrying
-from tidings.errors import Unavailable
+from tidings.errors import Corrupt, Unavailable
 from tidings.ports import AccessDenied, BlobStore
 from tidings.store_wrappers import (
     BlobStoreWrapper,
@@ -83,6 +84,7 @@ class Admission:
         self._confirmed_at = -math.inf
         self._inquiry = Inquiry(self._stores, rng, advertised)
         self._has_just_joined = False
+        self._is_complete = False
         self._serves_ranges = stores.address == JOINT
         self._refusal: WrongBlobStore | None = None
         self._guard = DeletionGuard(self._stores, rng)
@@ -226,6 +228,12 @@ class Admission:
         is_silence_explained = finding.proof is Proof.UNANSWERED and finding.is_store_slow
         if finding.proof is Proof.UNSENT or is_silence_explained:
             raise Unavailable(decide(evidence).message(evidence.details))
+        is_unproven = evidence.address is Address.NEW and finding.proof is not Proof.PASSED
+        if is_unproven and not self._is_complete:
+            await self._check_completeness(evidence)
+            if finding.proof is not Proof.UNANSWERED:
+                # That may have taken long enough for a silent member to return.
+                return
         if finding.proof is Proof.UNANSWERED:
             # Once the leases have run out, the inquiry finds nobody, and the contents decide again.
             logger.warning("fencing uploads: %s", decide(evidence).message(evidence.details))
@@ -234,6 +242,20 @@ class Admission:
             stores, self._rng, await self._order_addresses(finding)
         ):
             self._begin(generation, finding)
+
+    async def _check_completeness(self, evidence: Evidence) -> None:
+        """Refuse a copy of the bucket that lacks any blob, before the cluster moves to it."""
+        stores = self._stores
+        logger.info(
+            "looking up every blob at the new address %s. `tidings adopt` accepts it without that",
+            stores.address,
+        )
+        try:
+            await check_completeness(stores.order, stores.blobs, self._page_format)
+        except Corrupt as error:
+            details = {**evidence.details, "contents": str(error)}
+            enforce(evidence._replace(blobs=Blobs.MISSING, details=details))
+        self._is_complete = True
 
     def _begin(self, generation: Generation, finding: Finding) -> None:
         self._id = generation.id

@@ -46,7 +46,7 @@ def without_uncommitted(
     if not batches:
         return []
     end = Offset(batches[-1].last_offset + 1)
-    hidden = log.state.aborted_between(name, batches[0].base_offset, end)
+    hidden = [*log.state.aborted_between(name, batches[0].base_offset, end)]
     open_since = log.state.partitions[name].isolation.open_since
     hidden += [AbortedTransaction(producer, first, end) for producer, first in open_since.items()]
     return [replace(batch, data=b"") if is_aborted(batch, hidden) else batch for batch in batches]

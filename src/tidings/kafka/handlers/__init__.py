@@ -5,6 +5,7 @@ begins in `classic_groups`, or in `consumer_groups` with the new protocol. `prod
 typical Produce requests for the server's produce rounds; `produce` handles the rest.
 
 - `api_versions`, `metadata`, `cluster`, `find_coordinator`: the first requests of a client.
+  `leader_epochs` decides which clients get a leader epoch.
 - `controller`, `config_resources`, `reassignments`: requests from cluster management tools.
 - `topics`, `configs`, `delete_records`, `log_dirs`, `group_admin`: administration.
 - `users` manages SCRAM users, and `sasl` rejects unexpected SASL requests.

@@ -14,27 +14,29 @@ Like `tidings verify`, the copy needs a page only if the index leads to it for a
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
-from typing import NamedTuple
 
 import msgspec
 
 from tidings.core.blob_numbers import DATA_BLOBS
-from tidings.core.entry import InBlob
-from tidings.core.pages import PageSection, SectionRef
+from tidings.core.live_blobs import (
+    SectionBlobs,
+    blobs_of_sections,
+    blobs_outside_pages,
+    live_pages,
+    live_trees,
+)
 from tidings.core.state import State
 from tidings.core.table_documents import FOLDER as TABLE_BLOBS
-from tidings.core.table_documents import committed_files, reserved_files
+from tidings.core.table_documents import reserved_files
 from tidings.engine.read.index_pages import Document, blob_of
 from tidings.errors import Conflict, Corrupt
 from tidings.maintenance.copy.salvage import (
     decode_page_in,
-    first_live_offset,
     read_intact_page,
     salvage,
 )
 from tidings.maintenance.copy.stores import PackingBlobs, ReadableBlobs, for_each, with_retries
 from tidings.ports import BlobStore
-from tidings.types import Offset, TopicPartition
 
 LIST_NAMES_MAX = 200
 """The number of copied blobs after which a list of their names is stored."""
@@ -59,27 +61,6 @@ def list_blob(number: int) -> str:
     return f"copied/{number}"
 
 
-class _Section(NamedTuple):
-    """The blobs that one section of a page refers to."""
-
-    page: int
-    partition: TopicPartition
-    last_offsets: dict[str, Offset]
-    """The section's last offset in each blob, by blob name."""
-    subtrees: list[SectionRef]
-
-    @classmethod
-    def of(cls, page: int, part: PageSection) -> "_Section":
-        """Summarize a section."""
-        last_offsets = {
-            entry.where.name: entry.last_offset
-            for entry in part.section.entries
-            if isinstance(entry.where, InBlob)
-        }
-        subtrees = [tree for tree in (part.section.older, part.section.newer) if tree is not None]
-        return cls(page, part.partition, last_offsets, subtrees)
-
-
 class BlobCopier:
     """Copies the blobs of one journal."""
 
@@ -94,7 +75,7 @@ class BlobCopier:
         self._salvaged: dict[str, None] = {}
         self._listing = asyncio.Lock()
         self.list_count = 0
-        self._sections: dict[Document, list[_Section]] = {}
+        self._sections: dict[Document, list[SectionBlobs]] = {}
         # The pages that were unreadable in the previous round.
         self._unreadable: dict[Document, None] = {}
         # The blobs that the state of the current round needs.
@@ -138,13 +119,13 @@ class BlobCopier:
         sizes = state.collection.sizes
         self.done_bytes, self.total_bytes = 0, sum(size.stored for size in sizes.values())
         # The blobs to copy after the pages, and whether each has live records.
-        is_live = _blobs_outside_pages(state)
+        is_live = blobs_outside_pages(state)
 
         async def copy_page(number: int) -> None:
             document = state.collection.document_of(number)
             sections = await self._copy_page(source, document, failures)
             data_blobs = []
-            for name, has_live_records in _blobs_of(state, sections).items():
+            for name, has_live_records in blobs_of_sections(state, sections).items():
                 if name.startswith(DATA_BLOBS) and not self._is_verified.get(name):
                     is_live[name] = has_live_records or is_live.get(name, False)
                     data_blobs.append(name)
@@ -155,7 +136,7 @@ class BlobCopier:
             self._progress_bytes.update(dict.fromkeys(data_blobs, share_bytes))
             self.done_bytes += size_bytes - share_bytes * len(data_blobs)
 
-        await for_each(list(_live_pages(state)), copy_page)
+        await for_each(list(live_pages(state)), copy_page)
         self._excuse_unneeded_pages(state, failures)
         unreadable = await self._copy_all(source, list(is_live))
         failures |= {name: reason for name, reason in unreadable.items() if is_live[name]}
@@ -183,7 +164,7 @@ class BlobCopier:
 
     async def _copy_page(
         self, source: ReadableBlobs, document: Document, failures: Failures
-    ) -> list[_Section]:
+    ) -> list[SectionBlobs]:
         """Copy the blob that holds a page; return the page's sections."""
         name = blob_of(document)
         data = await self._copy(source, name, failures)
@@ -204,7 +185,7 @@ class BlobCopier:
             failures[name], page = str(error), None
         if page is None:
             return []
-        self._sections[document] = [_Section.of(page.number, part) for part in page.sections]
+        self._sections[document] = [SectionBlobs.of(page.number, part) for part in page.sections]
         return self._sections[document]
 
     def _excuse_unneeded_pages(self, state: State, failures: Failures) -> None:
@@ -213,7 +194,7 @@ class BlobCopier:
         A page is lost if it was unreadable in the previous round too. Otherwise a broker may just
         have deleted it, and a later state will say so.
         """
-        documents = {number: state.collection.document_of(number) for number in _live_pages(state)}
+        documents = {number: state.collection.document_of(number) for number in live_pages(state)}
         unreadable = {
             number: document
             for number, document in documents.items()
@@ -223,7 +204,7 @@ class BlobCopier:
         if not unreadable:
             return
         sections = [part for page in documents.values() for part in self._sections.get(page, ())]
-        needed = dict.fromkeys(tree.page for tree in _live_trees(state, sections))
+        needed = dict.fromkeys(tree.page for tree in live_trees(state, sections))
         for number, document in unreadable.items():
             if document in lost and number not in needed:
                 failures.pop(blob_of(document), None)
@@ -289,7 +270,7 @@ class BlobCopier:
 
         The blob never counts as verified, so each round checks it against its own state.
         """
-        documents = map(state.collection.document_of, _live_pages(state))
+        documents = map(state.collection.document_of, live_pages(state))
         pages = [document for document in documents if self._refers_to(document, name)]
         data = await salvage(source, state, name, pages)
         if data is not None:
@@ -403,56 +384,3 @@ def _check_equal(name: str, data: bytes, stored: bytes | None) -> None:
 def _by_origin_and_number(name: str) -> tuple[str, int, str]:
     origin, _, digits = name.rpartition("/")
     return origin, len(digits), digits
-
-
-def _blobs_of(state: State, sections: list[_Section]) -> dict[str, bool]:
-    """Return the blobs of the sections that have live records, and whether each blob has any."""
-    is_live: dict[str, bool] = {}
-    for section in sections:
-        start = first_live_offset(state, section.partition, section.page)
-        if start is not None and any(offset >= start for offset in section.last_offsets.values()):
-            for name, last_offset in section.last_offsets.items():
-                is_live[name] = last_offset >= start or is_live.get(name, False)
-    return is_live
-
-
-def _live_pages(state: State) -> Iterator[int]:
-    """Yield the live durable pages. If the format has no segments, all pages stay live."""
-    collection = state.collection
-    is_collected = state.page_format.has_segments
-    for number in collection.live_sections if is_collected else range(state.durable_pages):
-        if number < state.durable_pages:
-            yield number
-
-
-def _live_trees(state: State, durable: list[_Section]) -> Iterator[SectionRef]:
-    """Yield the trees with live records that a spine, or a section of any page, refers to."""
-    for partition in state.partitions.values():
-        yield from (tree for tree in partition.spine if tree.last_offset >= partition.dead_offset)
-    unwritten = [
-        _Section.of(page.number, part)
-        for page in state.unwritten.values()
-        for part in page.sections
-    ]
-    for section in (*durable, *unwritten):
-        start = first_live_offset(state, section.partition, section.page)
-        if start is not None:
-            yield from (tree for tree in section.subtrees if tree.last_offset >= start)
-
-
-def _blobs_outside_pages(state: State) -> dict[str, bool]:
-    """Return table files, and the blobs of extents and of records in no durable page.
-
-    The value is False for a blob whose records were all replaced by extents.
-    """
-    is_needed = dict.fromkeys((name for name, _ in committed_files(state)), True)
-    for partition in state.partitions.values():
-        start = partition.log_start_offset
-        for extent in partition.extents:
-            if extent.last_offset >= start:
-                is_needed[extent.document.name] = True
-        for entry in partition.entries:
-            if isinstance(entry.where, InBlob) and entry.last_offset >= start:
-                is_live = entry.last_offset >= partition.compacted_offset
-                is_needed[entry.where.name] = is_live or is_needed.get(entry.where.name, False)
-    return is_needed

@@ -7,6 +7,7 @@ data folder has a checksum for each block, which shows where the damage is.
 from collections.abc import Iterable, Iterator
 
 from tidings.core.entry import InBlob
+from tidings.core.live_blobs import first_live_offset
 from tidings.core.pages import IndexEntry, Page
 from tidings.core.state import State
 from tidings.core.steps import run_steps
@@ -14,15 +15,7 @@ from tidings.engine.read.index_pages import Document, blob_of, decode_stored_pag
 from tidings.errors import Corrupt
 from tidings.maintenance.copy.stores import ReadableBlobs, SalvageableBlobs, with_retries
 from tidings.stores.files.reader import Salvaged
-from tidings.types import Offset, TopicPartition
-
-
-def first_live_offset(state: State, name: TopicPartition, page: int) -> Offset | None:
-    """Return the first live offset of a partition's section, or None if it was deleted."""
-    topic, partition = state.topics.get(name.topic), state.partitions.get(name)
-    if topic is None or partition is None or page < topic.created_page:
-        return None
-    return partition.dead_offset
+from tidings.types import Offset
 
 
 def decode_page_in(blob: bytes, document: Document) -> Page:
