@@ -74,7 +74,7 @@ class _Challenge(CommandBySection):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         separated = args[args.index("--") + 1 :] if "--" in args else []
         rest = super().parse_args(ctx, args)
-        words = ctx.params.get("node_arguments") or ()
+        words = list(ctx.params.get("node_arguments") or ())
         if len(words) > len(separated) and not ctx.resilient_parsing:
             advice = "Arguments for your node go after --."
             if options := _OPTIONS_OF_PART.get(words[0].lower()):
