@@ -193,7 +193,7 @@ REVIEWED = {
         --any-partition --schema --message --key-schema --key-message --encoding --delimiter
         --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
         --compression --retry-timeout --resume-at --empty-as-null --resend --partitioner
-        --failure-headers --skip-refused
+        --failure-headers --skip-refused --ignore-retention --allow-rounding --plain-json
     """,
     "run": " ".join([BROKER, LAUNCH, *(option.split()[0] for option in SERVE), "--tables-direct"]),
     "schemas": "--schema-registry",

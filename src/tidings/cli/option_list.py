@@ -44,9 +44,9 @@ SECTIONS = {
         "Input": "format json encoding",
         "Keys and partitions": "*key key-separator empty-as-null *partition partitioner",
         "Dead letters": "resend failure-headers",
-        "Schemas": "*message key-schema",
+        "Schemas": "*message key-schema allow-rounding plain-json",
         "CSV files": "delimiter decimal skip-* columns type no-quoting keep-empty-rows",
-        "Delivery": "compression retry-timeout resume-at skip-refused",
+        "Delivery": "compression retry-timeout resume-at skip-refused ignore-retention",
         "TLS and authentication": _SECURITY,
     },
     "consume": {

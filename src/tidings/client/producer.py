@@ -98,7 +98,7 @@ class Producer:
         self._leaders = dict(leaders)
         self._compression = compression
         self._retries = retries
-        self._partitioner = partitioner
+        self.partitioner = partitioner
         self._sequences = sequences or (Sequences() if retries else None)
         self._partitions = list(leaders)
         # Many producers send only once, so each starts at another partition.
@@ -106,7 +106,7 @@ class Producer:
 
     def partition_of(self, key: bytes | None) -> int | None:
         """Return the partition of a key, or None if the partitioner may choose any."""
-        index = partition_by(self._partitioner, key, len(self._partitions))
+        index = partition_by(self.partitioner, key, len(self._partitions))
         return None if index is None else self._partitions[index]
 
     async def send(

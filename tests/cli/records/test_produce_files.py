@@ -246,11 +246,22 @@ def test_csv_is_produced_with_an_avro_schema(run, kafka, write, schemas) -> None
     assert "line 1: the value does not fit its schema" in result.stderr
 
 
-def test_rounding_by_schema_is_reported_once(run, write, schemas) -> None:
+def test_rounding_by_schema_needs_an_option(run, kafka, write, schemas) -> None:
     schemas("register", "orders-value", write("order.avsc", json.dumps(ORDER)))
-    file = write("orders.csv", "id,zip,note,total,score\n" + "1,a,b,2,9007199254740993\n" * 2)
-    result = run("produce", "orders", "--file", file, "--schema", "orders-value")
-    assert result.stderr.count("field score: 9007199254740993 is rounded to") == 1
+    file = write("orders.csv", "id,zip,note,total,score\n1,a,b,2,0.1\n1,a,b,2,9007199254740993\n")
+    command = ["produce", "orders", "--file", file, "--schema", "orders-value"]
+    error = run(*command, status=1).stderr
+    assert "line 3: the schema changes the value, field score: 9007199254740993 is rounded" in error
+    assert stored(kafka) == []
+    assert "Warning" not in run(*command, "--allow-rounding").stderr
+    assert len(stored(kafka)) == 2
+
+
+def test_key_that_its_schema_rounds_is_refused(run, kafka, write, schemas) -> None:
+    schemas("register", "floats", write("key.avsc", '"float"'))
+    command = ["produce", "orders", "-K:", "--key-schema", "floats"]
+    assert "changes the key: 16777217" in run(*command, stdin="16777217:a", status=1).stderr
+    assert stored(kafka) == []
 
 
 def test_csv_is_validated_before_anything_is_sent(run, kafka, write) -> None:

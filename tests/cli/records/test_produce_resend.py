@@ -21,9 +21,9 @@ from tests.support.servers.skipping import skip_if_missing
 from tidings.cli.records import produce_lines
 from tidings.client import producer
 from tidings.client.connection import Connection, connect
-from tidings.client.loading import key_placement, loader
+from tidings.client.loading import key_placement, loader, outgoing
 from tidings.embedded import NewRecord
-from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
+from tidings.protocol.batches.partitioning import JAVA, PARTITIONER_NAMES, PARTITIONERS
 
 pytestmark = pytest.mark.real
 
@@ -341,24 +341,46 @@ def test_output_of_kcat_keeps_every_byte(run, kafka):
         ),
     ],
 )
-def test_decoded_key_and_value_warn_until_they_have_schemas(run, kafka, key_type, fields):
+def test_decoded_key_and_value_are_refused_until_they_have_schemas(run, kafka, key_type, fields):
     value_type = {"type": "record", "name": "R", "fields": [{"name": "n", "type": ["null", "int"]}]}
     for part, schema in (("key", {"type": key_type}), ("value", value_type)):
         with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
             registry.register_schema(f"orders-{part}", Schema(json.dumps(schema), "AVRO"))
     text, options = json.dumps({"partition": 0, "offset": 0, **fields}), []
     for option in ("--schema orders-value", "--key-schema orders-key"):
-        assert f"add {option}." in run("produce", "orders", "--json", *options, stdin=text).stderr
+        refused = run("produce", "orders", "--json", *options, stdin=text, status=1)
+        assert f"add {option}." in refused.stderr
+        assert kafka.records("orders") == []
         options += option.split()
     assert "Warning" not in run("produce", "orders", "--json", *options, stdin=text).stderr
     record = kafka.records("orders")[-1]
     assert (record.key[0], record.value[5:]) == (0, b"\2\2")
 
 
-def test_file_of_pretty_printed_records_is_not_sent_as_values_without_a_warning(run, tmp_path):
+def test_plain_json_enters_a_topic_with_a_schema_only_with_the_option(run, kafka, tmp_path):
+    with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
+        registry.register_schema("orders-value", Schema('"int"', "AVRO"))
+    (path := tmp_path / "dump").write_text('{"value": "text"}\n' * 20_000 + '{"value": 7}\n')
+    command = ["produce", "orders", "--json", "--file", str(path)]
+    assert "Nothing was sent: the value on line 20001" in run(*command, status=1).stderr
+    assert "Warning" not in run(*command, "--plain-json").stderr
+    assert kafka.records("orders")[-1].value == b"7"
+
+
+@pytest.mark.parametrize(
+    ("name", "indent", "choice"),
+    [("-", None, "lines"), ("a.jsonl", None, "jsonl"), ("a.json", 2, "json")],
+)
+def test_complete_records_become_values_only_with_a_format(
+    run, kafka, tmp_path, *, name, indent, choice
+):
     record = {"partition": 0, "offset": 0, "key": None, "value": "a"}
-    (path := tmp_path / "dead.json").write_text(json.dumps(record, indent=2))
-    assert "Use --json" in run("produce", "orders", "--file", str(path)).stderr
+    (path := tmp_path / name).write_text(text := json.dumps(record, indent=indent))
+    command = ["produce", "orders", "--file", name if name == "-" else str(path)]
+    error = run(*command, stdin=text, status=1).stderr
+    assert re.search(f"Use --json .* or --format {choice} ", error)
+    run(*command, "--format", choice, stdin=text)
+    assert [json.loads(each.value) for each in kafka.records("orders")] == [record]
 
 
 # Partitioners -----------------------------------------------------------------------------------
@@ -398,20 +420,82 @@ def test_fnv1a_places_keys_as_sarama_does(run, kafka):
     assert copy_by_key(run, kafka, "fnv1a_random") == places(kafka, "real-keys")
 
 
-def test_tombstones_warn_until_the_partitioner_fits_the_topic(run, kafka):
-    tombstones = b"".join(key + b":\n" for key in KEYS)
-    for topic in ("missed", "orders"):
-        write_with_librdkafka(kafka, topic, KEYS)
-    warning = run("produce", "missed", "-K:", "-Z", stdin=tombstones).stderr
-    assert "Use --partitioner consistent_random." in warning
-    options = ["-K:", "-Z", "--partitioner", "consistent_random"]
-    assert "Warning" not in run("produce", "orders", *options, stdin=tombstones).stderr
-    assert len(places(kafka, "orders")) == len(KEYS) < len(places(kafka, "missed"))
+def scatter_keys(kafka):
+    kafka.create_topic("orders", partitions=7)
+    kafka.append("orders", [NewRecord(b"0", key) for key in KEYS[:30]], partition=3)
+
+
+@pytest.mark.parametrize("partitioner", PARTITIONERS)
+@pytest.mark.parametrize("value", [b"", b"new"])
+def test_keys_follow_the_partitioner_of_the_topic(run, kafka, partitioner, value):
+    write_with_librdkafka(kafka, "orders", KEYS, partitioner=partitioner)
+    lines = b"".join(b"%s:%s\n" % (key, value) for key in KEYS)
+    result = run("produce", "orders", "-K:", "-Z", stdin=lines)
+    assert (f"Using --partitioner {partitioner}" in result.stderr) == (partitioner != JAVA)
+    assert "Warning" not in result.stderr
+    assert (len(kafka.records("orders")), len(places(kafka, "orders"))) == (80, 40)
+
+
+@pytest.mark.parametrize("cause", ["no partitioner", "few keys", "added partitions"])
+def test_file_with_a_tombstone_is_refused_if_the_keys_identify_no_partitioner(
+    run, kafka, tmp_path, cause
+):
+    if cause == "no partitioner":
+        scatter_keys(kafka)
+    else:
+        write_with_librdkafka(kafka, "orders", KEYS[:3] if cause == "few keys" else KEYS)
+    if cause == "added partitions":
+        run("topics", "alter", "orders", "--partitions", "14")
+    count = len(kafka.records("orders"))
+    (path := tmp_path / "lines").write_text("a:1\nb:\n")
+    command = ["produce", "orders", "-K:", "-Z", "--file", str(path)]
+    error = run(*command, status=1).stderr
+    assert re.search("Nothing was sent: line 2: The tombstone .* --partitioner", error)
+    assert len(kafka.records("orders")) == count
+    run(*command, "--partition", "1")
+    run(*command, "--partitioner", "consistent_random")
+    assert len(kafka.records("orders")) == count + 4
+
+
+def test_pipe_stops_at_a_doubtful_tombstone_and_resumes_with_a_partitioner(run, kafka):
+    scatter_keys(kafka)
+    command, lines = ["produce", "orders", "-K:", "-Z"], "a:1\n:2\nb:\nc:3\n"
+    stopped = run(*command, stdin=lines, status=1)
+    assert positions(stopped) == ["3"]
+    run(*command, "--resume-at", "3", "--partitioner", "consistent_random", stdin=lines)
+    new_keys = [record.key or b"" for record in kafka.records("orders") if record.value != b"0"]
+    assert sorted(new_keys) == [b"", b"a", b"b", b"c"]
+
+
+def test_position_by_partition_keeps_the_identified_partitioner(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS)
+    run("topics", "alter", "orders", "--config", "max.message.bytes=1000")
+    lines = [b"%s:%d\n" % (key, number) for number, key in enumerate(KEYS, 1)]
+    oversized = [lines[0], lines[1].replace(b":", b":" + b"0" * 2000), *lines[2:]]
+    (position,) = positions(run("produce", "orders", "-K:", stdin=b"".join(oversized), status=1))
+    assert position.endswith(",consistent_random/7")
+    kafka.fail("Fetch", "TOPIC_AUTHORIZATION_FAILED", times=1)  # Only the position tells.
+    run("produce", "orders", "-K:", "--resume-at", position, stdin=b"".join(lines))
+    assert stored(kafka) == [0] * 40 + [*range(1, 41)]
+    assert len(places(kafka, "orders")) == 40
+
+
+def test_keys_are_sampled_after_a_quiet_pipe_has_lost_its_connections(run, kafka, monkeypatch):
+    write_with_librdkafka(kafka, "orders", KEYS)
+    send = loader.Loader.send
+
+    async def send_and_disconnect(self, chunk, guard):
+        await send(self, chunk, guard)
+        self._cluster.close()
+
+    monkeypatch.setattr(loader.Loader, "send", send_and_disconnect)
+    monkeypatch.setattr(outgoing, "CHUNK_RECORDS", 1)
+    result = run("produce", "orders", "-K:", "-Z", stdin=b":1\n%s:\n" % KEYS[0])
+    assert "Using --partitioner consistent_random" in result.stderr
 
 
 def test_keys_that_fit_no_partitioner_are_reported_without_a_suggestion(run, kafka):
-    kafka.create_topic("orders", partitions=7)
-    kafka.append("orders", [NewRecord(b"0", key) for key in KEYS[:30]], partition=3)
+    scatter_keys(kafka)
     warning = run("produce", "orders", "-k", "a", stdin="1\n").stderr
     assert "No common partitioner fits better" in warning
     assert "--partitioner" not in warning
@@ -449,8 +533,9 @@ def test_check_of_keys_reads_about_a_megabyte(run, kafka, monkeypatch):
 def test_unanswered_check_of_keys_does_not_disturb_the_load(run, kafka, monkeypatch):
     monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 0.2)
     write_with_librdkafka(kafka, "orders", KEYS)
-    kafka.delay("Fetch", 600)
+    kafka.delay("Fetch", 600, times=2)
     assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
+    assert "took too long" in run("produce", "orders", "-K:", "-Z", stdin="a:\n").stderr
 
 
 def test_consumer_quota_does_not_hold_up_the_load(run, kafka):

@@ -30,8 +30,8 @@ def stored(kafka) -> list[str]:
 def after_first_chunk(monkeypatch, action) -> None:
     send = loader.Loader.send
 
-    async def send_and_act(self, chunk) -> None:
-        await send(self, chunk)
+    async def send_and_act(self, chunk, guard) -> None:
+        await send(self, chunk, guard)
         if self.records_read == len(chunk):
             action()
 

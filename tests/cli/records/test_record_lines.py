@@ -1,5 +1,7 @@
 """Tests for the output of `consume`, and for piping it into `produce`."""
 
+import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -50,17 +52,55 @@ def test_piping_a_topic_preserves_all_record_fields(run: Run, kafka: RunningBrok
     assert len(run("consume", "narrow", "--json").stdout.splitlines()) == 4
 
 
-def test_copy_into_fewer_partitions_is_never_partial(
-    run: Run, kafka: RunningBroker, tmp_path: Path
-) -> None:
-    lines = run("consume", "orders", "--json").stdout
+def test_file_of_keyed_records_is_refused_by_fewer_partitions(run, kafka, tmp_path: Path) -> None:
     kafka.create_topic("narrow", partitions=2)
-    (tmp_path / "dump").write_text(lines)
-    result = run("produce", "narrow", "--json", "--file", str(tmp_path / "dump"), status=1)
-    assert "Nothing was sent: narrow has no partition 2" in result.stderr
-    assert "--any-partition" in result.stderr
-    assert "modulo 2" in run("produce", "narrow", "--json", stdin=lines).stderr
-    assert sorted(record.partition for record in kafka.records("narrow")) == [0, 0, 0, 1]
+    (tmp_path / "dump").write_text(run("consume", "orders", "--json").stdout)
+    command = ["produce", "narrow", "--json", "--file", str(tmp_path / "dump")]
+    error = run(*command, status=1).stderr
+    assert "Nothing was sent: line 4 (partition 2, offset 0): narrow has no partition 2" in error
+    assert kafka.records("narrow") == []
+    run(*command, "--any-partition")
+    assert len(kafka.records("narrow")) == 4
+
+
+@pytest.mark.parametrize("has_offsets", [True, False])
+@pytest.mark.parametrize("adds_partitions", [True, False])
+def test_pipe_stops_at_the_first_key_without_its_partition(
+    run, kafka, has_offsets, adds_partitions
+) -> None:
+    kafka.create_topic("narrow", partitions=2)
+    lines = "".join(
+        json.dumps(
+            {"partition": partition, "key": f"k{partition}", "value": str(number)}
+            | ({"offset": number} if has_offsets else {})
+        )
+        + "\n"
+        for number, partition in enumerate([0, 1, 2, 0, 2])
+    )
+    error = run("produce", "narrow", "--json", stdin=lines, status=1).stderr
+    assert sorted(record.value for record in kafka.records("narrow")) == [b"0", b"1"]
+    options = re.search(r"--resume-at \S+(?=\.\n)", error)[0].split()
+    if adds_partitions:
+        run(*error.split("`")[1].split()[1:])
+    else:
+        options.append("--any-partition")
+    run("produce", "narrow", "--json", *options, stdin=lines)
+    copies = sorted(kafka.records("narrow"), key=lambda record: record.value)
+    assert [int(record.value) for record in copies] == [0, 1, 2, 3, 4]
+    assert ([record.partition for record in copies] == [0, 1, 2, 0, 2]) == adds_partitions
+
+
+@pytest.mark.parametrize("is_file", [True, False])
+@pytest.mark.parametrize(("key", "partitions"), [("k", [0, 0, 0, 0]), (None, [0, 1, 0, 1])])
+def test_fewer_partitions_take_records_whose_keys_cannot_be_misplaced(
+    run, kafka, tmp_path, *, is_file, key, partitions
+) -> None:
+    kafka.create_topic("narrow", partitions=max(partitions) + 1)
+    lines = "".join(json.dumps({"partition": n, "key": key, "value": n}) + "\n" for n in range(4))
+    (path := tmp_path / "dump").write_text(lines)
+    run("produce", "narrow", "--json", "--file", str(path) if is_file else "-", stdin=lines)
+    copies = sorted(kafka.records("narrow"), key=lambda record: record.value)
+    assert [record.partition for record in copies] == partitions
 
 
 def test_last_option_returns_newest_matches_across_partitions(run: Run, kafka) -> None:

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from itertools import chain
-from typing import BinaryIO, NamedTuple, TypeVar
+from typing import BinaryIO, TypeVar
 
 import click
 
@@ -14,6 +14,7 @@ from tidings.cli.completion import topic_argument
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, show_progress, warn
 from tidings.cli.records.produce_destination import KEEP, REMOVE, Destination
+from tidings.cli.records.produce_guard import LoadGuard
 from tidings.cli.records.produce_input import (
     FORMATS,
     LINES,
@@ -23,11 +24,13 @@ from tidings.cli.records.produce_input import (
     InputSettings,
 )
 from tidings.cli.records.produce_progress import send_all
+from tidings.cli.records.produce_schemas import PlainJsonCheck, SchemaChoice
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.cluster import Cluster
 from tidings.client.loading.loader import Loader, RecordRefused
-from tidings.client.loading.outgoing import Encoder, Encoders, Survey
+from tidings.client.loading.outgoing import Encoders, Survey
 from tidings.client.loading.resume_point import Position, read_position
+from tidings.client.loading.retention import Retention, retention_of
 from tidings.client.producer import Retries
 from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
@@ -103,21 +106,6 @@ def _csv_options(command: _Command) -> _Command:
     return command
 
 
-class _SchemaChoice(NamedTuple):
-    """The value of `--schema` or `--key-schema`, with its Protobuf message name."""
-
-    reference: str | None
-    message: str | None
-
-    def encoder(self, schemas: RegisteredSchemas) -> Encoder | None:
-        if self.reference is None:
-            return None
-        subject, _, version = self.reference.rpartition("@")
-        if subject and version.isdecimal():
-            return schemas.encoder(subject, int(version), self.message)
-        return schemas.encoder(self.reference.removesuffix("@latest"), None, self.message)
-
-
 # Extra arguments are accepted so that the error can explain them.
 @click.command(cls=CommandBySection, context_settings={"allow_extra_args": True})
 @topic_argument
@@ -183,8 +171,9 @@ class _SchemaChoice(NamedTuple):
 @click.option(
     "--partitioner",
     type=Word(PARTITIONER_NAMES),
-    help=f"How a key decides the partition, by librdkafka's names. The default, {JAVA}, is Java's. "
-    "consistent_random is librdkafka's default, and fnv1a_random is Sarama's.",
+    help=f"How a key decides the partition, by librdkafka's names. {JAVA} is Java's, "
+    "consistent_random is librdkafka's default, and fnv1a_random is Sarama's. Default: the one "
+    "that the topic's recent keys identify, or else Java's.",
 )
 @click.option(
     "--resend",
@@ -206,6 +195,16 @@ class _SchemaChoice(NamedTuple):
 @click.option("--message", metavar="NAME", help="The Protobuf message type for --schema.")
 @click.option("--key-schema", metavar="SUBJECT[@VERSION]", help="Like --schema, for keys.")
 @click.option("--key-message", metavar="NAME", help="The Protobuf message type for --key-schema.")
+@click.option(
+    "--allow-rounding",
+    is_flag=True,
+    help="Send values that their schema changes, such as a number with more digits than a float.",
+)
+@click.option(
+    "--plain-json",
+    is_flag=True,
+    help="With --json: store JSON documents as they are, although the topic has a schema.",
+)
 @click.option(
     "--encoding",
     type=ParsedValue("name", read_encoding),
@@ -238,6 +237,11 @@ class _SchemaChoice(NamedTuple):
     is_flag=True,
     help="Name each record that the topic refuses for its content, and go on without it.",
 )
+@click.option(
+    "--ignore-retention",
+    is_flag=True,
+    help="Also send records that the topic's retention would delete at once.",
+)
 @broker_option
 def produce(  # noqa: PLR0913 -- one for each option
     *,
@@ -260,6 +264,8 @@ def produce(  # noqa: PLR0913 -- one for each option
     message: str | None,
     key_schema: str | None,
     key_message: str | None,
+    allow_rounding: bool,
+    plain_json: bool,
     encoding: str | None,
     delimiter: str | None,
     decimal: str | None,
@@ -273,6 +279,7 @@ def produce(  # noqa: PLR0913 -- one for each option
     retry_timeout_s: float,
     resume_at: Position | None,
     skip_refused: bool,
+    ignore_retention: bool,
     broker: Brokers,
 ) -> None:
     """Send records to TOPIC from standard input or a file.
@@ -314,6 +321,9 @@ def produce(  # noqa: PLR0913 -- one for each option
         "--encoding does not apply to --format whole.": encoding and input_format == WHOLE,
         "--message requires --schema.": message and not schema,
         "--key-message requires --key-schema.": key_message and not key_schema,
+        "--allow-rounding requires --schema or --key-schema.": allow_rounding
+        and not (schema or key_schema),
+        "--plain-json requires --json.": plain_json and not as_json,
         "--key-schema requires --key, --key-separator or --json.": key_schema
         and not (key_sources or as_json),
     }
@@ -347,14 +357,19 @@ def produce(  # noqa: PLR0913 -- one for each option
         resends=resend,
         failure_headers=failure_headers,
     )
+    codec = Compression[compression.upper()]
 
     async def act(cluster: Cluster) -> None:
         encoders = Encoders()
         if schema or key_schema:
             schemas = RegisteredSchemas()
             await schemas.refresh(cluster)
-            choices = _SchemaChoice(key_schema, key_message), _SchemaChoice(schema, message)
-            encoders = Encoders(*(choice.encoder(schemas) for choice in choices))
+            encoders = Encoders(
+                *(
+                    SchemaChoice(*choice).encoder(schemas, allows_rounding=allow_rounding)
+                    for choice in (("key", key_schema, key_message), ("value", schema, message))
+                )
+            )
         with ExitStack() as cleanup:
             cleanup.callback(gc.set_threshold, *gc.get_threshold())
             gc.set_threshold(_ALLOCATIONS_PER_COLLECTION)
@@ -373,22 +388,32 @@ def produce(  # noqa: PLR0913 -- one for each option
                 for note in records.notes:
                     say(note, err=True)
                 survey = records.estimate() or _survey(records)
+                leaders = await destination.open(cluster)
+                retention = Retention(topic)
+                # Piped lines have neither timestamps nor a known size.
+                if (as_json or survey is not None) and not ignore_retention:
+                    retention = await retention_of(cluster, topic, codec)
                 loader = Loader(
                     cluster,
                     topic,
-                    await destination.open(cluster, survey),
+                    leaders,
                     SystemClock().now_ms,
-                    compression=Compression[compression.upper()],
-                    partitioner=partitioner or JAVA,
+                    compression=codec,
+                    partitioner=partitioner,
                     unit=records.unit,
                     retries=Retries(retry_timeout_s, warn),
                     start=resume_at,
                     on_refusal=warn if skip_refused else None,
                 )
-                await _check(loader, records, survey)
+                guard = LoadGuard(cluster, leaders, destination, loader, retention)
+                json_check = PlainJsonCheck(cluster, topic, is_allowed=plain_json)
+                if survey is not None:
+                    await _check(loader, records, survey)
+                    await json_check.check(records.unserialized)
+                    await guard.check_file(survey, records.chunks)
             except InvalidRequest as error:
                 raise InvalidRequest(f"Nothing was sent: {error}") from error
-            await send_all(cluster, records, survey, destination, loader)
+            await send_all(records, survey, destination, loader, guard=guard, plain_json=json_check)
 
     run_with_cluster(broker, act)
 

@@ -6,8 +6,9 @@ import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
+from itertools import islice
 from typing import BinaryIO, NamedTuple, cast
 
 import msgspec
@@ -146,8 +147,8 @@ class Input:
                 raise InvalidRequest(f"{error} {hint}") from error
             self.notes += self._rows.notes
             if self._may_be_records and self._format == "json":
-                with suppress(InvalidRequest, StopIteration):  # `chunks` reports an invalid row.
-                    self._warn_if_records(next(self._rows.rows()).document)
+                for row in islice(self._rows.rows(), 1):
+                    self._check_not_records(row.document)
 
     def _detect_constant_key(self) -> None:
         """Take `--key` for the key itself, as for lines, if it cannot mean a field of any row."""
@@ -221,18 +222,18 @@ class Input:
                     "kcat prints the stored bytes, which --encoding changes. Omit it to keep them."
                 )
             if self._may_be_records and lines:
-                self._warn_if_records(lines[0][1])
+                self._check_not_records(lines[0][1])
             uncommitted = self.uncommitted
             records = [record for line in lines if (record := parse(*line)) is not None]
             self.blank_lines += len(lines) - len(records) - (self.uncommitted - uncommitted)
             yield from in_chunks(records)
 
-    def _warn_if_records(self, first_line: bytes) -> None:
+    def _check_not_records(self, first_line: bytes) -> None:
         self._may_be_records = False
         if is_record_line(first_line):
-            warn(
-                "the input has complete records, but each line becomes a value. Use --json to "
-                "restore their keys, values and headers, or --format to confirm the format."
+            raise InvalidRequest(
+                "the input has complete records. Use --json to restore their keys, values and "
+                f"headers, or --format {self._format} to send each of them as a value."
             )
 
     def _plain_line(self, number: int, line: bytes) -> Outgoing | None:

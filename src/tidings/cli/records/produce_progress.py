@@ -12,8 +12,9 @@ import click
 
 from tidings.cli.output import counted, progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
+from tidings.cli.records.produce_guard import LoadGuard
 from tidings.cli.records.produce_input import Input
-from tidings.client.cluster import Cluster
+from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks
@@ -25,17 +26,32 @@ _HANGUP = getattr(signal, "SIGHUP", None)
 
 
 async def send_all(
-    cluster: Cluster,
     records: Input,
     survey: Survey | None,
     destination: Destination,
     loader: Loader,
+    *,
+    guard: LoadGuard,
+    plain_json: PlainJsonCheck,
 ) -> None:
     """Send all records. However that ends, print what was sent and how to continue."""
+
+    async def send(signals: _Signals) -> None:
+        for chunk in _chunks(records, destination, loader):
+            await plain_json.check(records.unserialized)
+            await guard.prepare(chunk)
+            with signals.deferred():
+                await loader.send(chunk, guard.admit)
+            sent = counted(loader.acknowledged, "record")
+            show_progress(
+                f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
+            )
+        loader.account.check_end()
+
     with _Signals().caught() as signals:
         try:
             try:
-                await _send(cluster, records, survey, destination, loader, signals)
+                await send(signals)
             finally:
                 signals.hold()
         except BaseException as error:
@@ -60,31 +76,8 @@ async def send_all(
         warn(warning)
 
 
-async def _send(
-    cluster: Cluster,
-    records: Input,
-    survey: Survey | None,
-    destination: Destination,
-    loader: Loader,
-    signals: "_Signals",
-) -> None:
-    for chunk in _chunks(records, destination, loader):
-        for part, line in records.unserialized.items():
-            await destination.warn_if_schema(cluster, part, line)
-        await destination.warn_if_keys_differ(cluster, chunk)
-        with signals.deferred():
-            await loader.send(chunk)
-        sent = counted(loader.acknowledged, "record")
-        show_progress(
-            f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
-        )
-    loader.account.check_end()
-
-
 def _chunks(records: Input, destination: Destination, loader: Loader) -> Iterator[list[Outgoing]]:
     for chunk in records.chunks():
-        for warning in records.encoders.warnings():
-            destination.warn_once(warning, warning)
         if loader.counts_records and not records.is_repeatable and _has_offsets(chunk):
             destination.warn_once(
                 "position",

@@ -5,4 +5,5 @@
   `source_offsets`, or at a `resume_point` if the records have no offsets. `advice` says what to do
   if the next input does not fit.
 - `dead_letters` decides how a record is sent again, and `key_placement` infers a partitioner.
+- `retention` finds the records that the topic would delete at once.
 """

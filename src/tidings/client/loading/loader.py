@@ -10,7 +10,7 @@ Invariants:
    unless its input has the first unsent record of each partition.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
@@ -30,6 +30,9 @@ from tidings.protocol.batches.records import RecordFields
 SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
 
+Guard = Callable[[Outgoing], str | None]
+"""Returns why a record must not be sent, or None if it may be."""
+
 
 class RecordRefused(InvalidRequest):
     """The topic rejects one record for its content."""
@@ -46,7 +49,7 @@ class Loader:
         now_ms: Callable[[], int],
         *,
         compression: Compression = Compression.NONE,
-        partitioner: str = JAVA,
+        partitioner: str | None = None,
         unit: str | None = "line",
         retries: Retries | None = None,
         sequences: Sequences | None = None,
@@ -57,6 +60,7 @@ class Loader:
 
         `unit` is the word for a record's number in messages, such as "line" or "row", or None if
         records have only their source. With `on_refusal`, a refused record is reported and skipped.
+        `partitioner` defaults to the one that `start` depends on, or else to Java's.
 
         Raises:
             InvalidRequest: `start` depends on another partitioner or number of partitions.
@@ -73,6 +77,9 @@ class Loader:
             has_gaps=unit is not None,
             skips_refused=on_refusal is not None,
         )
+        required = start.partitioner if isinstance(start, ResumePoint) else None
+        partitioner = partitioner or required or JAVA
+        self._partition_count = len(leaders)
         self._point = _checked(start, f"{partitioner}/{len(leaders)}")
         self._numbers_in_doubt: list[int] = []
         self._cluster = cluster
@@ -90,6 +97,44 @@ class Loader:
             partitioner=partitioner,
             sequences=sequences,
         )
+
+    @property
+    def partitioner(self) -> str:
+        """The partitioner that places the keys."""
+        return self._producer.partitioner
+
+    def prefer_partitioner(self, partitioner: str) -> None:
+        """Change the partitioner, unless the position to start at depends on it."""
+        if self._point.partitioner is None:
+            self._producer.partitioner = partitioner
+            partitioning = f"{partitioner}/{self._partition_count}"
+            self._point = self._point._replace(partitioning=partitioning)
+
+    def partition_of(self, record: Outgoing) -> int | None:
+        """Return the partition of a record, or None if it may go to any."""
+        has_choice = record.partition is None
+        return self._producer.partition_of(record.key) if has_choice else record.partition
+
+    def unsent(self, chunks: Iterable[Sequence[Outgoing]]) -> Iterator[list[Outgoing]]:
+        """Before a load begins, yield its chunks without the records that it will leave out.
+
+        The result ends early at a record that does not fit the position, which `send` reports.
+        """
+        account, records_read = Account(self.account.start), 0
+        for chunk in chunks:
+            new: list[Outgoing] = []
+            try:
+                new.extend(chunk[i] for i in self._new_indexes(chunk, account, records_read))
+            except InvalidRequest:
+                return
+            records_read += len(chunk)
+            yield new
+
+    def check_all(self, records: Iterable[Outgoing], guard: Guard) -> None:
+        """Raise InvalidRequest for the first record to which `guard` objects."""
+        for record in records:
+            if objection := guard(record):
+                raise self._stopped_at(record, objection)
 
     async def check(self, survey: Survey) -> None:
         """Raise RecordRefused if the topic's configs would reject a record that is not skipped."""
@@ -109,15 +154,26 @@ class Loader:
                 f"{self._unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
             )
 
-    async def send(self, chunk: Sequence[Outgoing]) -> None:
-        """Send a chunk. An error names the record at which the load stopped.
+    async def send(self, chunk: Sequence[Outgoing], guard: Guard | None = None) -> None:
+        """Send a chunk, up to the first record to which `guard` objects.
+
+        An error names the record at which the load stopped.
 
         Raises:
             RecordRefused: The topic rejects a record.
             Indeterminate: It is unknown whether a record was stored.
             BrokerRefused, Unavailable, InvalidRequest: A record was not stored for another reason.
         """
-        indexes = list(self._new_indexes(chunk))
+        indexes: list[int] = []
+        for index in self._new_indexes(chunk, self.account, self.records_read):
+            if guard is not None and (objection := guard(chunk[index])):
+                await self._send(chunk[:index], indexes)
+                raise self._stopped_at(chunk[index], objection)
+            indexes.append(index)
+        await self._send(chunk, indexes)
+
+    async def _send(self, chunk: Sequence[Outgoing], indexes: Sequence[int]) -> None:
+        """Send the records at these indexes, and leave out the others."""
         numbers = [self.records_read + 1 + index for index in indexes]
         new = [chunk[index] for index in indexes]
         self.left_out += len(chunk) - len(new)
@@ -190,21 +246,22 @@ class Loader:
         """Whether source offsets describe the progress. Otherwise, record numbers do."""
         return self.account.is_valid and not self.counts_records
 
-    def _new_indexes(self, chunk: Sequence[Outgoing]) -> Iterator[int]:
+    def _new_indexes(
+        self, chunk: Sequence[Outgoing], account: Account, records_read: int
+    ) -> Iterator[int]:
         point = self._point
-        is_past_start = not point.ahead and point.first <= self.records_read + 1
+        is_past_start = not point.ahead and point.first <= records_read + 1
         for index, record in enumerate(chunk):
             try:
-                is_new = self.account.is_new(record.source)
+                is_new = account.is_new(record.source)
             except InvalidRequest as error:
                 raise type(error)(f"{self._name_of(record)}: {error}.") from error
-            number = self.records_read + 1 + index
-            if is_new and (is_past_start or not point.is_stored(number, self._partition(record))):
+            number = records_read + 1 + index
+            if is_new and (is_past_start or not point.is_stored(number, self.partition_of(record))):
                 yield index
 
-    def _partition(self, record: Outgoing) -> int | None:
-        has_choice = record.partition is None
-        return self._producer.partition_of(record.key) if has_choice else record.partition
+    def _stopped_at(self, record: Outgoing, objection: str) -> InvalidRequest:
+        return InvalidRequest(f"{self._name_of(record)}: {objection}")
 
     def _note(
         self,
@@ -223,7 +280,7 @@ class Loader:
         self._numbers_in_doubt = [records[i].number for i in failed if outcomes[i] == IN_DOUBT]
         first = numbers[failed[0]] if failed else self.records_read + 1
         ahead = {
-            self._partition(records[index]): numbers[index] + 1
+            self.partition_of(records[index]): numbers[index] + 1
             for index in range(failed[0] if failed else len(records), len(records))
             if outcomes[index] in passed
         }

@@ -52,6 +52,11 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False):
     source: Source | None = None
     """Where the record was read, if it comes from a topic."""
 
+    @property
+    def is_placed_by_key(self) -> bool:
+        """Whether the partitioner chooses the record's partition from its key."""
+        return self.partition is None and self.key is not None
+
 
 class Encoders(NamedTuple):
     """The schemas for keys and values, if any."""
@@ -165,15 +170,27 @@ class Survey:
         """Whether `largest` is only an upper bound."""
         self.largest = (0, 0)
         """The size and line number of the largest record."""
-        self.last_partition = (-1, 0)
-        """The highest partition that any record specifies, and the first line that specifies it."""
+        self.last_partition = -1
+        """The highest partition that any record specifies."""
         self.first_keyless: int | None = None
+        self.oldest_ms: int | None = None
+        """The lowest timestamp that any record specifies."""
+        self.has_tombstones = False
         for record in records:
             self.count += 1
             size = record_bytes(record)
             if size >= self.largest[0]:
                 self.largest = size, record.number
-            if record.partition is not None and record.partition > self.last_partition[0]:
-                self.last_partition = record.partition, record.number
-            if record.key is None and self.first_keyless is None:
-                self.first_keyless = record.number
+            if record.partition is not None and record.partition > self.last_partition:
+                self.last_partition = record.partition
+            if record.key is None:
+                self.first_keyless = self.first_keyless or record.number
+            elif record.value is None:
+                self.has_tombstones = True
+            time_ms = record.timestamp_ms
+            if time_ms is not None and (self.oldest_ms is None or time_ms < self.oldest_ms):
+                self.oldest_ms = time_ms
+
+    def may_exceed(self, size_bytes: int | None) -> bool:
+        """Return whether all records together may be larger than a limit, if there is one."""
+        return size_bytes is not None and self.count * self.largest[0] > size_bytes

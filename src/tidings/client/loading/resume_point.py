@@ -6,10 +6,12 @@ from typing import NamedTuple
 
 from tidings.client.loading.source_offsets import SourceOffsets, read_source_offsets
 from tidings.errors import InvalidRequest
+from tidings.protocol.batches.partitioning import JAVA, PARTITIONER_NAMES
 
 _KEYLESS = "keyless"
 _SYNTAX = re.compile(
-    rf"([1-9][0-9]{{0,17}}(?:,(?:{_KEYLESS}|[0-9]{{1,9}}):[0-9]{{1,18}})*)(?:,(\w+/[0-9]+))?"
+    rf"([1-9][0-9]{{0,17}}(?:,(?:{_KEYLESS}|[0-9]{{1,9}}):[0-9]{{1,18}})*)"
+    rf"(?:,((?:{'|'.join(PARTITIONER_NAMES)})/[0-9]+))?"
 )
 
 
@@ -27,6 +29,11 @@ class ResumePoint(NamedTuple):
         ahead = [f"{_KEYLESS if key is None else key}:{first}" for key, first in self.ahead.items()]
         partitioning = [self.partitioning] if ahead and self.partitioning else []
         return ",".join([str(self.first), *ahead, *partitioning])
+
+    @property
+    def partitioner(self) -> str | None:
+        """The partitioner with which the load must continue, or None if any will do."""
+        return (self.partitioning.partition("/")[0] or JAVA) if self.ahead else None
 
     def is_stored(self, number: int, partition: int | None) -> bool:
         """Return whether a record was stored before this point."""
