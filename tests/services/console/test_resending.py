@@ -102,6 +102,46 @@ def test_step_is_stored_once_however_often_and_wherever_its_request_arrives(kafk
     assert stored(kafka, orders) == list(range(4000))
 
 
+def send_tombstone(kafka, console, way, topic, **query):
+    """Send a tombstone for `key-1` in one of the console's ways, and return the HTTP status."""
+    path, body = f"{topic}/records", {"key": {"text": "key-1"}}
+    if way == "upload":
+        path, body = f"{topic}/upload", {"key": "key-1", "value": None}
+        query["format"] = "records"
+    elif way == "resend":
+        path = f"{new_topic(kafka, [NewRecord(None, b'key-1')])}/resend"
+        body, query["to"] = {"ranges": [[0, 0, 0]], "producer": None}, topic
+    return console.request(f"/api/topics/{path}", query, method="POST", body=body)[0]
+
+
+@pytest.mark.parametrize("way", ["records", "upload", "resend"])
+def test_tombstone_follows_the_partitioner_of_the_topic(kafka, console, way):
+    orders = new_topic(kafka, partitions=7)
+    write_with_librdkafka(kafka, orders, [b"key-%d" % number for number in range(40)])
+    assert send_tombstone(kafka, console, way, orders) < 300
+    value, tombstone = [record for record in kafka.records(orders) if record.key == b"key-1"]
+    assert value.partition == tombstone.partition
+
+
+@pytest.mark.parametrize("way", ["records", "upload", "resend"])
+def test_tombstone_is_not_placed_by_a_guess(kafka, console, way):
+    orders = new_topic(kafka, numbered(30), partitions=7)
+    assert send_tombstone(kafka, console, way, orders) == 400
+    assert send_tombstone(kafka, console, way, orders, partitioner="murmur2", is_guess=1) == 400
+    assert len(kafka.records(orders)) == 30
+    assert send_tombstone(kafka, console, way, orders, partitioner="murmur2") < 300
+    console.send("POST", f"topics/{orders}/records", {"key": {"text": "a"}, "value": {"text": "1"}})
+    assert len(kafka.records(orders)) == 32
+
+
+def test_upload_that_exceeds_retention_bytes_is_refused(kafka, console):
+    orders = new_topic(kafka, configs={"retention.bytes": "1000"})
+    path, rows = f"/api/topics/{orders}/upload", [{"note": "x" * 100}] * 20
+    status, error = console.request(path, {"format": "json"}, method="POST", body=rows)
+    assert (status, b"retention.bytes" in error, kafka.records(orders)) == (400, True, [])
+    assert console.request(path, {"format": "json"}, method="POST", body=rows[:5])[0] == 201
+
+
 def test_step_with_a_deleted_record_sends_nothing(kafka, console):
     dead, orders = new_topic(kafka, numbered(5)), new_topic(kafka)
     (ranges,) = console.steps(dead)
@@ -522,6 +562,16 @@ def test_correction_can_use_the_schema_and_format_of_its_destination(kafka, cons
     page.wait_for_text("Record stored")
     (record,) = kafka.records(orders)
     assert (record.key, record.value[0], record.value[5:]) == (b"\0\0\0\5", 0, b"\x0e")
+
+
+@pytest.mark.extended
+def test_dialog_sends_a_doubtful_tombstone_only_with_a_chosen_partitioner(kafka, console, browser):
+    orders = new_topic(kafka, numbered(30), partitions=7)
+    page = open_correction(browser, console, new_topic(kafka, [NewRecord(None, b"key-1")]), orders)
+    page.wait_for_text("No common partitioner fits better")
+    page.click("Send")
+    page.wait_for_text("A tombstone could miss its key")
+    assert len(kafka.records(orders)) == 30
 
 
 @pytest.mark.extended

@@ -12,6 +12,7 @@ from starlette.exceptions import HTTPException
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, consume
+from tidings.client.loading.outgoing import Outgoing
 from tidings.client.producer import Producer, first_failure
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
@@ -20,6 +21,7 @@ from tidings.data.schemas.lookup import PARTS, Origin, origins_of
 from tidings.inputs.record_formats import Format
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, name_of
+from tidings.services.console.partitioning import Partitioning
 from tidings.services.console.schema_decoding import Schemas
 
 _NOTHING = RecordFields(0, None, None, ())
@@ -76,18 +78,25 @@ class ConsoleRecord(msgspec.Struct, forbid_unknown_fields=True):
 
 
 async def append(
-    cluster: Cluster, schemas: Schemas, topic: str, new_record: ConsoleRecord, partitioner: str
+    cluster: Cluster,
+    schemas: Schemas,
+    topic: str,
+    new_record: ConsoleRecord,
+    partitioning: Partitioning,
 ) -> None:
     """Append a record.
 
     Raises:
-        InvalidRequest: The record does not match its schema.
+        InvalidRequest: The record does not match its schema, or needs a chosen partitioner.
         UnknownTopicOrPartition: There is no such partition.
         BrokerRefused: The broker rejected the record.
     """
     leaders = await cluster.leaders(topic, partition=new_record.partition)
     content = await content_of(cluster, schemas, topic, new_record, _NOTHING, ())
-    producer = Producer(cluster, topic, leaders, Compression.NONE, partitioner=partitioner)
+    partitioning.check([Outgoing(1, *content, partition=new_record.partition)])
+    producer = Producer(
+        cluster, topic, leaders, Compression.NONE, partitioner=partitioning.partitioner
+    )
     outcomes = await producer.send([RecordFields(SystemClock().now_ms(), *content)])
     if failure := first_failure(outcomes):
         raise failure[1]

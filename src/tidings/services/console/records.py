@@ -26,6 +26,7 @@ from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import resending
 from tidings.services.console.content import WHOLE_CHARACTERS
+from tidings.services.console.partitioning import partitioning_of
 from tidings.services.console.producer import ConsoleRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_decoded_file, for_file, for_page
 from tidings.services.console.responses import (
@@ -35,7 +36,6 @@ from tidings.services.console.responses import (
     choice_of,
     failure,
     number_of,
-    partitioner_of,
 )
 from tidings.services.console.schema_decoding import Schemas
 
@@ -118,10 +118,10 @@ def routes(pool: ConnectionPool) -> list[Route]:
     async def produce(request: Request) -> Response:
         """Append a record."""
         record = await body_of(request, ConsoleRecord)
+        topic = request.path_params["topic"]
+        partitioning = await partitioning_of(pool, request, topic)
         async with pool.cluster() as cluster:
-            visible_schemas = await schemas.visible(cluster)
-            topic = request.path_params["topic"]
-            await append(cluster, visible_schemas, topic, record, partitioner_of(request))
+            await append(cluster, await schemas.visible(cluster), topic, record, partitioning)
         return JsonResponse({}, 201)
 
     path = "/api/topics/{topic}/records"

@@ -25,7 +25,6 @@ from tidings.client.consumer import ConsumedRecord
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
 from tidings.client.loading.dead_letters import failure_of, original_partition, resent
-from tidings.client.loading.key_placement import placement_of
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, Source
@@ -36,9 +35,10 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES, partition_by
 from tidings.protocol.batches.records import NO_PRODUCER
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.partitioning import Partitioning, partitioning_of, sample_keys
 from tidings.services.console.producer import ConsoleRecord, Part, content_of
 from tidings.services.console.record_views import Line
-from tidings.services.console.responses import JsonResponse, body_of, failure, partitioner_of
+from tidings.services.console.responses import JsonResponse, body_of, failure
 from tidings.services.console.schema_decoding import Schemas
 from tidings.services.console.topics import check_id
 
@@ -99,14 +99,11 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def partitioning(request: Request) -> Response:
         """Return the partitioner that fits a topic's keys, and what speaks against each one."""
-        topic = request.path_params["topic"]
-        async with pool.cluster() as cluster:
-            leaders = await cluster.leaders(topic)
-            placement = await placement_of(cluster, topic, leaders)
+        count, placement = await sample_keys(pool, request.path_params["topic"])
         objections = {name: placement.objection(name) for name in PARTITIONER_NAMES}
         return JsonResponse(
             {
-                "partitions": len(leaders),
+                "partitions": count,
                 "best": placement.best,
                 "objections": objections,
                 "is_unchecked": placement.has_timed_out and not placement.recommended,
@@ -126,9 +123,10 @@ def routes(pool: ConnectionPool) -> list[Route]:
         if not request.query_params.get("to"):
             raise HTTPException(400, "Name the topic to send the records to.")
         step = await body_of(request, Step)
+        chosen = await partitioning_of(pool, request, request.query_params["to"])
         async with pool.cluster() as cluster:
             await check_id(cluster, request)
-            return JsonResponse(await _send(cluster, schemas, request, step))
+            return JsonResponse(await _send(cluster, schemas, request, step, chosen))
 
     return [
         Route("/api/topics/{topic}/partitioning", partitioning),
@@ -196,10 +194,12 @@ def _ranges_of(places: Iterable[tuple[int, int]]) -> list[Range]:
     return ranges
 
 
-async def _send(cluster: Cluster, schemas: Schemas, request: Request, step: Step) -> Line:
+async def _send(
+    cluster: Cluster, schemas: Schemas, request: Request, step: Step, partitioning: Partitioning
+) -> Line:
     """Return the outcomes of a step as `runs`, and the producer for the next step."""
     source, topic = request.path_params["topic"], request.query_params["to"]
-    partitioner = partitioner_of(request)
+    partitioner = partitioning.partitioner
     leaders = await cluster.leaders(topic)
     sequences = _sequences_of(step.producer, topic, len(leaders))
     places = _places_of(step)
@@ -219,6 +219,7 @@ async def _send(cluster: Cluster, schemas: Schemas, request: Request, step: Step
         raise HTTPException(400, "The records of aborted and open transactions are not sent.")
     else:
         chunk = await run_in_threadpool(_unedited, records, topic, len(leaders), step)
+    partitioning.check(chunk)
     refusals: list[str] = []
     loader = Loader(
         cluster,

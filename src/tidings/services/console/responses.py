@@ -12,7 +12,6 @@ from starlette.responses import Response
 
 from tidings.client.errors import BrokerRefused
 from tidings.errors import Indeterminate, TidingsError, Unavailable, UnknownTopicOrPartition
-from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 from tidings.web.bodies import read_body
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.negotiation import allow_header, allowed_methods
@@ -90,11 +89,6 @@ def choice_of(request: Request, name: str, choices: Sequence[str]) -> str:
         expected = ", ".join(filter(None, choices))
         raise HTTPException(400, f"{name} must be one of {expected}, not {text!r}.")
     return text
-
-
-def partitioner_of(request: Request) -> str:
-    """Return the query parameter `partitioner`, which is Java's by default."""
-    return choice_of(request, "partitioner", PARTITIONER_NAMES)
 
 
 def failure(error: BaseException) -> tuple[int, str]:

@@ -31,6 +31,7 @@ from tidings.client.loading.outgoing import (
     record_of_row,
 )
 from tidings.client.loading.resume_point import read_position
+from tidings.client.loading.retention import retention_of
 from tidings.client.record_lines import is_record_line, read_record
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
@@ -40,13 +41,13 @@ from tidings.inputs.text import read_encoding
 from tidings.protocol.batches.records import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
+from tidings.services.console.partitioning import Partitioning, partitioning_of
 from tidings.services.console.resending import NAMES_MAX
 from tidings.services.console.responses import (
     JsonResponse,
     choice_of,
     failure,
     number_of,
-    partitioner_of,
 )
 from tidings.services.console.schema_decoding import Schemas
 from tidings.system import extras
@@ -86,13 +87,18 @@ def routes(pool: ConnectionPool) -> list[Route]:
             )
             if is_preview:
                 return JsonResponse(await run_in_threadpool(file.preview))
-            return await _load(cluster, leaders, request, file)
+            partitioning = await partitioning_of(pool, request, topic)
+            return await _load(cluster, leaders, request, file, partitioning)
 
     return [Route("/api/topics/{topic}/upload", upload, methods=["POST"])]
 
 
 async def _load(
-    cluster: Cluster, leaders: Mapping[int, int], request: Request, file: "_Upload"
+    cluster: Cluster,
+    leaders: Mapping[int, int],
+    request: Request,
+    file: "_Upload",
+    partitioning: Partitioning,
 ) -> Response:
     """Send the records of a file. An error says what was sent, and how to continue."""
     skipped: list[str] = []
@@ -103,12 +109,20 @@ async def _load(
         request.path_params["topic"],
         leaders,
         SystemClock().now_ms,
-        partitioner=partitioner_of(request),
+        partitioner=partitioning.partitioner,
         unit=file.unit,
         start=read_position(position) if position else None,
         on_refusal=skipped.append if skips else None,
     )
-    await loader.check(await run_in_threadpool(Survey, file.records()))
+    survey = await run_in_threadpool(Survey, file.records())
+    await loader.check(survey)
+    if survey.has_tombstones:
+        await run_in_threadpool(partitioning.check, file.records())
+    retention = await retention_of(cluster, request.path_params["topic"])
+    if survey.may_exceed(retention.size_bytes_max):
+        arguments = loader.unsent(file.chunks()), loader.partition_of, len(leaders)
+        if overflow := await run_in_threadpool(retention.describe_overflow, *arguments):
+            raise InvalidRequest(f"{overflow} Raise that config first.")
     chunks = file.chunks()
     try:
         while chunk := await run_in_threadpool(lambda: next(chunks, None)):

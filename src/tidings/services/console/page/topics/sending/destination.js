@@ -6,6 +6,7 @@ import { checkbox, choice, h } from "../../shared/dom.js";
 import { settled } from "../../shared/navigate.js";
 
 const PARTITIONERS = [
+  ["", "Best guess, but refuse tombstones"],
   ["murmur2_random", "murmur2_random (Java, kafka-python, franz-go, KafkaJS)"],
   ["consistent_random", "consistent_random (librdkafka, confluent-kafka)"],
   ["fnv1a_random", "fnv1a_random (Sarama)"],
@@ -17,7 +18,8 @@ const UNCHECKED =
 
 /**
  * A choice of partitioner. `use(topic)` preselects the one that fits the topic's recent keys, and
- * `value(topic)` waits for that. `onPartitions(count)` learns how many partitions the topic has.
+ * `query(topic)` waits for that, and returns the query parameters of a request that sends records.
+ * `onPartitions(count)` learns how many partitions the topic has.
  */
 export function partitionerChoice(onPartitions) {
   let [topic, asked, advice, isChosen] = [undefined, undefined, undefined, false];
@@ -31,7 +33,7 @@ export function partitionerChoice(onPartitions) {
 
   function warn() {
     warning.textContent =
-      advice?.objections[select.value] ?? (advice?.is_unchecked ? UNCHECKED : "");
+      advice?.objections[select.value || advice.best] ?? (advice?.is_unchecked ? UNCHECKED : "");
   }
 
   async function ask(name) {
@@ -39,7 +41,9 @@ export function partitionerChoice(onPartitions) {
       const found = await get(topicPath(name, "/partitioning"));
       if (name !== topic) return;
       advice = found;
-      if (!isChosen) select.value = found.best;
+      const isGuess = Boolean(found.objections[found.best]);
+      if (!isChosen || !select.value) select.value = isGuess ? "" : found.best;
+      select.options[0].hidden = !isGuess;
       element.hidden = found.partitions < 2;
       warn();
       onPartitions?.(found.partitions);
@@ -53,17 +57,17 @@ export function partitionerChoice(onPartitions) {
     if (name !== topic) {
       topic = name;
       asked = ask(name);
-      asked.catch(() => {}); // The user is still typing. `value` reports the error.
+      asked.catch(() => {}); // The user is still typing. `query` reports the error.
     }
   }
 
   return {
     element,
     use,
-    async value(name) {
+    async query(name) {
       use(name);
       await asked;
-      return select.value;
+      return { partitioner: select.value || advice.best, is_guess: Number(!select.value) };
     },
   };
 }

@@ -21,7 +21,7 @@ export async function produce(topic) {
     action: "Produce",
     needs: onTopic("write", topic),
     async act() {
-      const query = { partitioner: await inputs.partitioner.value(topic) };
+      const query = await inputs.partitioner.query(topic);
       await send("POST", topicPath(topic, "/records"), query, inputs.entered());
       say("Record stored");
       document.dispatchEvent(new Event("produced"));
@@ -77,10 +77,10 @@ export async function sendRecord(topic, record, isCopy) {
     action: isCopy ? "Produce" : "Send",
     async start() {
       const to = destination.value();
-      const partitioner = await inputs.partitioner.value(to);
+      const partitioning = await inputs.partitioner.query(to);
       await offerSchemas(to);
       const choices = { again: repetition.again(), isCopy: isOwnCopy() };
-      return begin(topic, [step], { to, partitioner, ...choices, ...changes() });
+      return begin(topic, [step], { to, partitioning, ...choices, ...changes() });
     },
     onSent(sending) {
       dialog.close();

@@ -38,7 +38,7 @@ export async function resend(topic, query) {
     const to = destination.value();
     return begin(topic, steps, {
       to,
-      partitioner: await partitioner.value(to),
+      partitioning: await partitioner.query(to),
       again: repetition.again(),
       removes_headers: removal.isOn(),
     });

@@ -60,11 +60,11 @@ function excluded(ledger, { query, again, isCopy }) {
  * ledger's offsets are neither used nor changed. `edited` and `options` go into each request.
  * Fails if the destination `to` does not exist, or if no record remains.
  */
-export async function begin(topic, steps, { to, partitioner, again, isCopy, edited, ...options }) {
+export async function begin(topic, steps, { to, partitioning, again, isCopy, edited, ...options }) {
   if (!steps.length) throw new Error("There are no records to send.");
   const sending = {
     id: newId(),
-    query: { id: topic.id, to, partitioner },
+    query: { id: topic.id, to, ...partitioning },
     options,
     again,
     isCopy,

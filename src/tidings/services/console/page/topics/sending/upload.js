@@ -84,7 +84,7 @@ export async function upload(topic) {
   async function load() {
     await previewed;
     const choices = {
-      partitioner: await partitioner.value(topic),
+      ...(await partitioner.query(topic)),
       removes_headers: Number(removal.isOn()),
       skips_refused: Number(skips.isOn()),
     };
