@@ -184,7 +184,9 @@ def _security(options: dict[str, object]) -> ClientSecurity:
     assert certificate is None or isinstance(certificate, Path), "guaranteed by the option's type"
     is_encrypted = bool(options.get("tls") or authorities or certificate)
     return ClientSecurity(
-        client_context(authorities, certificate) if is_encrypted else None, _login(options)
+        client_context(authorities, certificate) if is_encrypted else None,
+        _login(options),
+        has_certificate=certificate is not None,
     )
 
 

@@ -21,6 +21,12 @@ STORE_TYPES = ("PEM", "PKCS12", "JKS")
 
 SCRAMS = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
+_CERTIFICATES = (
+    *("ssl.keystore.certificate.chain", "ssl.certificate.pem"),
+    *("ssl.keystore.location", "ssl.certificate.location"),
+)
+"""The properties that can hold a client certificate, in order of precedence."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClientLogin:
@@ -43,6 +49,13 @@ class ClientSecurity:
     login: ClientLogin | None = None
     client_id: str = "tidings"
     """The name by which brokers apply quotas, and show group members."""
+    has_certificate: bool = False
+    """Whether `tls` presents a client certificate."""
+
+    @property
+    def has_credentials(self) -> bool:
+        """Whether the client proves an identity, and so may have more rights than others."""
+        return self.login is not None or self.has_certificate
 
 
 OPEN = ClientSecurity()
@@ -140,6 +153,7 @@ def security_of(properties: Mapping[str, str]) -> ClientSecurity:
     return ClientSecurity(
         _context(properties) if protocol.is_encrypted else None,
         _login(properties) if protocol.has_login else None,
+        has_certificate=protocol.is_encrypted and _source(properties, *_CERTIFICATES) is not None,
     )
 
 
@@ -152,11 +166,10 @@ def _context(properties: Mapping[str, str]) -> ssl.SSLContext:
                 f"{', '.join(STORE_TYPES)}. Convert the file with keytool -importkeystore "
                 "-deststoretype PKCS12."
             )
-    chain = ("ssl.keystore.certificate.chain", "ssl.certificate.pem")
-    certificate = _source(properties, *chain, "ssl.keystore.location", "ssl.certificate.location")
+    certificate = _source(properties, *_CERTIFICATES)
     key = _source(properties, "ssl.keystore.key", "ssl.key.pem", "ssl.key.location")
     if key is not None and certificate is None:
-        raise InvalidRequest(f"the private key has no certificate: add {chain[0]}")
+        raise InvalidRequest(f"the private key has no certificate: add {_CERTIFICATES[0]}")
     authorities = ("ssl.truststore.certificates", "ssl.ca.pem")
     return client_context(
         _source(properties, *authorities, "ssl.truststore.location", "ssl.ca.location"),

@@ -8,6 +8,7 @@
 - `negotiation` handles the headers Accept and Allow.
 - `bodies` reads large request bodies.
 - `guard` rejects cross-site requests, and requests without a required login. `users` has its types.
+- `access_token` admits only the visitors who know a random token.
 - `forwarding` reads the headers of reverse proxies.
 - `supervision` restarts optional components that fail.
 - `limits` has the limits that other packages depend on.

@@ -445,6 +445,20 @@ def test_page_recovers_when_broker_becomes_reachable(browser: Browser) -> None:
             assert browser.run("document.title") == "Groups · Tidings"
 
 
+def test_token_leaves_the_address_and_still_opens_other_pages(
+    browser: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TIDINGS_PASSWORD", "alice-secret")
+    with (
+        broker(security="SASL_PLAINTEXT") as kafka,
+        running_console("--broker", kafka.bootstrap_servers, "--user", "alice") as console,
+    ):
+        kafka.create_topic("salaries")
+        Page(browser, f"{console.url}/?token={console.token}").wait_for_text("salaries")
+        assert browser.run("location.href + document.cookie") == f"{console.url}/"
+        Page(browser, f"{console.url}/groups").wait_for_text("no consumer groups")
+
+
 def test_brokers_page_shows_cpu_and_request_activity(browser: Browser) -> None:
     options = ["--memory", "--port", "0", "--console-port", "0", "--metrics-port", "0"]
     command = [sys.executable, "-m", "tidings", "serve", *options]

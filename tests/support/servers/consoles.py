@@ -29,7 +29,7 @@ class Console:
     """A running console."""
 
     def __init__(self, url: str) -> None:
-        self.url = url
+        self.url, _, self.token = url.partition("/?token=")
 
     def request(
         self,
@@ -44,6 +44,8 @@ class Console:
         url = f"{self.url}{quote(path)}?{urlencode(query or {})}"
         data = None if body is None else json.dumps(body).encode()
         headers = (CSRF_HEADER if method != "GET" else {}) if headers is None else headers
+        if self.token:
+            headers = headers | {"Authorization": f"Bearer {self.token}"}
         request = urllib.request.Request(url, data, headers, method=method)
         try:
             with urllib.request.urlopen(request, timeout=WAIT_TIMEOUT_S) as response:

@@ -1,6 +1,7 @@
 """`tidings console`: serves the web console for any Kafka cluster."""
 
 import asyncio
+import secrets
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
@@ -26,6 +27,8 @@ from tidings.web.limits import UPLOAD_BYTES_MAX
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
+
+TOKEN_BYTES = 24
 
 
 @click.command()
@@ -61,6 +64,11 @@ if TYPE_CHECKING:
 @click.option(
     "--read-only", is_flag=True, help="Refuse all changes, and hide the controls for them."
 )
+@click.option(
+    "--no-token",
+    is_flag=True,
+    help="Let everyone who can reach the console use its credentials, without a token.",
+)
 def console(
     *,
     broker: Brokers,
@@ -70,14 +78,20 @@ def console(
     metrics: str | None,
     schema_registry: str | None,
     read_only: bool,
+    no_token: bool,
 ) -> None:
     """Serve the web console for any Kafka cluster, until Ctrl-C.
+
+    If it has credentials, visitors need the random token in the URL that it prints.
 
     `tidings serve` includes the same console.
     """
     security = security_settings()
     broker = bootstrap_addresses(broker)
     address = ", ".join(write_address(*bootstrap) for bootstrap in broker)
+    has_url_login = any("@" in url for url in (metrics, schema_registry) if url)
+    has_credentials = security.has_credentials or has_url_login
+    token = secrets.token_urlsafe(TOKEN_BYTES) if has_credentials and not no_token else None
 
     async def reach_brokers(_visitor: object = None) -> Cluster:
         return await reach(*broker, security=security)
@@ -85,19 +99,22 @@ def console(
     def make() -> "ASGIApp":
         from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `lazy_server`
         from tidings.services.registry.remote import remote_registry  # noqa: PLC0415
+        from tidings.web.access_token import TokenGuard  # noqa: PLC0415
 
-        return console_application(
+        application = console_application(
             reach_brokers,
             address,
             metrics_url=metrics,
             is_read_only=read_only,
             registry=remote_registry(reach_brokers, schema_registry),
         )
+        return application if token is None else TokenGuard(application, token, port)
 
     try:
         listening = listen_or_explain(host, port, "--port")
-        local_address = write_address(host, listening.getsockname()[1])
-        say(f"The console for {address} is at http://{local_address}")
+        port = listening.getsockname()[1]
+        query = "" if token is None else f"/?token={token}"
+        say(f"The console for {address} is at http://{write_address(host, port)}{query}")
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
             runner.run(_serve(listening, names, make, reach_brokers))
     except InvalidRequest as error:

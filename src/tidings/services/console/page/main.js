@@ -10,6 +10,13 @@ import { eraseOldCorrections } from "./topics/sending/old_accounts.js";
 
 const RETRY_MS = 2000;
 
+// The token is in a cookie by now, and must not be shared with a link to the page.
+const opened = new URL(location.href);
+if (opened.searchParams.has("token")) {
+  opened.searchParams.delete("token");
+  history.replaceState(history.state, "", opened);
+}
+
 let leaving = new AbortController();
 
 async function show() {
