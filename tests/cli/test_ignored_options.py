@@ -146,7 +146,7 @@ BROKER = """
     --allow-everyone-if-no-acl-found --transaction* --producer-id-expiration-ms --*-timeout
     --connections-max --connections-per-ip-* --connection-creation-rate-max --stall-bytes-per-s
     --*-bytes-max --pipelined-requests-max --group-* --node-id --rack --console --schema-registry
-    --rest-proxy --tables --http-follows-listeners --order --blobs --store --gossip-*
+    --rest-proxy --tables --http-* --order --blobs --store --gossip-*
     --cluster-secret-file --trouble --ready-file --log-*
 """
 
@@ -172,7 +172,7 @@ REVIEWED = {
         --consistency-models --leave-db-running --strict-host-key-checking
     """,
     "check": f"{PROMISE} --report --ww-deps --strict-commits",
-    "console": "--host --port --name --metrics --schema-registry --read-only",
+    "console": "--host --port --name --metrics --schema-registry --read-only --no-token",
     "consume": """
         --partition --from --until --last --count --follow --group --key --grep --where
         --uncommitted --commit --format --decode

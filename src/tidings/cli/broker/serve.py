@@ -13,7 +13,7 @@ from tidings.cli.broker.serve_output import prepare_files, report_ready
 from tidings.cli.logs import logs
 from tidings.cli.settings.cluster import cluster_location
 from tidings.cli.settings.console import console_part
-from tidings.cli.settings.http_addresses import http_defaults
+from tidings.cli.settings.http_addresses import anonymous_access, http_defaults
 from tidings.cli.settings.ignored_settings import check_ignored_settings
 from tidings.cli.settings.listener_overrides import Serving, own_settings
 from tidings.cli.settings.listeners import UNNAMED, ListenerAddresses, Protocols, named_listeners
@@ -123,12 +123,13 @@ def web_parts(
     """
     values = values | http_defaults(context, values, settings)
     registry = chosen_registry(context, values)
-    return [
+    parts = [
         *console_part(context, values, settings, registry),
         *registry_parts(context, values, registry),
         *rest_proxy_parts(values, registry),
         *tables_parts(context, values),
     ]
+    return [part._replace(anonymous=anonymous_access(context, values)) for part in parts]
 
 
 def _trouble(values: dict[str, object], location: object) -> broker.Interceptor | None:

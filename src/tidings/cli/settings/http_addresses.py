@@ -1,4 +1,4 @@
-"""The default addresses of the HTTP services in a container.
+"""The default addresses of the HTTP services in a container, and who may use them.
 
 A published port works only if the service listens on the container's own address. But the container
 may share the host's network, and the services grant what a Kafka client may do. So they listen
@@ -16,6 +16,7 @@ from tidings.cli.settings.resolution import Setting, is_given, variable_of
 from tidings.inputs.addresses import WILDCARD_HOST
 from tidings.inputs.container_network import is_host_network, read_container_network
 from tidings.kafka.settings import BrokerSettings
+from tidings.kafka.web.guard import AnonymousAccess
 
 logger = logging.getLogger(__name__)
 
@@ -27,10 +28,26 @@ HTTP_FOLLOWS_LISTENERS = Setting(
     "use free ports unless they are configured.",
 )
 
+HTTP_ANONYMOUS = Setting(
+    ["--http-anonymous/--no-http-anonymous"],
+    default=False,
+    help="Serve HTTP without a login wherever a Kafka listener needs none, even if another "
+    "listener needs one. Default: only on loopback, and nowhere with --http-follows-listeners.",
+)
+
 _SERVICES = ("console", "schema_registry", "rest_proxy", "tables")
 
 _YIELDING_SERVICES = ("schema_registry", "tables")
 """The services that start unasked, on the usual port of another product."""
+
+
+def anonymous_access(context: click.Context, values: Mapping[str, object]) -> AnonymousAccess:
+    """Return where the HTTP services need no login, if only some listeners need one."""
+    if values[HTTP_ANONYMOUS.key]:
+        return AnonymousAccess.EVERYWHERE
+    if values[HTTP_FOLLOWS_LISTENERS.key] or is_given(context, HTTP_ANONYMOUS.key):
+        return AnonymousAccess.NOWHERE
+    return AnonymousAccess.ON_LOOPBACK
 
 
 def http_defaults(

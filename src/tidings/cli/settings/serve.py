@@ -8,7 +8,7 @@ from tidings.cli.logs import FORMATS, LEVELS, OTHER_LEVELS
 from tidings.cli.output import counted
 from tidings.cli.settings.cluster import CLUSTER_SETTINGS
 from tidings.cli.settings.console import CONSOLE_SETTINGS
-from tidings.cli.settings.http_addresses import HTTP_FOLLOWS_LISTENERS
+from tidings.cli.settings.http_addresses import HTTP_ANONYMOUS, HTTP_FOLLOWS_LISTENERS
 from tidings.cli.settings.listeners import (
     ADVERTISE_METAVAR,
     LISTEN_METAVAR,
@@ -184,6 +184,7 @@ SERVE_SETTINGS = [
     *REST_PROXY_SETTINGS,
     *TABLES_SETTINGS,
     HTTP_FOLLOWS_LISTENERS,
+    HTTP_ANONYMOUS,
     *CLUSTER_SETTINGS,
     Setting(
         ["--trouble"],

@@ -2,13 +2,15 @@
 
 A local visitor could also connect to any Kafka listener, and a remote visitor to any remotely
 reachable one. The page requires the same authentication as the listeners that its visitors can
-reach.
+reach. But a firewall or an unpublished port may close a listener that looks reachable, so an open
+listener beside one with authentication counts only as far as `AnonymousAccess` allows.
 """
 
 import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Sequence
+from enum import Enum, auto
 from typing import NamedTuple
 
 from tidings.kafka.broker import Broker
@@ -26,6 +28,20 @@ logger = logging.getLogger(__name__)
 
 Admits = Callable[[Client], bool]
 """Returns whether a user who has logged in may use a service."""
+
+
+class AnonymousAccess(Enum):
+    """Where an open listener opens a service, although another listener needs authentication."""
+
+    NOWHERE = auto()
+    ON_LOOPBACK = auto()
+    EVERYWHERE = auto()
+
+    def includes(self, host: str) -> bool:
+        """Whether it applies to a service on this IP address."""
+        return self is AnonymousAccess.EVERYWHERE or (
+            self is AnonymousAccess.ON_LOOPBACK and is_here(host)
+        )
 
 
 class WebAddress(NamedTuple):
@@ -66,7 +82,11 @@ def protection(broker: Broker, host: str, admits: Admits) -> Protection:
 
 
 def protection_like(
-    broker: Broker, listeners: Sequence[Listening], host: str, page_name: str
+    broker: Broker,
+    listeners: Sequence[Listening],
+    host: str,
+    page_name: str,
+    anonymous: AnonymousAccess,
 ) -> Protection:
     """Return a page's security settings, based on the listeners that its visitors can reach."""
     settings = broker.settings
@@ -82,6 +102,16 @@ def protection_like(
         )
         return Protection()
     unauthenticated = [listener for listener in reachable if is_open(settings, listener)]
+    closed = [listener for listener in listeners if not is_open(settings, listener)]
+    if unauthenticated and closed and not anonymous.includes(host):
+        logger.info(
+            "the %s requires a login, because the listener on %s:%d requires authentication. To "
+            "open it, add --http-anonymous or set TIDINGS_SERVE_HTTP_ANONYMOUS=true",
+            page_name,
+            *closed[0].address,
+        )
+        has_users = any(listener.settings.protocol.has_login for listener in closed)
+        return protection(broker, host, lambda _client: has_users)
     if any(
         listener.settings.protocol is SecurityProtocol.PLAINTEXT for listener in unauthenticated
     ):

@@ -14,7 +14,7 @@ from tidings.kafka.server.listeners import (
     listen_or_explain,
     plain_address,
 )
-from tidings.kafka.web.guard import WebAddress, protection_like
+from tidings.kafka.web.guard import AnonymousAccess, WebAddress, protection_like
 from tidings.system.loopback import ServerSocket
 from tidings.web.lazy_server import MakeApplication, serving
 from tidings.web.limits import BODY_BYTES_MAX
@@ -42,6 +42,7 @@ class WebPart(NamedTuple):
     """An optional background task, called with the service's address and restarted if it fails."""
     knows_logins: bool = False
     """Whether the application enforces authentication itself; see `tidings.web.guard.Guard`."""
+    anonymous: AnonymousAccess = AnonymousAccess.ON_LOOPBACK
 
 
 class ListeningPart(NamedTuple):
@@ -89,7 +90,7 @@ async def serving_parts(
         for part, listening in parts:
             host, port = plain_address(listening.getsockname())
             make = part.application(broker, listeners)
-            guard = protection_like(broker, listeners, host, part.name)
+            guard = protection_like(broker, listeners, host, part.name, part.anonymous)
             guard = guard._replace(names=[*advertised_hosts, *part.names])
             await stack.enter_async_context(
                 serving(
