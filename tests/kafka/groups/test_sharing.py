@@ -662,3 +662,26 @@ async def test_gaps_within_batches_are_skipped_in_one_fetch(broker: Broker) -> N
     assert len(list(batches_of(bytes(partition.records)))) == 3
     released = [(*span, RELEASE if span == ranges[2] else ACCEPT) for span in ranges]
     assert await member.acquire(*released) == [(gap + 3, gap + 5, 2)]
+
+
+@with_share_group()
+async def test_each_member_reads_the_partitions_in_turn(broker: Broker) -> None:
+    await broker.log.create_topic("b", 2)
+    batch = encode_batch([RecordFields(0, None, b"job", [])], Compression.NONE)
+    for number in [0, 1] * 8:
+        await broker.log.append(TopicPartition("b", number), batch)
+    partitions = [{"partition_index": n, "acknowledgement_batches": []} for n in (0, 1)]
+    topic_id = uuid.UUID(bytes=broker.log.state.topics["b"].topic_id)
+    limits = {"max_wait": 0, "min_bytes": 1, "max_records": 1, "batch_size": 1}
+    served = {Member(broker, name): [] for name in "mn"}
+    for member in [*served] * 4:
+        response = await member.request(
+            "share_fetch",
+            topics=[{"topic_id": topic_id, "partitions": partitions}],
+            forgotten_topics_data=[],
+            **limits,
+        )
+        results = response.responses[0].partitions
+        served[member] += [result.partition_index for result in results if result.acquired_records]
+        await member.request("share_acknowledge")
+    assert [*served.values()] == [[0, 1, 0, 1]] * 2

@@ -4,6 +4,7 @@ With a session, a client need not name all partitions in each request. The epoch
 request, so that lost requests are detected.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -34,6 +35,14 @@ class ShareSession:
         self.next_epoch = 1
         self.partitions: dict[TopicIdPartition, None] = {}
         self.used_ms = 0
+        # Not the epoch, which acknowledgements raise too.
+        self._fetch_count = 0
+
+    def rotated(self, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
+        """Return the read order of a fetch. It changes each time, so that no partition starves."""
+        first = self._fetch_count % len(names) if names else 0
+        self._fetch_count += 1
+        return [*names[first:], *names[:first]]
 
     def advance(self) -> None:
         """Increment the expected epoch."""

@@ -77,8 +77,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         refused = dict.fromkeys(
             session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
         )
-        rotated = _rotated(allowed, request.share_session_epoch)
-        shares = await broker.sharing.fetch(session_key, rotated, limits)
+        shares = await broker.sharing.fetch(session_key, session.rotated(allowed), limits)
         for name in allowed:
             del refused[name]
         shares = {**added, **refused, **shares}
@@ -141,12 +140,6 @@ def _each_partition(request: Entity) -> Iterator[tuple[TopicIdPartition, Entity]
 def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
     partition = broker.sharing.name_of(name)
     return partition is None or context.allows(READ_TOPIC, partition.topic)
-
-
-def _rotated(names: Sequence[TopicIdPartition], epoch: int) -> Sequence[TopicIdPartition]:
-    """Rotate the partition order with each request of a session, so that no partition starves."""
-    first = epoch % len(names) if names else 0
-    return [*names[first:], *names[:first]]
 
 
 # Acknowledgements -------------------------------------------------------------------------------
