@@ -9,7 +9,13 @@ from hypothesis import strategies as st
 
 from tidings.services.rest_proxy import produce_body
 from tidings.services.rest_proxy.messages import Failure, decode_body
-from tidings.services.rest_proxy.produce_body import SLICE_BYTES, NewRecords, decode_records
+from tidings.services.rest_proxy.produce_body import (
+    RECORDS_MAX,
+    SLICE_BYTES,
+    NewRecords,
+    decode_records,
+    estimate_records,
+)
 
 TEXTS = st.text('{}[],"\\ü ', max_size=5)
 VALUES = st.recursive(
@@ -65,3 +71,24 @@ def test_strings_longer_than_slice_decode_correctly(piece) -> None:
     with patch.object(produce_body, "decode_body", wraps=decode_body) as decoder:
         assert decode_records(body) == decode_body(body, NewRecords)
     assert decoder.call_count == 3
+
+
+def empty_records(count: int) -> bytes:
+    return b'{"records":[%b]}' % b",".join([b"{}"] * count)
+
+
+@pytest.mark.parametrize("count", [RECORDS_MAX + 1, 5_000_000])
+def test_too_many_records_are_refused_before_the_rest_is_decoded(count: int) -> None:
+    with (
+        patch.object(produce_body, "decode_body", wraps=decode_body) as decoder,
+        pytest.raises(Failure, match="too many records") as failure,
+    ):
+        decode_records(empty_records(count))
+    assert failure.value.status == 413
+    assert sum(len(call.args[0]) for call in decoder.call_args_list) < 3 * RECORDS_MAX + 70_000
+
+
+@pytest.mark.parametrize("count", [1, 30_000, RECORDS_MAX])
+def test_estimate_covers_all_accepted_records(count: int) -> None:
+    body = empty_records(count)
+    assert len(decode_records(body).records) == count <= estimate_records(body) <= RECORDS_MAX

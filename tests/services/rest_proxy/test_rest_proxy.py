@@ -555,3 +555,22 @@ def test_oversized_record_is_rejected_by_proxy(proxy: Proxy) -> None:
     assert status == 200
     assert [result["offset"] for result in body["offsets"]] == [0, None, 1]
     assert "the record has about 3000018 bytes" in body["offsets"][1]["error"]
+
+
+@pytest.mark.extended
+def test_request_that_would_expand_in_memory_is_refused_and_stores_nothing(proxy: Proxy) -> None:
+    note = {"name": "note", "type": "string", "default": "x" * 100_000}
+    with_default = json.dumps({"type": "record", "name": "Note", "fields": [note]})
+    refusals = {
+        "too many records": proxy.request("POST", "/topics/tiny", {"records": [{}] * 250_001}),
+        "serialized records are too large": proxy.produce(
+            "defaults", *[{}] * 1000, format_="avro", value_schema=with_default
+        ),
+        "too many commas": proxy.produce(
+            "long", [{}] * 500_001, format_="jsonschema", value_schema="{}"
+        ),
+    }
+    for (text, reply), status in zip(refusals.items(), (413, 413, 422), strict=True):
+        assert (reply.status, text in reply.body["message"]) == (status, True), reply
+    for topic in ("defaults", "long"):
+        assert proxy.request("GET", f"/topics/{topic}/partitions/0/offsets").body["end_offset"] == 0

@@ -13,6 +13,9 @@ import msgspec
 from tidings.services.rest_proxy.formats import NULL
 from tidings.services.rest_proxy.messages import Failure, PartitionNumber, decode_body
 
+RECORDS_MAX = 250_000
+"""The maximum number of records in a request. The largest body has as many records of 67 bytes."""
+
 SLICE_BYTES = 64 * 1024
 """The target slice size. A slice ends at the first record boundary at or after this size."""
 
@@ -57,17 +60,34 @@ def decode_records(body: bytes) -> NewRecords:
     """Decode a request. Call this in a thread: it blocks, but releases the GIL between slices.
 
     Raises:
-        Failure: The body is invalid.
+        Failure: The body is invalid, or has too many records.
     """
     records: list[RequestRecord] = []
-    slices = list(_slices(body)) if len(body) > SLICE_BYTES else []
-    for start, end in slices:
-        records += _decode(b'{"records":[%b]}' % body[start : end - 1], len(records)).records
-    rest = body[: slices[0][0]] + body[slices[-1][1] :] if slices else body
-    request = _decode(rest, len(records))
-    records += request.records
+
+    def add(document: bytes) -> NewRecords:
+        part = _decode(document, len(records))
+        records.extend(part.records)
+        if len(records) > RECORDS_MAX:
+            raise Failure(
+                413,
+                f"The request has too many records (limit: {RECORDS_MAX}). Nothing was stored. "
+                "Send them in several requests.",
+            )
+        return part
+
+    head, end = b"", 0
+    for start, end in _slices(body) if len(body) > SLICE_BYTES else ():
+        head = head or body[:start]
+        add(b'{"records":[%b]}' % body[start : end - 1])
+    request = add(head + body[end:])
     request.records = records
     return request
+
+
+def estimate_records(body: bytes) -> int:
+    """Return an upper bound on the records that `decode_records` accepts from a body."""
+    starts = range(0, len(body), SLICE_BYTES)  # In slices, so that other threads get the GIL.
+    return min(sum(body.count(b"{", start, start + SLICE_BYTES) for start in starts), RECORDS_MAX)
 
 
 def _slices(body: bytes) -> Iterator[tuple[int, int]]:

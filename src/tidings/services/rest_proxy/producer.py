@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from starlette.requests import Request
@@ -28,10 +28,25 @@ from tidings.services.rest_proxy.messages import (
     failure_of,
     json_response,
 )
-from tidings.services.rest_proxy.produce_body import NewRecords, RequestRecord, decode_records
+from tidings.services.rest_proxy.produce_body import (
+    RECORDS_MAX,
+    NewRecords,
+    RequestRecord,
+    decode_records,
+    estimate_records,
+)
+from tidings.services.rest_proxy.record_budget import RecordBudget
 from tidings.services.rest_proxy.schemas import ProxySchemas
 from tidings.types import Json
 from tidings.web.bodies import read_body
+
+T = TypeVar("T")
+
+RECORDS_IN_PROGRESS_MAX = 2 * RECORDS_MAX
+"""The maximum number of records in all requests that are being handled. Further requests wait."""
+
+SERIALIZED_BYTES_MAX = 64 * 1024 * 1024
+"""The maximum size of a request's keys and values. Avro's defaults can multiply it."""
 
 _CLEAR_STEP = 10_000
 
@@ -41,15 +56,18 @@ _Serialize = Callable[[bytes], bytes]
 
 def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     """Return the routes of this module."""
+    budget = RecordBudget(RECORDS_IN_PROGRESS_MAX)
 
     async def produce(request: Request) -> Response:
-        topic = request.path_params["topic"]
         form = format_of(request.headers.get("content-type", ""))
-        # Loops over the records run in a thread: a request can have a million of them.
-        in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
-        body = await in_thread(decode_records, await read_body(request))
-        await in_thread(_check_schemas, form, body)
-        partitions = await in_thread(
+        data = await read_body(request)
+        async with budget.holding(await _in_thread(estimate_records, data)):
+            return await send(request, form, await _in_thread(decode_records, data))
+
+    async def send(request: Request, form: Format, body: NewRecords) -> Response:
+        topic = request.path_params["topic"]
+        await _in_thread(_check_schemas, form, body)
+        partitions = await _in_thread(
             _partitions, body.records, request.path_params.get("partition")
         )
         async with pool.cluster() as cluster:
@@ -65,11 +83,11 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
                 partial(to_bytes, form) if schema is None else schema.serialize
                 for schema in (key_schema, value_schema)
             )
-            records = await in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
+            records = await _in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
             outcomes = await producer.send(records, partitions, skipped_max=len(records))
-        offsets = await in_thread(_results, outcomes)
-        await in_thread(_clear, body.records, records, outcomes)
+        offsets = await _in_thread(_results, outcomes)
+        await _in_thread(_clear, body.records, records, outcomes)
         return json_response(
             {
                 "offsets": offsets,
@@ -82,6 +100,11 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
         Route("/topics/{topic}", produce, methods=["POST"]),
         Route("/topics/{topic}/partitions/{partition:int}", produce, methods=["POST"]),
     ]
+
+
+async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
+    """Run a loop over the records of a request, which would hold the event loop for too long."""
+    return await asyncio.get_running_loop().run_in_executor(None, function, *arguments)
 
 
 def _check_schemas(form: Format, body: NewRecords) -> None:
@@ -111,11 +134,24 @@ def _partitions(records: Sequence[RequestRecord], in_path: int | None) -> list[i
 def _serialize(
     records: Sequence[RequestRecord], key: _Serialize, value: _Serialize, now_ms: int
 ) -> list[RecordFields]:
+    size_bytes = 0
+
     def convert(serialize: _Serialize, content: msgspec.Raw, path: str) -> bytes | None:
+        nonlocal size_bytes
+        if content == NULL:
+            return None
         try:
-            return None if content == NULL else serialize(bytes(content))
+            data = serialize(bytes(content))
         except (ValueError, RecursionError) as error:
             raise Failure(NOT_CONVERTED, f"Cannot convert {path}: {error}") from error
+        size_bytes += len(data)
+        if size_bytes > SERIALIZED_BYTES_MAX:
+            raise Failure(
+                413,
+                f"The serialized records are too large (limit: {SERIALIZED_BYTES_MAX} bytes). "
+                "Nothing was stored. Send them in several requests.",
+            )
+        return data
 
     return [
         RecordFields(

@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 _REGISTRY_INVALID_SCHEMA = 42201
 
+ELEMENTS_MAX = 1_000_000
+"""The most commas and opening brackets in a key or value with a schema, which is parsed whole."""
+
 
 class Serializer(NamedTuple):
     """Serializes the keys or the values of a request."""
@@ -80,7 +83,13 @@ class ProxySchemas:
             raise Failure(INVALID_SCHEMA, f"Schema {schema_id} is not in the format {form}.")
         parsed = await self._schemas.load(schema)
         encode = cast("AvroSchema", parsed).from_avro_json if form == "avro" else parsed.encode
-        return Serializer(schema_id, lambda document: prefix + encode(document.decode()))
+
+        def serialize(document: bytes) -> bytes:
+            if len(document) > ELEMENTS_MAX and sum(map(document.count, b",[{")) > ELEMENTS_MAX:
+                raise ValueError(f"it has too many commas and brackets (limit: {ELEMENTS_MAX})")
+            return prefix + encode(document.decode())
+
+        return Serializer(schema_id, serialize)
 
     def expire(self) -> None:
         """See `RegisteredSchemas.expire`."""
