@@ -286,3 +286,11 @@ def test_download_of_the_visible_records_keeps_all_bytes(console, browser):
     link = "[...document.querySelectorAll('a')].find((a) => a.text === 'These records')"
     with urllib.request.urlopen(page.wait_for(f"{link}.href")) as response:
         assert response.read() == download(console, "awkward")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("form", ["json", "whole"])
+def test_upload_with_a_schema_refuses_a_value_with_too_many_elements(kafka, console, form):
+    data = b'{"cents": [%b]}' % b",".join([b"{}"] * 500_001)
+    result = upload(console, new_topic(kafka), data, subject="payments-value", format=form)
+    assert "too many commas and brackets" in result["error"]

@@ -52,6 +52,7 @@ from tidings.services.console.responses import (
 from tidings.services.console.schema_decoding import Schemas
 from tidings.system import extras
 from tidings.web.bodies import read_body
+from tidings.web.limits import TOO_MANY_ELEMENTS, has_too_many_elements
 
 UPLOADS_MAX = 2
 """The maximum number of uploads processed concurrently. Further uploads wait."""
@@ -209,6 +210,7 @@ class _Upload:
     def records(self) -> Iterator[Outgoing]:
         if self._rows is None:
             key = None if self._key is None else self._key.encode()
+            self._check_elements(1, self._data)
             yield Outgoing(1, key, self._encoders.value_bytes(self._data))
             return
         size = self.uncommitted = 0
@@ -216,6 +218,7 @@ class _Upload:
             size += len(row.document)
             if size > EXPANDED_BYTES_MAX:
                 raise InvalidRequest("The file has too many records. Use `tidings produce --file`.")
+            self._check_elements(row.number, row.document)
             if self._has_records:
                 line = read_record(row.number, row.document)
                 if not line.is_committed:
@@ -228,6 +231,10 @@ class _Upload:
                 yield self._resent(record_of_line(row.number, line, encoders))
             else:
                 yield record_of_row(row, self.unit, self._key, self._encoders)
+
+    def _check_elements(self, number: int, document: bytes) -> None:
+        if self._encoders.value and has_too_many_elements(document):
+            raise InvalidRequest(f"Cannot serialize {self.unit} {number}: {TOO_MANY_ELEMENTS}.")
 
     def chunks(self) -> Iterator[list[Outgoing]]:
         return in_chunks(self.records(), RESEND_RECORDS if self._has_records else None)

@@ -22,14 +22,12 @@ from tidings.protocol.batches.records import RecordFields
 from tidings.services.rest_proxy.formats import SCHEMA_TYPES, Format
 from tidings.services.rest_proxy.messages import INVALID_SCHEMA, NOT_CONVERTED, Failure
 from tidings.types import Json
+from tidings.web.limits import TOO_MANY_ELEMENTS, has_too_many_elements
 
 if TYPE_CHECKING:
     from tidings.data.schemas.avro.schema import AvroSchema
 
 _REGISTRY_INVALID_SCHEMA = 42201
-
-ELEMENTS_MAX = 1_000_000
-"""The most commas and opening brackets in a key or value with a schema, which is parsed whole."""
 
 
 class Serializer(NamedTuple):
@@ -85,8 +83,8 @@ class ProxySchemas:
         encode = cast("AvroSchema", parsed).from_avro_json if form == "avro" else parsed.encode
 
         def serialize(document: bytes) -> bytes:
-            if len(document) > ELEMENTS_MAX and sum(map(document.count, b",[{")) > ELEMENTS_MAX:
-                raise ValueError(f"it has too many commas and brackets (limit: {ELEMENTS_MAX})")
+            if has_too_many_elements(document):
+                raise ValueError(TOO_MANY_ELEMENTS)
             return prefix + encode(document.decode())
 
         return Serializer(schema_id, serialize)
