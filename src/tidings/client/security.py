@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import read_config_text
 from tidings.inputs.paths import read_path
 from tidings.inputs.properties import read_properties
-from tidings.inputs.text import decode_text
 from tidings.protocol.security.certificates import load_authorities, load_certificate
 from tidings.protocol.security.jaas import read_options
 from tidings.protocol.security.protocols import SecurityProtocol
@@ -106,7 +106,7 @@ def read_token(file: Path) -> str:
         InvalidRequest: The file cannot be read, or is not text.
     """
     try:
-        return decode_text(file.read_bytes()).strip()
+        return read_config_text(file).strip()
     except OSError as error:
         raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
     except UnicodeDecodeError as error:
@@ -133,7 +133,7 @@ def read_client_file(file: Path) -> dict[str, str]:
         InvalidRequest: The file cannot be read.
     """
     try:
-        properties = read_properties(decode_text(file.read_bytes()))
+        properties = read_properties(read_config_text(file))
     except OSError as error:
         raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
     except UnicodeDecodeError as error:

@@ -6,6 +6,7 @@ shows a valid form.
 
 - `addresses`: HOST:PORT, and lists of them.
 - `conditions`: `value.total > 100`.
+- `config_files`: the one reader of configuration files and secrets, with their limits.
 - `config_type`: the definition of a Kafka config, and the parser of its values.
 - `container_network`: the routing table of a container.
 - `lines`: the lines of a file or pipe, with any line endings.

@@ -29,17 +29,17 @@ def read_properties(text: str) -> dict[str, str]:
 def _logical_lines(text: str) -> list[str]:
     """Return the lines without comments; a backslash at the end joins a line with the next."""
     lines = []
-    unfinished = ""
+    unfinished: list[str] = []
     for line in re.split(r"\r\n?|\n", text):
         stripped = line.lstrip()
         if not unfinished and (not stripped or stripped[0] in "#!"):
             continue
-        joined = unfinished + stripped
-        backslashes = len(joined) - len(joined.rstrip("\\"))
-        unfinished = joined[:-1] if backslashes % 2 else ""
-        if not backslashes % 2:
-            lines.append(joined)
-    return [*lines, unfinished] if unfinished else lines
+        if (len(stripped) - len(stripped.rstrip("\\"))) % 2 == 0:
+            lines.append("".join((*unfinished, stripped)))
+            unfinished = []
+        elif stripped[:-1]:
+            unfinished.append(stripped[:-1])
+    return [*lines, "".join(unfinished)] if unfinished else lines
 
 
 def _unescaped(match: re.Match[str]) -> str:

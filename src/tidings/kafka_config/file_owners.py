@@ -21,10 +21,8 @@ from pathlib import Path
 
 import click
 
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX
 from tidings.kafka_config.images import UID_SWITCHES
-
-COPIED_BYTES_MAX = 16 * 1024 * 1024
-"""The maximum size of a private file. Its copy is in memory."""
 
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 -- writable even with a read-only root
 
@@ -77,10 +75,10 @@ def readable(file: Path) -> Path:
     if (switch := _switch_to(owner)) is None:
         raise click.UsageError(f"{problem} Make it readable, or {_advice(owner)}")
     copy = _copies() / file.resolve().relative_to("/")
-    script = f'if [ -f "$0" ]; then exec head -c {COPIED_BYTES_MAX + 1} "$0"; else exit 2; fi'
+    script = f'if [ -f "$0" ]; then exec head -c {COLLECTION_BYTES_MAX + 1} "$0"; else exit 2; fi'
     command = [*switch, "/bin/sh", "-c", script, str(file.absolute())]
     process = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603 -- our own path
-    if process.returncode not in (0, 2) or len(process.stdout) > COPIED_BYTES_MAX:
+    if process.returncode not in (0, 2) or len(process.stdout) > COLLECTION_BYTES_MAX:
         raise click.UsageError(f"{problem} Make {file} readable.")
     if process.returncode == 0:
         copy.parent.mkdir(parents=True, exist_ok=True)

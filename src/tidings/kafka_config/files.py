@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from tidings.inputs.text import decode_text
+from tidings.inputs.config_files import CONFIG_BYTES_MAX, read_config_text
 
 
 def readable_path(file: Path) -> Path:
@@ -17,10 +17,10 @@ def readable_path(file: Path) -> Path:
     return readable(file)
 
 
-def read_text(file: Path) -> str:
+def read_text(file: Path, bytes_max: int = CONFIG_BYTES_MAX) -> str:
     """Return the contents of a file that a setting names; raise UsageError if it is unreadable."""
     try:
-        return decode_text(readable_path(file).read_bytes())
+        return read_config_text(readable_path(file), bytes_max)
     except OSError as error:
         raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
     except UnicodeDecodeError as error:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_bytes
 
 logger = logging.getLogger(__name__)
 
@@ -67,7 +68,7 @@ def read_credential(path: Path) -> bytes:
         InvalidRequest: It cannot be read, or is empty.
     """
     try:
-        contents = path.read_bytes()
+        contents = read_config_bytes(path, COLLECTION_BYTES_MAX)
     except OSError as error:
         raise InvalidRequest(f"{path} cannot be read: {error.strerror}") from error
     if not contents:

@@ -17,7 +17,7 @@ from tidings.client import users as client
 from tidings.client.acls import acls
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
-from tidings.inputs.text import decode_text
+from tidings.inputs.config_files import read_config_text
 from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
 
@@ -61,7 +61,7 @@ def _password(file: Path | None, name: str) -> str:
         )
         return entered
     try:
-        password = decode_text(file.read_bytes()).rstrip("\r\n")
+        password = read_config_text(file).rstrip("\r\n")
     except (OSError, UnicodeDecodeError) as error:
         raise click.UsageError(f"Cannot read {file}: {error}.") from error
     if "\n" in password or "\r" in password:

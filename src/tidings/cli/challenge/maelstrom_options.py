@@ -13,6 +13,7 @@ import click
 
 from tidings.challenge.workbench.network import default_services
 from tidings.cli.ignored_options import warn_if_given
+from tidings.inputs.config_files import read_config_text
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -82,6 +83,6 @@ def name_nodes(
 
 def _read_names(file: Path) -> list[str]:
     try:
-        return file.read_text(encoding="utf-8").split()
+        return read_config_text(file).split()
     except (OSError, UnicodeDecodeError) as error:
         raise click.UsageError(f"Cannot read node names from {file}: {error}") from error

@@ -1,7 +1,6 @@
 """`tidings cost`: estimates a cluster's store requests and monthly bill."""
 
 import math
-import tomllib
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
@@ -12,8 +11,8 @@ import click
 from tidings.cli.client_options import json_option
 from tidings.cli.output import say_json, say_table, say_text
 from tidings.cli.settings.values import Duration, Size, Word
+from tidings.inputs.config_files import parse_toml, read_config_text
 from tidings.inputs.quantities import HOUR, MILLISECOND
-from tidings.inputs.text import decode_text
 from tidings.kafka.cluster.cost import Limits, Traffic, calls, etcd_limits, postgres_limits
 from tidings.kafka.cluster.prices import (
     MONTH_S,
@@ -88,7 +87,7 @@ def _price_list(context: click.Context, parameter: click.Parameter, file: Path |
 
 
 def _read_prices(file: Path) -> PriceList:
-    values = tomllib.loads(decode_text(file.read_bytes()))
+    values = parse_toml(read_config_text(file))
     description = str(values.pop(_ABOUT_KEY, f"those of {file}"))
     for name, value in values.items():
         if name not in _NAMES:

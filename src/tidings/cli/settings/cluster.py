@@ -10,6 +10,7 @@ import click
 from tidings.cli.settings.resolution import Setting, is_given, origin, settings_of
 from tidings.cli.settings.values import ADDRESS, FilePath, Integer
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import read_config_bytes
 from tidings.inputs.paths import without_quotes
 
 if TYPE_CHECKING:
@@ -166,7 +167,7 @@ def _secret(values: dict[str, object]) -> bytes | None:
     file = values["cluster_secret_file"]
     if isinstance(file, Path):
         try:
-            secret = file.read_bytes().strip()
+            secret = read_config_bytes(file).strip()
         except OSError as error:
             raise click.UsageError(f"Cannot read {file}: {error.strerror}.") from error
     else:

@@ -12,6 +12,7 @@ from tidings.cli.settings.listener_overrides import Values
 from tidings.cli.settings.resolution import is_given, origin
 from tidings.cli.settings.security import SECURITY_SETTINGS, USERS_VARIABLE
 from tidings.cli.settings.sources import kafka_translation
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX
 from tidings.kafka.settings import BrokerSettings, ListenerSettings
 from tidings.kafka_config.files import read_text
 from tidings.kafka_config.saved_users import saved_users
@@ -146,7 +147,7 @@ def login_settings(context: click.Context, values: Values, own: Values) -> Login
 def _first_users(file: Path | None) -> tuple[tuple[str, str], ...]:
     """Return the initial users from the file, or else from the environment variable."""
     where = str(file or USERS_VARIABLE)
-    text = os.environ.get(USERS_VARIABLE, "") if file is None else read_text(file)
+    text = read_text(file, COLLECTION_BYTES_MAX) if file else os.environ.get(USERS_VARIABLE, "")
     if not text.strip():
         return ()
     # Imported late: a broker without users starts faster without it.

@@ -21,6 +21,7 @@ from tidings.cli.settings.security import PER_LISTENER
 from tidings.cli.settings.serve import FIELDS
 from tidings.cli.settings.values import EnvironmentOption, FilePath
 from tidings.inputs.addresses import WILDCARD_HOST
+from tidings.inputs.config_files import parse_toml
 from tidings.inputs.setting_keys import LISTENER_PREFIX, ResolvedValue, key_of
 from tidings.kafka_config.files import read_text
 
@@ -94,10 +95,8 @@ def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
 
 def _read_toml(context: click.Context, file: Path) -> dict[str, ResolvedValue]:
     settings = {setting.key: setting for setting in settings_of(context.command)}
-    import tomllib  # noqa: PLC0415 -- a broker without a file starts faster
-
     try:
-        document = tomllib.loads(read_text(file))
+        document = parse_toml(read_text(file))
     except ValueError as error:
         raise click.BadParameter(
             f"{file} is not valid TOML: {error}.", param_hint="--config"

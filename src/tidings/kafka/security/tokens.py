@@ -5,7 +5,6 @@ an unknown key. The cryptography is done by joserfc, from the `oauth` extra.
 """
 
 import asyncio
-import json
 import logging
 import re
 import sys
@@ -18,7 +17,9 @@ from urllib.parse import urlsplit
 from urllib.request import urlopen
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import parse_json, read_config_bytes
 from tidings.inputs.paths import path_of_url
+from tidings.inputs.text import decode_text
 from tidings.protocol.login.exchange import Accepted, LoginRefused, RefusedWithChallenge
 from tidings.protocol.login.scram import decode_name
 from tidings.protocol.security.settings import TokenSettings
@@ -207,8 +208,8 @@ def read_keys(location: str) -> "Sequence[Key]":
             with urlopen(location, timeout=FETCH_TIMEOUT_S) as response:  # noqa: S310 -- see above
                 data = response.read(KEYS_BYTES_MAX)
         else:
-            data = path_of_url(location.removeprefix("file://")).read_bytes()
-        document = json.loads(data)
+            data = read_config_bytes(path_of_url(location.removeprefix("file://")), KEYS_BYTES_MAX)
+        document = parse_json(decode_text(data))
         # Some providers export a single key instead of a set.
         entries = [document] if "kty" in document else list(document["keys"])
     except (OSError, HTTPException) as error:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import read_config_text
 from tidings.ports import Clock
 from tidings.protocol.security.pem import as_file, read_pem
 from tidings.protocol.security.protocols import TLS_RECORD_BYTES
@@ -128,7 +129,7 @@ def _with_current_password(settings: TlsSettings) -> TlsSettings:
     """Read the key's password again, unless its file was a pipe or has been removed."""
     if (file := settings.key_password_file) is not None and file.is_file():
         with suppress(OSError, UnicodeError):
-            return replace(settings, key_password=file.read_text("utf-8-sig").rstrip("\r\n"))
+            return replace(settings, key_password=read_config_text(file).rstrip("\r\n"))
     return settings
 
 

@@ -8,7 +8,8 @@ from tidings.errors import InvalidRequest
 _DOUBLE_QUOTED = r'"((?:[^"\\]|\\.)*)"'
 _SINGLE_QUOTED = r"'((?:[^'\\]|\\.)*)'"
 _OPTION = re.compile(
-    rf"""([\w.$@-]+)\s*=\s*(?:{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|([^\s;"']+))""", re.DOTALL
+    rf"""(?<![\w.$@-])([\w.$@-]+)\s*=\s*(?:{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|([^\s;"']+))""",
+    re.DOTALL,
 )
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 _TOKEN = re.compile(
@@ -49,6 +50,9 @@ def read_login_modules(text: str) -> list[LoginModule]:
             if entry.strip():
                 modules.append(_login_module(section, entry, len(modules) + 1))
             entry = ""
+        elif token in ('"', "'") or (token == "/" and text.startswith("/*", match.start())):  # noqa: S105
+            # Searching for the end of each further one would take quadratic time.
+            raise InvalidRequest(f"JAAS entry {len(modules) + 1} has an unclosed quote or comment.")
         elif not token.startswith(("//", "/*")):
             entry += token
     return modules

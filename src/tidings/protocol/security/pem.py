@@ -19,6 +19,7 @@ from textwrap import wrap
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_bytes
 from tidings.inputs.text import decode_text
 from tidings.protocol.security.keystores import (
     JKS,
@@ -32,7 +33,7 @@ from tidings.protocol.security.settings import PemSource, PemText
 
 _LINE_CHARACTERS = 64
 
-_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
+_BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----((?>[^-]*(?:-(?!----)[^-]*)*))-----END \1-----")
 _ESCAPED_END = re.compile(r"(?:\\r)?\\n")
 _HEADER = re.compile(r"\s*((?:Proc-Type|DEK-Info):\s*\S+)")
 """A header line of a key in the legacy encrypted format."""
@@ -79,7 +80,7 @@ def read_pem(source: PemSource, password: str | None = None) -> Pem:
 
 def _read_file(file: Path) -> bytes:
     try:
-        return file.read_bytes()
+        return read_config_bytes(file, COLLECTION_BYTES_MAX)
     except OSError as error:
         raise InvalidRequest(f"Cannot read {file}: {error.strerror}.") from error
 

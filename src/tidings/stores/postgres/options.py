@@ -4,6 +4,7 @@ asyncpg implements some of them, and sends all others to the server as settings.
 refuses every connection. So this module takes out the options that asyncpg lacks.
 """
 
+import errno
 import os
 import socket
 import ssl
@@ -13,6 +14,7 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_bytes
 
 TRUST_STORAGE = "trust_storage"
 """The option that allows a server with `fsync` or `full_page_writes` turned off."""
@@ -137,10 +139,15 @@ def _resolve_tls(options: dict[str, str]) -> None:
         options["sslrootcert"] = ssl.get_default_verify_paths().cafile or ""
         if not options["sslrootcert"]:
             raise _invalid("sslrootcert", "is 'system', but there is no such file. Name one.")
-    if options.get("sslmode", "").startswith(("require", "verify")):
-        for name in _FILES:
-            if name in options and not os.access(Path(options[name]), os.R_OK):
-                raise _invalid(name, f"names {options[name]}, which cannot be read.")
+    needs_files = options.get("sslmode", "").startswith(("require", "verify"))
+    for name in filter(options.__contains__, _FILES):
+        try:
+            read_config_bytes(Path(options[name]), COLLECTION_BYTES_MAX)
+        except OSError as error:
+            # The driver would read an endless file forever.
+            if needs_files or error.errno == errno.EFBIG:
+                problem = f"names {options[name]}, which cannot be read: {error.strerror}."
+                raise _invalid(name, problem) from error
 
 
 def _pop_socket_options(options: dict[str, str]) -> tuple[tuple[int, int, int], ...]:

@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.inputs.config_files import read_config_bytes
 from tidings.stores.s3.failures import NO_CONTAINER_CREDENTIALS
 from tidings.stores.s3.options import option
 
@@ -136,7 +137,7 @@ class ContainerCredentials:
 
     def _request(self) -> _Response:
         # The token is rotated, so it is read each time.
-        token = Path(self._token_file).read_bytes() if self._token_file else self._token
+        token = read_config_bytes(Path(self._token_file)) if self._token_file else self._token
         # The endpoint is local. Without the default handlers, no proxy or redirect gets the token.
         opener = urllib.request.OpenerDirector()
         for handler in (

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_bytes
 from tidings.stores.s3.failures import NO_PROFILE_CREDENTIALS
 from tidings.stores.s3.options import option
 from tidings.system import extras
@@ -71,8 +72,8 @@ def _has_default_credentials(path: str) -> bool:
     """Whether the default profile in a file has credentials, or may have some."""
     profiles = configparser.RawConfigParser()
     try:
-        with Path(path).expanduser().open(encoding="utf-8") as file:
-            profiles.read_file(file)
+        data = read_config_bytes(Path(path).expanduser(), COLLECTION_BYTES_MAX)
+        profiles.read_string(data.decode())
     except (FileNotFoundError, IsADirectoryError, NotADirectoryError, RuntimeError):
         return False
     except (OSError, UnicodeError, configparser.Error):

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import parse_json, read_config_bytes
 from tidings.trouble.compose.engine import Compose
 
 SERVICES_MAX = 64
@@ -151,15 +152,27 @@ class Model:
         ]
 
 
+def check_sizes(files: Sequence[Path]) -> None:
+    """Raise InvalidRequest for a file that is unreadable, or too large to hand to Compose."""
+    for file in files:
+        try:
+            read_config_bytes(file)
+        except OSError as error:
+            raise InvalidRequest(f"cannot read {file}: {error.strerror}") from error
+
+
 def read_model(compose: Compose, files: Sequence[Path]) -> Model:
     """Let Compose merge the files, and resolve their variables, paths and profiles.
 
     Raises:
-        InvalidRequest: Compose rejects them.
+        InvalidRequest: Compose rejects them, or they are nested too deeply.
     """
     output = compose.run([f"--file={file}" for file in files], "config", "--format=json")
-    # The output is a compose file again, so its dollar signs are escaped.
-    return Model(json.loads(output.replace("$$", "$")))
+    try:
+        # The output is a compose file again, so its dollar signs are escaped.
+        return Model(parse_json(output.replace("$$", "$")))
+    except ValueError as error:
+        raise InvalidRequest(f"cannot use {', '.join(map(str, files))}: {error}") from error
 
 
 def write_document(document: Spec, file: Path) -> None:

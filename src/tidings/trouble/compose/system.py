@@ -16,7 +16,7 @@ from tidings.trouble.compose.connectors import connect_topics
 from tidings.trouble.compose.databases import served_protocol
 from tidings.trouble.compose.engine import Compose
 from tidings.trouble.compose.gateway import HOST
-from tidings.trouble.compose.model import read_model, variable_for
+from tidings.trouble.compose.model import check_sizes, read_model, variable_for
 from tidings.trouble.compose.project import Project, restart_as_cluster
 from tidings.trouble.compose.published_ports import PublishedPorts
 from tidings.trouble.compose.replaced import describe_replaced
@@ -59,6 +59,7 @@ class ComposeSystem:
         Raises:
             InvalidRequest: A file is invalid, or needs what Tidings does not support.
         """
+        check_sizes(files)
         compose = Compose()
         model = read_model(compose, files)
         self._roles = declared_roles(model, roles)

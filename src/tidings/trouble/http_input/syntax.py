@@ -7,10 +7,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_text
 from tidings.trouble.http_input import curl
 from tidings.trouble.http_input.responses import SELECTOR
 
-FILE_BYTES_MAX = 16 * 1024 * 1024
+FILE_BYTES_MAX = COLLECTION_BYTES_MAX
 
 REQUESTS_MAX = 1000
 
@@ -63,16 +64,12 @@ class Request(NamedTuple):
 def read_text(path: Path) -> str:
     """Return the text of a file. Raises InvalidRequest if it is unreadable or too large."""
     try:
-        if path.stat().st_size > FILE_BYTES_MAX:
-            raise InvalidRequest(
-                f"{path} is too large (limit: {FILE_BYTES_MAX:,} bytes). Use a smaller file."
-            )
-        data = path.read_bytes()
-        return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-    except (OSError, UnicodeError) as error:
+        return read_config_text(path, FILE_BYTES_MAX)
+    except OSError as error:
+        raise InvalidRequest(f"cannot read {path}: {error.strerror}. Check the path.") from error
+    except UnicodeError as error:
         raise InvalidRequest(
-            f"cannot read {path} as UTF-8 text: {error}. "
-            "Check the path, and save the file as UTF-8."
+            f"cannot read {path} as UTF-8 text: {error}. Save the file as UTF-8."
         ) from error
 
 

@@ -22,6 +22,7 @@ from urllib.parse import quote
 from dotenv import dotenv_values
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.config_files import parse_json
 from tidings.trouble.http_input.listeners import LOCALHOST, endpoint_of
 from tidings.trouble.http_input.responses import SELECTOR, Response
 from tidings.trouble.http_input.syntax import (
@@ -154,7 +155,7 @@ def _environments(folder: Path) -> dict[str, dict[str, object]]:
         if is_settings and setting not in text:
             continue
         try:
-            document = json.loads(re.sub(r"(?m)^\s*//.*|,(?=\s*\n\s*[}\]])", "", text))
+            document = parse_json(re.sub(r"(?m)^\s*//.*|,(?=\s*\n\s*[}\]])", "", text))
             for name, values in (document.get(setting, {}) if is_settings else document).items():
                 environments.setdefault(name, {}).update(values)
         except (ValueError, AttributeError, TypeError) as error:
