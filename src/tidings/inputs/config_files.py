@@ -76,5 +76,7 @@ def _check_depth(text: str) -> None:
                 depth = outer[-1]
             case "," | "\n":
                 depth = outer[-1]
+            case _:
+                pass
         if depth > DEPTH_MAX:
             raise ValueError(f"it is nested too deeply (limit: {DEPTH_MAX} levels)")
