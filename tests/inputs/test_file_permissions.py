@@ -9,6 +9,7 @@ import pytest
 
 from tidings.inputs.file_permissions import make_private, warn_of_readable
 from tidings.stores.folder_lock import locked
+from tidings.testing import broker
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="Windows has no POSIX file modes")
 
@@ -33,9 +34,34 @@ def test_failure_to_restrict_a_folder_is_logged(
         raise PermissionError(1, "Operation not permitted")
 
     tmp_path.chmod(0o755)
+    (tmp_path / "journal.sqlite").touch()
+    (tmp_path / "journal.sqlite").chmod(0o644)
     monkeypatch.setattr(Path, "chmod", refuse)
     make_private(tmp_path)
     assert "is readable by all local users" in caplog.text
+
+
+@pytest.mark.real
+def test_records_in_a_folder_of_another_user_are_restricted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    chmod = Path.chmod
+
+    def refuse_the_folder(path: Path, mode: int) -> None:
+        if path == tmp_path:
+            raise PermissionError(1, "Operation not permitted")
+        chmod(path, mode)
+
+    tmp_path.chmod(0o777)
+    monkeypatch.setattr(Path, "chmod", refuse_the_folder)
+    for _ in range(2):
+        with broker(data=tmp_path) as kafka:
+            kafka.reset()
+            kafka.create_topic("news")
+            kafka.append("news", [b"small", bytes(500_000)])
+            readable = {path.name for path in tmp_path.iterdir() if mode_of(path) & 0o007}
+            assert readable <= {"lock", "tidings.json"}
+    assert "readable by all" not in caplog.text
 
 
 def test_only_world_readable_secret_files_cause_a_warning(
