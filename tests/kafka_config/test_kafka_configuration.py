@@ -139,6 +139,15 @@ def test_units_and_topic_defaults_are_converted(command):
     assert command.startup_config(file=both).settings.retention_ms == 60_000
 
 
+def test_disabled_cleaner_becomes_defaults_that_compact_nothing(command):
+    variables = {
+        "KAFKA_LOG_CLEANER_ENABLE": "False",
+        "KAFKA_LOG_CLEANER_MAX_COMPACTION_LAG_MS": "1000",
+    }
+    defaults = dict(command.startup_config(variables=variables).settings.topic_defaults)
+    assert defaults["min.compaction.lag.ms"] == defaults["max.compaction.lag.ms"] == str(2**63 - 1)
+
+
 def test_ignored_settings_are_logged_once_without_their_values(command):
     variables = {
         "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181",
@@ -436,7 +445,6 @@ def test_create_topics_variable_declares_topics(command, variables, policy):
     ("variable", "value"),
     [
         ("KAFKA_OFFSET_METADATA_MAX_BYTES", "hunter2"),
-        ("KAFKA_LOG_CLEANER_ENABLE", "false"),
         ("KAFKA_SUPER_USERS", "User:admin"),
         ("KAFKA_OPTS", "-javaagent:/jmx.jar=7071:hunter2"),
         ("HOSTNAME_COMMAND", "echo hunter2"),

@@ -34,6 +34,11 @@ BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_DEFAULTS} | {OFF
 KEEP_ALL = TOPIC_DEFAULTS | {OFFSETS: str(2**31 - 1)}
 """The values that together delete nothing."""
 
+NO_COMPACTION = {
+    name: KEEP_ALL[name] for name in ("min.compaction.lag.ms", "max.compaction.lag.ms")
+}
+"""The topic configs that have the effect of Kafka's `log.cleaner.enable=false`."""
+
 FOR_EXISTING_DATA = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, OFFSETS)}
 """The values for data that has none, because the library or an early version wrote it.
 

@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from tidings.deployment.stored_retention import NO_COMPACTION
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
@@ -89,6 +90,7 @@ def translate_configs(
         UsageError: A value is invalid.
     """
     _convert_units(properties)
+    _translate_disabled_cleaner(properties)
     return {**_broker_configs(properties, fields), **_topic_defaults(properties)}
 
 
@@ -101,6 +103,15 @@ def _convert_units(properties: Properties) -> None:
                 except ValueError:
                     raise value.error(f"{value.value!r} is not an integer.") from None
                 properties.add(name, str(milliseconds), value.source)
+
+
+def _translate_disabled_cleaner(properties: Properties) -> None:
+    """Keep all records of compacted topics if Kafka would run no cleaner."""
+    cleaner = properties.get("log.cleaner.enable")
+    if cleaner is not None and cleaner.value.lower() == "false":
+        properties.take("log.cleaner.enable")
+        for name, value in NO_COMPACTION.items():
+            properties.add(f"log.cleaner.{name}", value, cleaner.source)
 
 
 def _broker_configs(properties: Properties, fields: Mapping[str, str]) -> dict[str, ResolvedValue]:

@@ -10,6 +10,7 @@ from tidings.client.configs import Config
 from tidings.deployment.stored_retention import (
     BUILT_IN,
     KEEP_ALL,
+    NO_COMPACTION,
     OFFSETS,
     POLICY,
     SIZE,
@@ -23,11 +24,6 @@ from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED, VALIDATION_SW
 TOMBSTONES = "delete.retention.ms"
 RETAINING = (*TOPIC_RETENTION, TOMBSTONES)
 """The configs for which a guess could delete what the source keeps."""
-
-NO_COMPACTION = {
-    name: KEEP_ALL[name] for name in ("min.compaction.lag.ms", "max.compaction.lag.ms")
-}
-"""The configs of a compacted topic whose source runs no cleaner."""
 
 TRANSLATIONS_MAX = 256
 """The number of cached translations. Every round describes all topics, and most are alike."""

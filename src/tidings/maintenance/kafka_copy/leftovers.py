@@ -5,8 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from kio.schema.errors import ErrorCode
 
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
+from tidings.deployment.stored_retention import NO_COMPACTION
 from tidings.kafka.configs.broker_configs import CLUSTER_CONFIGS
-from tidings.maintenance.kafka_copy.configs import NO_COMPACTION, has_cleaner
+from tidings.maintenance.kafka_copy.configs import has_cleaner
 from tidings.maintenance.kafka_copy.snapshot import Snapshot, listed
 from tidings.maintenance.kafka_copy.source import ACLS, BROKER_CONFIGS, QUOTAS, Refusal
 from tidings.protocol.security.acls import DOCUMENTS as ACL_DOCUMENTS
