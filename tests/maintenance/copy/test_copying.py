@@ -13,7 +13,7 @@ from tests.support.sweeps import sample
 from tidings.engine.log import Log
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
 from tidings.maintenance.verify.report import Report
-from tidings.ports import AppendOutcome, Trimmed
+from tidings.ports import AppendOutcome, RangeIgnored, Trimmed
 from tidings.simulator.faults.copy_faults import CopyFaults, Killed, MemoryStores
 from tidings.simulator.judges.backup_judge import verify_stores
 from tidings.testing.loop import run
@@ -341,3 +341,25 @@ async def replace_topics(world: MigrationSimulation) -> None:
         if world.should_stop:
             return
         await asyncio.sleep(0.05)
+
+
+def test_move_to_a_store_that_ignores_ranges_leaves_the_source_running() -> None:
+    async def ignore_range(*_: object) -> None:
+        raise RangeIgnored("no ranges")
+
+    async def main() -> None:
+        world = MigrationSimulation("ranges")
+        async with asyncio.TaskGroup() as tasks:
+            node = tasks.create_task(world.node(world.old, "a"))
+            await asyncio.sleep(1)
+            world.new.blobs.get_range = ignore_range
+            with pytest.raises(InvalidRequest, match="no ranges"):
+                await world.copier(CopyFaults(Random(0), 0, None)).move()
+            await asyncio.sleep(10)
+            assert not world.stop_errors
+            del world.new.blobs.get_range
+            await world.copier(CopyFaults(Random(0), 0, None)).move()
+            assert not [name for name in world.new.blobs._blobs if name.startswith("probe")]
+            node.cancel()
+
+    run(main())

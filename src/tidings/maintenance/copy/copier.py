@@ -45,6 +45,7 @@ from tidings.maintenance.copy.stores import (
     Destination,
     ReadOnlyStores,
     WritableStores,
+    check_ranged_reads,
     set_cell,
     with_retries,
 )
@@ -154,6 +155,7 @@ class Copier:
             is_proven = await self._check_prefix(mark)
         mark = msgspec.structs.replace(mark, place=source.place, run=random_id(self._rng))
         await self._claim.take(cell, mark)
+        await check_ranged_reads(self._destination.blobs)
         await self.blobs.resume(mark.unverified_lists if is_proven else None)
         if not is_proven:
             await self._claim.update(unverified_lists=self.blobs.list_count)

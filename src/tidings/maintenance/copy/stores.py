@@ -7,13 +7,23 @@ from functools import partial
 from random import Random
 from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
 
+from tidings.deployment.admission import PROBE_BLOBS
 from tidings.deployment.cells import update_cell
 from tidings.deployment.identity import Identity
+from tidings.deployment.proof import RESPONSE_TIMEOUT_S
+from tidings.deployment.range_check import check_ranges
 from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
 from tidings.errors import Indeterminate, Unavailable
 from tidings.pacing import run_concurrently
-from tidings.ports import AccessDenied, LoadableOrderStore, OrderStore, SearchableBlobStore, Trimmed
+from tidings.ports import (
+    AccessDenied,
+    BlobStore,
+    LoadableOrderStore,
+    OrderStore,
+    SearchableBlobStore,
+    Trimmed,
+)
 from tidings.stores.files.reader import Salvaged
 from tidings.types import Slot
 
@@ -164,3 +174,18 @@ async def set_cell(order: OrderStore, name: str, value: bytes) -> None:
         Unavailable: The store did not respond.
     """
     await with_retries(update_cell, order, name, lambda _: value)
+
+
+async def check_ranged_reads(blobs: BlobStore) -> None:
+    """Refuse a destination on which no broker would start, before the source is retired.
+
+    Raises:
+        WrongBlobStore: The blob store ignores ranges.
+        Unavailable: It did not respond.
+    """
+    if isinstance(blobs, PackingBlobs):
+        return
+    name = f"{PROBE_BLOBS}/copy"
+    await with_retries(blobs.put, name, b"Put to see whether a range can be read.")
+    await check_ranges(blobs, name, RESPONSE_TIMEOUT_S)
+    await with_retries(blobs.delete, name)

@@ -34,7 +34,7 @@ from tidings.maintenance.copy.claim import (
     decode_mark,
     random_id,
 )
-from tidings.maintenance.copy.stores import Destination, set_cell, with_retries
+from tidings.maintenance.copy.stores import Destination, check_ranged_reads, set_cell, with_retries
 from tidings.maintenance.kafka_copy import metadata
 from tidings.maintenance.kafka_copy.account import Account
 from tidings.maintenance.kafka_copy.accountant import Accountant
@@ -217,6 +217,7 @@ class KafkaCopier:
                 f"{mark.place}: finish that copy, or choose an empty destination"
             )
         await self._claim.take(cell, msgspec.structs.replace(mark, run=random_id(self._rng)))
+        await check_ranged_reads(destination.blobs)
         self._accountant = Accountant(source, self._clock, cluster_id)
         self._report(f"Copying {source.place} to {destination.place}.")
 
