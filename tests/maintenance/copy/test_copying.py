@@ -344,21 +344,22 @@ async def replace_topics(world: MigrationSimulation) -> None:
 
 
 def test_move_to_a_store_that_ignores_ranges_leaves_the_source_running() -> None:
-    async def ignore_range(*_: object) -> None:
-        raise RangeIgnored("no ranges")
+    class IgnoredRanges(CopyFaults):
+        async def around(self, call, send):
+            if call == "get_range":
+                raise RangeIgnored("no ranges")
+            return await send()
 
     async def main() -> None:
         world = MigrationSimulation("ranges")
         async with asyncio.TaskGroup() as tasks:
             node = tasks.create_task(world.node(world.old, "a"))
             await asyncio.sleep(1)
-            world.new.blobs.get_range = ignore_range
             with pytest.raises(InvalidRequest, match="no ranges"):
-                await world.copier(CopyFaults(Random(0), 0, None)).move()
+                await world.copier(IgnoredRanges(Random(0))).move()
             await asyncio.sleep(10)
             assert not world.stop_errors
-            del world.new.blobs.get_range
-            await world.copier(CopyFaults(Random(0), 0, None)).move()
+            await world.copier(CopyFaults(Random(0))).move()
             assert not [name for name in world.new.blobs._blobs if name.startswith("probe")]
             node.cancel()
 

@@ -11,7 +11,7 @@ RESUMING = "tests/maintenance/copy/test_resuming.py"
 BACKUP_MUTANTS = [
     Mutant(
         "a copy omits the extents of compacted topics",
-        BLOBS,
+        "core/live_blobs.py",
         "            if extent.last_offset >= start:\n",
         "            if False:\n",
         COMPACTION,
