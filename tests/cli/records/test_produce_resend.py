@@ -535,7 +535,8 @@ def test_unanswered_check_of_keys_does_not_disturb_the_load(run, kafka, monkeypa
     write_with_librdkafka(kafka, "orders", KEYS)
     kafka.delay("Fetch", 600, times=2)
     assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
-    assert "took too long" in run("produce", "orders", "-K:", "-Z", stdin="a:\n").stderr
+    assert "took too long" in run("produce", "orders", "-K:", "-Z", stdin="a:\n", status=1).stderr
+    assert all(record.value for record in kafka.records("orders"))
 
 
 def test_consumer_quota_does_not_hold_up_the_load(run, kafka):

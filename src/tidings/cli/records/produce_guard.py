@@ -40,7 +40,7 @@ class LoadGuard:
         self._survey: Survey | None = None
         self._has_partitioner = destination.partitioner is not None
         self._key_objection: str | None = None
-        self._has_unread_keys = False
+        self._tombstone_objection: str | None = None
 
     async def check_file(
         self, survey: Survey, read: Callable[[], Iterable[Sequence[Outgoing]]]
@@ -86,12 +86,6 @@ class LoadGuard:
             warn_once("time", f"line {record.number} is dated 1970: {hint}")
         if self._key_objection and record.is_placed_by_key:
             warn_once("keys", self._key_objection)
-        elif self._has_unread_keys and record.value is None and record.is_placed_by_key:
-            warn_once(
-                "keys",
-                f"reading the keys of {self._topic} took too long. If its producers do not use "
-                f"{JAVA}, send the tombstones again with --partitioner.",
-            )
         return None
 
     def _objection(self, record: Outgoing) -> str | None:
@@ -110,11 +104,11 @@ class LoadGuard:
                 f"{topic} --partitions {count}`. Or add --any-partition, which places the unsent "
                 "records by their keys."
             )
-        if self._key_objection and record.value is None and record.is_placed_by_key:
+        if self._tombstone_objection and record.value is None and record.is_placed_by_key:
             return (
-                f"The tombstone could miss its key. {self._key_objection} Name the partitioner of "
-                f"the topic's producers with --partitioner ({', '.join(PARTITIONERS)}), or the "
-                "key's partition with --partition."
+                f"The tombstone could miss its key. {self._tombstone_objection} Name the "
+                "partitioner of the topic's producers with --partitioner "
+                f"({', '.join(PARTITIONERS)}), or the key's partition with --partition."
             )
         return None
 
@@ -132,8 +126,9 @@ class LoadGuard:
         name = self._loader.partitioner
         if name != JAVA:
             say(f"Using --partitioner {name}, which has placed keys of {self._topic}.", err=True)
-        self._key_objection = placement.objection(name)
-        self._has_unread_keys = placement.has_timed_out and not placement.recommended
+        self._key_objection = self._tombstone_objection = placement.objection(name)
+        if placement.has_timed_out and not placement.recommended:
+            self._tombstone_objection = f"Reading the keys of {self._topic} took too long."
         await self._reconnect()
 
     async def _reconnect(self) -> None:
