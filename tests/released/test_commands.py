@@ -191,7 +191,7 @@ def test_group_offsets_are_reset_exported_imported_and_deleted(tidings, fresh_ka
 
     Path("offsets.csv").write_text(exported)
     for group in ("readers", "readers2"):
-        tidings(f"groups reset {group} --from-file offsets.csv --create --yes")
+        tidings(f"groups reset {group} --from-file offsets.csv --yes")
         assert fresh_kafka.committed(group, "news") == {0: 10}
     tidings("groups delete readers")
     assert fresh_kafka.committed("readers", "news") == {}
@@ -274,7 +274,7 @@ def test_spellings_of_other_tools_keep_their_meaning(tidings, fresh_kafka):
     assert (last.key, last.headers) == (b"2", (("h", b"1"),))
     assert tidings("consume --topic news --from-beginning --max-messages 1").stdout == '{"id": 1}\n'
     assert json.loads(tidings("consume -C -t news -p 0 -o 1 -c 1 -e -J").stdout)["offset"] == 1
-    tidings("groups reset --group g --topic news --to-latest --execute --create")
+    tidings("groups reset --group g --topic news --to-latest --execute")
     assert fresh_kafka.committed("g", "news") == {0: 2}
 
 

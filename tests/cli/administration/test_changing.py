@@ -124,7 +124,7 @@ def test_reset_rejects_ambiguous_options(run: Run, options: str, error: str) -> 
 
 def test_reset_fails_unless_it_can_move_what_was_named(run: Run, kafka: RunningBroker) -> None:
     reset = ["groups", "reset", "readers", "--topic", "news", "--yes"]
-    assert "no committed offsets" in run(*reset, "--to", "+1", "--create", status=1).stderr
+    assert "no committed offsets" in run(*reset, "--to", "+1", status=1).stderr
     commit(kafka, 5, 2)
     partitions = ["--partition", "0", "--partition", "9"]
     assert "no partition 9" in run(*reset, *partitions, "--to", "latest", status=1).stderr
@@ -213,10 +213,8 @@ def test_misspelled_group_is_created_only_with_create_option(
 @pytest.mark.parametrize("group", ["billing", "readers-v2", "readers2"])
 def test_offsets_can_be_set_before_a_group_exists(run, kafka, group) -> None:
     commit(kafka, 5, 2)
-    command = ["groups", "reset", group, "--topic", "news", "--to", "latest", "--yes"]
-    assert "Add --create" in run(*command, status=1).stderr
-    assert kafka.committed(group, "news") == {}
-    assert "Warning" not in run(*command, "--create").stderr
+    result = run("groups", "reset", group, "--topic", "news", "--to", "latest", "--yes")
+    assert f"group {group} does not exist" in result.stderr
     assert committed_offsets(run, group) == [10, 4]
 
 
@@ -294,7 +292,7 @@ def test_purge_deletes_records_before_offset(run: Run) -> None:
 def test_describe_warns_about_partitions_without_committed_offset(run, kafka) -> None:
     kafka.create_topic("parcels", 3)
     kafka.append("parcels", [b"1", b"2"], partition=1)
-    options = ["--topic", "parcels", "-p", "0", "--to", "latest", "--create", "--yes"]
+    options = ["--topic", "parcels", "-p", "0", "--to", "latest", "--yes"]
     run("groups", "reset", "couriers", *options)
     result = run("groups", "describe", "couriers", "--json")
     assert [row["partition"] for row in json.loads(result.stdout)["partitions"]] == [0]

@@ -35,6 +35,10 @@ _SAMPLE_LINES = 100
 _COLUMNS = ["topic", "partition", "offset"]
 _INTEGER = re.compile(r"[0-9]{1,19}")
 _SHIFT = re.compile(r"[+-][0-9]{1,18}")
+_VERSION_SUFFIX = re.compile(r"[-_.]?v?[0-9]+$")
+
+_TYPO_SIMILARITY = 0.75
+"""The `difflib` ratio from which a name counts as a typo: one wrong letter in four."""
 
 
 class Shift(NamedTuple):
@@ -98,7 +102,9 @@ def _target(
     type=click.File("rb"),
     help="Read the offsets from a CSV file with topic,partition,offset, in the format of --export.",
 )
-@click.option("--create", is_flag=True, help="Create the group if it does not exist.")
+@click.option(
+    "--create", is_flag=True, help="Create the group even if its name resembles an existing one."
+)
 @click.option(
     "--clamp",
     is_flag=True,
@@ -127,7 +133,8 @@ def reset(
 ) -> None:
     """Reset the committed offsets of GROUP. The group must have no active members.
 
-    The command shows the old and new offset of each partition, and asks for confirmation.
+    The command shows the old and new offset of each partition, and asks for confirmation. A group
+    that does not exist is created with a warning, unless its name looks like a typo.
     """
     if (target is None) == (file is None):
         raise click.UsageError("Specify either --to or --from-file.")
@@ -146,7 +153,7 @@ def reset(
     async def act(cluster: Cluster) -> None:
         described = await admin.describe_group(cluster, group)
         if described.state == "Dead" and not create:
-            raise _missing(group, await admin.groups(cluster))
+            _check_new_group(group, await admin.groups(cluster))
         if described.members and not (export or dry_run):
             raise click.ClickException(
                 f"Cannot reset group {group} while it is active. Stop its members first: "
@@ -180,11 +187,19 @@ def reset(
     run_with_cluster(broker, act)
 
 
-def _missing(group: str, existing: Iterable[str]) -> click.ClickException:
-    names = {name.lower(): name for name in existing}
-    similar = get_close_matches(group.lower(), names, 1)
-    hint = f" Did you mean {names[similar[0]]}?" if similar else ""
-    return click.ClickException(f"Group {group} does not exist.{hint} Add --create to create it.")
+def _check_new_group(group: str, existing: Iterable[str]) -> None:
+    """Warn that a group does not exist, or fail if it looks like a typo of an existing one.
+
+    A name that differs only in a trailing number, such as `billing-v2`, is not a typo.
+    """
+    stem = _VERSION_SUFFIX.sub("", group)
+    others = {name.lower(): name for name in existing if _VERSION_SUFFIX.sub("", name) != stem}
+    if similar := get_close_matches(group.lower(), others, 1, _TYPO_SIMILARITY):
+        raise click.ClickException(
+            f"Group {group} does not exist. Did you mean {others[similar[0]]}? Add --create to "
+            "create it."
+        )
+    warn(f"group {group} does not exist. Setting its offsets creates it.")
 
 
 def _check_ends(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey, int]) -> None:
