@@ -8,13 +8,13 @@ with `core` and reaches its `stores` through `ports`. `store_wrappers` wraps any
 - `services` has the console, the schema registry, the REST proxy and Iceberg tables.
 - `data` has schemas, columns and SQL. `maintenance` copies and verifies stored data.
 - `testing` has tools for testing applications, and `simulator` runs whole clusters from a seed.
+- `trouble` finds bugs in applications by injecting faults.
 - `topics` has Kafka's rules for topics, `protocol` its wire format, and `deployment` opens the
   stores.
 - `inputs` parses what users type, `web` serves HTTP, and `system` has helpers for the process.
 - `types`, `errors` and `crc` are used by every layer. `clock` is the system's wall clock.
 - `pacing` yields to the event loop during long work.
 - `image` has the container image's programs, and `kafka_config` reads Kafka's configuration.
-- `maelstrom` and `trouble` are public aliases of modules in `challenge` and `testing`.
 """
 
 TYPE_CHECKING = False  # as typing has it, which need not be imported for it

@@ -8,12 +8,8 @@ import json
 import lzma
 import pkgutil
 import re
-import runpy
-import subprocess
-import sys
 import tomllib
 from enum import EnumType
-from importlib.util import find_spec
 from pathlib import Path
 
 import click
@@ -27,7 +23,16 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REFERENCE = (ROOT / "docs" / "reference" / "api.md").read_text()
 RELEASED_NAMES = json.loads(lzma.decompress((HERE / "surface.json.xz").read_bytes()))["offered"]
 
-REMOVED_NAMES = set()
+REMOVED_NAMES = {
+    "tidings.embedded.EmbeddedLog(blobs)",
+    "tidings.engine.log.Log.follows_upload",
+    "tidings.engine.log.Log.follows_upload(appends)",
+    "tidings.engine.log.Log.follows_upload(self)",
+    "tidings.engine.log.Log.follows_upload(sender)",
+    "tidings.engine.log.Log.note_refused(may_skip)",
+    "tidings.engine.log.Log.successors",
+    "tidings.engine.log.Log.upload_keys",
+}
 """The names that the next release removes on purpose. A documented one needs an upgrade step."""
 
 NEW_NAMES = set()
@@ -109,23 +114,6 @@ def test_name_check_detects_missing_name(name, kind):
     assert not exists(name, kind)
 
 
-def test_maelstrom_node_runs_under_documented_module_name():
-    message = {"src": "c1", "dest": "n1", "body": {"type": "init", "msg_id": 1}}
-    message["body"] |= {"node_id": "n1", "node_ids": ["n1"]}
-    command = [sys.executable, "-m", "tidings.maelstrom", "naive"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:
-        node.stdin.write(json.dumps(message).encode() + b"\n")
-        node.stdin.flush()
-        assert json.loads(node.stdout.readline())["body"]["type"] == "init_ok"
-
-
-def test_image_installer_runs_under_the_name_in_released_dockerfiles(monkeypatch):
-    calls = []
-    monkeypatch.setattr("tidings.image.entry_point.main", lambda: calls.append("main"))
-    runpy.run_path(find_spec("tidings.cli.image").origin, run_name="__main__")
-    assert calls == ["main"]
-
-
 def public_names():
     rows = re.findall(r"^\| `(tidings[\w.]*)` \| (.*?) \|", REFERENCE, re.MULTILINE)
     return {f"{module}.{name}" for module, names in rows for name in re.findall(r"`(\w+)`", names)}
@@ -162,5 +150,5 @@ def test_no_python_name_becomes_public_unnoticed():
     names = public_names()
     names |= {member for name in names for member in public_members(name)}
     released = set(RELEASED_NAMES)
-    assert "tidings.engine.log.Log.remove_empty_batches" in names & released
+    assert "tidings.embedded.EmbeddedLog.create_topic" in names & released
     assert names - released == NEW_NAMES, "begin the name with an underscore, or list it"

@@ -12,7 +12,7 @@ A command is imported only when it is used, so that a challenge node starts quic
   options of other Kafka tools, and `examples` has the examples in the help. `outline` shows help
   and completions without importing a command, from a file that `make generated` writes.
 - `output` prints, and `ignored_options` reports options without effect. `startup` prepares the
-  process. `image` is an alias of `tidings.image`.
+  process.
 """
 
 import errno

@@ -29,7 +29,7 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.inputs.config_type import InvalidConfig
-from tidings.ports import BlobStore, Clock
+from tidings.ports import Clock
 from tidings.protocol.batches.partitioning import partition_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.system import extras
@@ -66,14 +66,8 @@ class EmbeddedLog:
         Indeterminate: The outcome is unknown.
     """
 
-    def __init__(
-        self, log: Log, clock: Clock, lifetime: Lifetime, blobs: BlobStore | None = None
-    ) -> None:
-        """Wrap an engine log, which must be recovered and have exclusive use of its stores.
-
-        `blobs` is accepted for compatibility and has no effect.
-        """
-        del blobs
+    def __init__(self, log: Log, clock: Clock, lifetime: Lifetime) -> None:
+        """Wrap an engine log, which must be recovered and have exclusive use of its stores."""
         self._log = log
         self._clock = clock
         self._lifetime = lifetime

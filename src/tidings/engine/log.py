@@ -9,7 +9,6 @@ from tidings.core.levels import EXACT_LEVEL, NEWEST_LEVEL, SHARED_LEVEL
 from tidings.core.pages import IN_PLACE, IN_SEGMENTS, PageFormat, covers
 from tidings.core.results import DocumentsSaved
 from tidings.core.topics import Topic
-from tidings.engine.calls.deprecated import DeprecatedCalls
 from tidings.engine.calls.groups import GroupCalls
 from tidings.engine.calls.reads import ReadCalls
 from tidings.engine.calls.records import NewBatch, RecordCalls
@@ -27,7 +26,7 @@ from tidings.types import Offset, TopicPartition
 __all__ = ["Log", "NewBatch"]
 
 
-class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls, DeprecatedCalls):
+class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
     """One node's interface to the log. All data is in the stores, so nodes are interchangeable.
 
     Call its methods only while `run` is running. Calls wait until the node has recovered. Writes

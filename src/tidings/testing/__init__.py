@@ -10,8 +10,7 @@ judge of an application's promises, come from `tidings.trouble`.
 
 **Tests of stores**: the suites in `contract`.
 
-**Virtual time**: an event loop in `loop`, and its `clock`. `sweep` repeats a simulated run, and
-makes a different store call fail each time.
+**Virtual time**: an event loop in `loop`, and its `clock`.
 """
 
 TYPE_CHECKING = False  # like typing.TYPE_CHECKING, without importing typing

@@ -1,5 +1,4 @@
 """The methods of `Log`, by subject: `topics`, `records`, `groups`, `transactions` and `reads`.
 
-`base` has what they share, and `outcomes` maps the fold's refusals to exceptions. `deprecated` has
-the members that only programs for earlier releases use.
+`base` has what they share, and `outcomes` maps the fold's refusals to exceptions.
 """

@@ -175,19 +175,9 @@ class RecordCalls(Calls):
         return self.journal.store.inline_bytes_max
 
     def note_refused(
-        self,
-        topic: TopicKey,
-        partition: int,
-        stamp: ProducerStamp,
-        sender: Sender | None = None,
-        *,
-        may_skip: bool = True,
+        self, topic: TopicKey, partition: int, stamp: ProducerStamp, sender: Sender | None = None
     ) -> None:
-        """Record that a front end rejected a batch, so that no later batch overtakes it (R5).
-
-        `may_skip` has no effect: a client may give up on any batch.
-        """
-        del may_skip
+        """Record that a front end rejected a batch, so that no later batch overtakes it (R5)."""
         self._parts.refused_batches.note(topic, partition, stamp, sender)
 
     def _append_of(self, batch: NewBatch) -> Append:

@@ -17,7 +17,7 @@ import msgspec
 
 from tidings.engine.write.gossip import HandoverMessage, HandoverReply, HandoverRequest
 from tidings.engine.write.places import Places
-from tidings.engine.write.request import Request, Sender
+from tidings.engine.write.request import Request
 from tidings.engine.write.request_queue import RequestQueue
 from tidings.ports import Peers
 from tidings.types import TopicPartition
@@ -80,7 +80,7 @@ class Handovers:
             return []
         first: dict[Hashable, None] = {}
         for sender, key in zip(request.senders, request.order_keys, strict=False):
-            if isinstance(sender, Sender) and sender.handed_over.get(key) is not self._node_ids:
+            if sender is not None and sender.handed_over.get(key) is not self._node_ids:
                 if len(sender.handed_over) >= SENDER_KEYS_MAX:
                     sender.handed_over.clear()
                 sender.handed_over[key] = self._node_ids

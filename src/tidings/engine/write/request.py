@@ -97,8 +97,7 @@ class Request(msgspec.Struct, eq=False):
             return [True] * len(self.operations)
         if not (self.has_waited or is_late):
             return ()
-        # A caller of `Log.append_soon` may identify its connections by any other value.
-        has_left = [isinstance(sender, Sender) and sender.has_left for sender in self.senders]
+        has_left = [sender is not None and sender.has_left for sender in self.senders]
         return has_left if any(has_left) else ()
 
     def split(self, is_chosen: Sequence[bool]) -> tuple["Request | None", "Request | None"]:

@@ -153,17 +153,6 @@ class RequestQueue:
             blocked.update(item.order_keys)
         return False
 
-    def upload_keys(self) -> set[Hashable]:
-        """Return the order keys of the requests that need a blob, or must follow one that does."""
-        keys: set[Hashable] = set()
-        for item in chain(self._head, self._tail):
-            if isinstance(item, Places):
-                continue
-            needs_blob = not isinstance(item, Request) or item.needs_blob
-            if needs_blob or not keys.isdisjoint(item.order_keys):
-                keys.update(item.order_keys)
-        return keys
-
     # Arrivals -----------------------------------------------------------------------------------
 
     def add(self, request: Request, places: Places | None = None) -> None:

@@ -77,7 +77,6 @@ class Submitter:
         self._queue = RequestQueue(
             settings, min(settings.submission_bytes_max, self._entry_bytes_max)
         )
-        self.upload_keys = self._queue.upload_keys
         self.check_queue = self._queue.check_invariants
         self._wakeup = Wakeup()
         self._is_stopping = False
