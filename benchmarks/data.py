@@ -192,7 +192,12 @@ def main() -> None:
                 measure(load, "produce", "plain", f"--file={file}", address)
                 if not options.no_queries:
                     measure("create", "topics", "create", "orders", "--partitions=3", address)
-                    key_options = ["--key=customer", "--compression=lz4", f"--file={file}", address]
+                    key_options = [
+                        "--key-field=customer",
+                        "--compression=lz4",
+                        f"--file={file}",
+                        address,
+                    ]
                     measure(f"{load} with keys and lz4", "produce", "orders", *key_options)
                     for query in QUERIES:
                         measure(query, "sql", query, "--json", address)

@@ -189,7 +189,7 @@ def test_lines_are_produced_and_consumed(run: Run, kafka: RunningBroker, compres
 def test_produced_records_have_keys_and_headers(run: Run, kafka: RunningBroker) -> None:
     kafka.create_topic("news", partitions=8)
     run("produce", "news", "--key-separator", ":", "--header", "h=1", stdin="a:1\nb:2\na:3")
-    run("produce", "news", "--key", "a", stdin="4:5\n")
+    run("produce", "news", "--constant-key", "a", stdin="4:5\n")
     records = kafka.records("news")
     records_of_a = [record for record in records if record.key == b"a"]
     assert [record.value for record in records_of_a] == [b"1", b"3", b"4:5"]

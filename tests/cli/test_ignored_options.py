@@ -189,7 +189,7 @@ REVIEWED = {
     "health": "--timeout --wait",
     "maelstrom": "--design --gossip",
     "produce": """
-        --file --format --key-field --constant-key --key --key-separator --header --partition
+        --file --format --key-field --constant-key --key-separator --header --partition
         --any-partition --schema --message --key-schema --key-message --encoding --delimiter
         --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
         --compression --retry-timeout --resume-at --empty-as-null --resend --partitioner

@@ -31,7 +31,7 @@ def unkeyed(*values):
 @pytest.fixture
 def orders(tidings):
     lines = "".join(json.dumps(order, ensure_ascii=False) + "\n" for order in ORDERS)
-    tidings("produce orders --key k --header source=web --compression zstd", stdin=lines)
+    tidings("produce orders --constant-key k --header source=web --compression zstd", stdin=lines)
 
 
 @pytest.mark.parametrize(
@@ -39,9 +39,9 @@ def orders(tidings):
     [
         ("", b"MSH|1\rPID|2\nMSH|3\r\n", unkeyed(b"MSH|1\rPID|2", b"MSH|3")),
         ("", b"a\rb\r", unkeyed(b"a", b"b")),
-        ("--key id", b'{"id": 1}\n', [(b"id", b'{"id": 1}')]),
-        ("--format jsonl --key id", b'{"id": 1}\n', [(b"1", b'{"id": 1}')]),
-        ("--format whole --key cat", b"a\n\nb", [(b"cat", b"a\n\nb")]),
+        ("--constant-key id", b'{"id": 1}\n', [(b"id", b'{"id": 1}')]),
+        ("--format jsonl --key-field id", b'{"id": 1}\n', [(b"1", b'{"id": 1}')]),
+        ("--format whole --constant-key cat", b"a\n\nb", [(b"cat", b"a\n\nb")]),
         (
             r"--file a.txt --key-separator '\t'",
             "k\t1\r\n\r\nl\t2\r\n".encode("utf-16"),
@@ -49,13 +49,21 @@ def orders(tidings):
         ),
         ("--file a.txt --encoding windows-1252", b"K\xf6ln\n", unkeyed("Köln".encode())),
         ("--file a.csv --format lines", b"1,apples\n2,pears\n", unkeyed(b"1,apples", b"2,pears")),
-        ("--file a.csv --format lines --key shop", b"1;K\xf6ln\n", [(b"shop", b"1;K\xf6ln")]),
+        ("--file a.csv --format lines -k shop", b"1;K\xf6ln\n", [(b"shop", b"1;K\xf6ln")]),
         ("--file a.csv", b"id,fruit\n1,apples\n", unkeyed(b'{"id":1,"fruit":"apples"}')),
-        ("--file a.csv --key id", b"id;sum\n007;1,5\n", [(b"007", b'{"id":"007","sum":1.5}')]),
+        (
+            "--file a.csv --key-field id",
+            b"id;sum\n007;1,5\n",
+            [(b"007", b'{"id":"007","sum":1.5}')],
+        ),
         ("--file a.csv --format lines", b"id,n\n1,2\n", unkeyed(b"id,n", b"1,2")),
         ("--file a.csv --columns id,n --type n=string", b"1,2\n", unkeyed(b'{"id":1,"n":"2"}')),
-        ("--file a.jsonl --key shop-7", b'{"id": 1}\n', [(b"shop-7", b'{"id": 1}')]),
-        ("--file a.jsonl --key who.id", b'{"who": {"id": 1}}\n', [(b"1", b'{"who": {"id": 1}}')]),
+        ("--file a.jsonl --constant-key shop-7", b'{"id": 1}\n', [(b"shop-7", b'{"id": 1}')]),
+        (
+            "--file a.jsonl --key-field who.id",
+            b'{"who": {"id": 1}}\n',
+            [(b"1", b'{"who": {"id": 1}}')],
+        ),
         ("--file a.json", b'[{"id": 1},\n {"id": 2}]', unkeyed(b'{"id":1}', b'{"id":2}')),
         ("--json", b'{"key": "k", "value": null}\n', [(b"k", None)]),
     ],
@@ -244,7 +252,7 @@ def test_produce_converts_csv_cells(tidings, fresh_kafka, options, content, docu
     ("options", "content", "advice"),
     [
         ("a.csv", "id,n\n1,2\n3,4\nTotal,6\n", "--skip-footer"),
-        ("a.csv --key country", "country,2023,2024\nNorway,5.5,5.6\n", "--skip-lines"),
+        ("a.csv --key-field country", "country,2023,2024\nNorway,5.5,5.6\n", "--skip-lines"),
         ("a.jsonl", '{"id": 1}\nnope\n', "line 2"),
     ],
 )
@@ -260,7 +268,7 @@ def test_produce_reads_records_of_kcat_and_parquet_of_sql(tidings, fresh_kafka):
     tidings("produce news --json", stdin=json.dumps(line))
     assert fresh_kafka.records("news")[0].timestamp_ms == line["ts"]
     tidings("sql \"select value.id, date '2026-01-31' as day from news\" --to rows.parquet")
-    tidings("produce rows --file rows.parquet --key id")
+    tidings("produce rows --file rows.parquet --key-field id")
     ((key, value),) = stored_records(fresh_kafka, "rows")
     assert (key, json.loads(value)) == (b"1", {"id": 1, "day": "2026-01-31"})
 

@@ -24,6 +24,7 @@ REFERENCE = (ROOT / "docs" / "reference" / "api.md").read_text()
 RELEASED_NAMES = json.loads(lzma.decompress((HERE / "surface.json.xz").read_bytes()))["offered"]
 
 REMOVED_NAMES = {
+    "tidings produce --key",
     "tidings.embedded.EmbeddedLog(blobs)",
     "tidings.engine.log.Log.follows_upload",
     "tidings.engine.log.Log.follows_upload(appends)",

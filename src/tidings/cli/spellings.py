@@ -83,6 +83,10 @@ _OF_COMMAND: Mapping[str, Mapping[str, Spelling]] = {
         "-l": Hint("Use --file FILE --format lines."),
         "-f": Hint("Use --file to read a file, or --key-separator to split lines."),
         "--compression-codec": Option("--compression"),
+        "--key": Hint(
+            "Use --key-field FIELD to take each key from a field, or --constant-key KEY to give "
+            "all records the same key."
+        ),
         "--property": Hint("To read keys, use --key-separator."),
     },
     "export": {**_TOPIC, **_PARTITION},

@@ -67,10 +67,10 @@ def stored(kafka, topic="orders"):
 def test_csv_rows_become_json_records_keyed_by_field(run, kafka, write) -> None:
     text = "id;total\n007;1,5\n8;2\n"
     expected = [(b"007", b'{"id":"007","total":1.5}'), (b"8", b'{"id":"8","total":2}')]
-    result = run("produce", "orders", "--file", write("orders.CSV", text), "--key", "id")
+    result = run("produce", "orders", "--file", write("orders.CSV", text), "--key-field", "id")
     assert result.stderr == "Columns: id (string), total (number)\n2 records acknowledged\n"
     assert stored(kafka) == expected
-    run("produce", "piped", "--format", "csv", "--key", "id", stdin=text)
+    run("produce", "piped", "--format", "csv", "--key-field", "id", stdin=text)
     assert stored(kafka, "piped") == expected
 
 
@@ -78,55 +78,46 @@ def test_csv_rows_become_json_records_keyed_by_field(run, kafka, write) -> None:
 @pytest.mark.parametrize("lines", [['{"a": 1}'], ['{"a": 1}', '{"b": 2.0}'], ["[1, 2]", "[3]"]])
 def test_json_lines_are_sent_unchanged_with_a_constant_key(run, kafka, write, name, lines) -> None:
     file = write(name, "\n".join(lines) + "\n")
-    result = run("produce", "orders", "--file", file, "--key", "tenant-7")
-    assert "'tenant-7' is the key of every record" in result.stderr
+    run("produce", "orders", "--file", file, "--constant-key", "tenant-7")
     assert stored(kafka) == [(b"tenant-7", line.encode()) for line in lines]
 
 
-@pytest.mark.parametrize(
-    "options",
-    [
-        ["--key", "ordre_id"],
-        ["--key", "id"],
-        ["--key", "customer.idd"],
-        ["--key", "late"],
-        ["--key", "tenant-7", "--format", "jsonl"],
-    ],
-)
-def test_unknown_key_field_is_not_treated_as_constant(run, write, options) -> None:
+@pytest.mark.parametrize("field", ["ordre_id", "customer.idd", "late", "tenant-7"])
+def test_unknown_key_field_is_refused(run, write, field) -> None:
     file = write("orders.jsonl", '{"order_id": 1, "customer": {"id": 2}}\n{"late": 3}\n')
-    result = run("produce", "orders", "--file", file, *options, status=1)
+    result = run("produce", "orders", "--file", file, "--key-field", field, status=1)
     assert "Nothing was sent: line 1: there is no field" in result.stderr
 
 
 def test_format_option_sends_file_whole_or_by_line(run, kafka, write) -> None:
     file = write("orders.csv", "a\rb\n")
-    run("produce", "orders", "--file", file, "--format", "whole", "--key", "k")
+    run("produce", "orders", "--file", file, "--format", "whole", "--constant-key", "k")
     run("produce", "orders", "--file", file, "--format", "lines")
     assert stored(kafka) == [(b"k", b"a\rb\n"), (None, b"a\rb")]
 
 
 @pytest.mark.parametrize(
-    ("options", "text", "key", "advice"),
+    ("options", "text", "key"),
     [
-        (["--key", "id"], '{"id": 1}', b"id", "Use --key-field"),
-        (["--key", "a.b"], '{"a": {"b": 1}}', b"a.b", "Use --key-field"),
-        (["--key", "id"], '"name";"id"', b"id", "Use --format csv --key-field"),
-        (["--key", "order-1"], '{"order_id": 1}', b"order-1", None),
-        (["--constant-key", "id"], '{"id": 1}', b"id", None),
-        (["--constant-key", "id", "--format", "csv"], "id\n1", b"id", None),
-        (["--key-field", "id"], '{"id": 1}', b"1", None),
+        (["--constant-key", "id"], '{"id": 1}', b"id"),
+        (["--constant-key", "id", "--format", "csv"], "id\n1", b"id"),
+        (["--key-field", "id"], '{"id": 1}', b"1"),
     ],
 )
-def test_constant_key_matching_a_field_name_warns(
-    run, kafka, *, options, text, key, advice
-) -> None:
+def test_key_option_decides_between_field_and_constant(run, kafka, *, options, text, key) -> None:
     result = run("produce", "orders", *options, stdin=text)
     assert [stored_key for stored_key, _ in stored(kafka)] == [key]
-    assert advice in result.stderr if advice else "Warning" not in result.stderr
+    assert "Warning" not in result.stderr
 
 
-@pytest.mark.parametrize("options", [[], ["--key", "shop"], ["--format", "csv"]])
+@pytest.mark.parametrize("options", [["--key", "id"], ["--key=id"], ["--key"]])
+def test_ambiguous_key_option_is_refused_with_both_choices(run, kafka, options) -> None:
+    error = run("produce", "orders", *options, stdin='{"id": 1}', status=2).stderr
+    assert re.search("has no --key. Use --key-field FIELD .* or --constant-key KEY", error)
+    assert stored(kafka) == []
+
+
+@pytest.mark.parametrize("options", [[], ["--constant-key", "shop"], ["--format", "csv"]])
 @pytest.mark.parametrize(
     ("name", "text"),
     [
@@ -152,7 +143,7 @@ def test_headerless_csv_is_sent_as_the_user_chooses(run, kafka, write) -> None:
 
 def test_numeric_header_loads_with_skip_lines(run, kafka, write) -> None:
     file = write("a.csv", "country,2023\nNorway,5.5\n")
-    run("produce", "orders", "--file", file, "--key", "country", "--skip-lines", "0")
+    run("produce", "orders", "--file", file, "--key-field", "country", "--skip-lines", "0")
     assert stored(kafka) == [(b"Norway", b'{"country":"Norway","2023":5.5}')]
 
 
@@ -163,8 +154,8 @@ def test_file_as_an_argument_gets_advice(run) -> None:
 @pytest.mark.parametrize(
     ("last_line", "options", "message"),
     [
-        ('{"ID": 2}', ["--key", "id"], "line 3: there is no field 'id'. The fields are: ID"),
-        ('{"id": null}', ["--key", "id"], "line 3: the field 'id' is empty"),
+        ('{"ID": 2}', ["--key-field", "id"], "line 3: there is no field 'id'. The fields are: ID"),
+        ('{"id": null}', ["--key-field", "id"], "line 3: the field 'id' is empty"),
         (json.dumps("x" * 2000), [], "line 3 has about 2,018 bytes, but max.message.bytes"),
         ("{}", ["--partition", "1"], "orders has no partition 1"),
         ("{}", ["--delimiter", ";"], "apply only to CSV"),
@@ -266,7 +257,7 @@ def test_key_that_its_schema_rounds_is_refused(run, kafka, write, schemas) -> No
 
 def test_csv_is_validated_before_anything_is_sent(run, kafka, write) -> None:
     kafka.create_topic("orders", configs={"max.message.bytes": "1000"})
-    command = ["produce", "orders", "--key", "id", "--file"]
+    command = ["produce", "orders", "--key-field", "id", "--file"]
     for last_row, message in ("2," + "x" * 2000, "has about"), (",b", "the field 'id' is empty"):
         file = write("orders.csv", f"id,note\n1,a\n{last_row}\n")
         assert re.search(

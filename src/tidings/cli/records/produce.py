@@ -137,11 +137,6 @@ def _csv_options(command: _Command) -> _Command:
 )
 @click.option("-k", "--constant-key", metavar="KEY", help="Give all records this key.")
 @click.option(
-    "--key",
-    metavar="FIELD|KEY",
-    help="Short for --key-field if the input has rows, and for --constant-key otherwise.",
-)
-@click.option(
     "-K",
     "--key-separator",
     type=ParsedValue("text", read_separator),
@@ -251,7 +246,6 @@ def produce(  # noqa: PLR0913 -- one for each option
     as_json: bool,
     key_field: str | None,
     constant_key: str | None,
-    key: str | None,
     key_separator: bytes | None,
     empty_as_null: bool,
     headers: Headers,
@@ -295,7 +289,6 @@ def produce(  # noqa: PLR0913 -- one for each option
             f"text, pipe it: echo TEXT | tidings produce {topic}"
         )
     key_options = {
-        "--key": key,
         "--key-field": key_field,
         "--constant-key": constant_key,
         "--key-separator": key_separator,
@@ -324,7 +317,7 @@ def produce(  # noqa: PLR0913 -- one for each option
         "--allow-rounding requires --schema or --key-schema.": allow_rounding
         and not (schema or key_schema),
         "--plain-json requires --json.": plain_json and not as_json,
-        "--key-schema requires --key, --key-separator or --json.": key_schema
+        "--key-schema requires --key-field, --constant-key, --key-separator or --json.": key_schema
         and not (key_sources or as_json),
     }
     for conflict, applies in conflicts.items():
@@ -376,7 +369,6 @@ def produce(  # noqa: PLR0913 -- one for each option
             try:
                 settings = InputSettings(
                     chosen_format,
-                    key,
                     key_field,
                     constant_key,
                     key_separator,

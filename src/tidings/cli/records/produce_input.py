@@ -1,7 +1,6 @@
 """The input formats of `tidings produce`, each of which yields chunks of records."""
 
 import os
-import re
 import shutil
 import stat
 import tempfile
@@ -29,10 +28,10 @@ from tidings.client.loading.source_offsets import Source
 from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines, split_line
-from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format, open_rows
+from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format
 from tidings.inputs.rows.json_rows import json_line
 from tidings.inputs.rows.layout import MissingHeader
-from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of, resembles_field
+from tidings.inputs.rows.model import Row, RowFile, RowOptions
 
 LINES, WHOLE = "lines", "whole"
 FORMATS = (LINES, *ROW_FORMATS, WHOLE)
@@ -43,11 +42,6 @@ RECORDS = "records"
 WHOLE_BYTES_MAX = 100 * 1024 * 1024
 """The maximum size of a file sent as one record: Kafka's default request size limit."""
 
-KEY_CHECK_LINES = 100
-"""The number of lines that are searched for a field with the same name as a constant `--key`."""
-
-_CELL_BOUNDARY = re.compile(rb'"?[,;\t|] ?"?')
-
 _ParseLine = Callable[[int, bytes], Outgoing | None]
 """Turns a numbered line into a record. Returns None for a line that is left out."""
 
@@ -57,8 +51,6 @@ class InputSettings(NamedTuple):
 
     format: str | None
     """None to detect it."""
-    key: str | None
-    """`--key`: a field name for the row formats, and the key itself for the others."""
     key_field: str | None
     constant_key: str | None
     key_separator: bytes | None
@@ -119,17 +111,10 @@ class Input:
         self.notes: list[str] = []
         """Messages that tell the user how the input was interpreted."""
         self._key_field, self._key = settings.key_field, settings.constant_key
-        self._may_mean_field = False
-        if settings.key is not None and self._format in ROW_FORMATS:
-            self._key_field = settings.key
-        elif settings.key is not None:
-            self._key, self._may_mean_field = settings.key, True
         if self._format != "csv":
             check_no_csv_options(settings.rows)
         if self._format not in (LINES, RECORDS, "jsonl"):
             self._open_file(cleanup)
-        if settings.format is None and self._format in ("json", "jsonl"):
-            self._detect_constant_key()
 
     def _open_file(self, cleanup: ExitStack) -> None:
         source = self._source
@@ -149,19 +134,6 @@ class Input:
             if self._may_be_records and self._format == "json":
                 for row in islice(self._rows.rows(), 1):
                     self._check_not_records(row.document)
-
-    def _detect_constant_key(self) -> None:
-        """Take `--key` for the key itself, as for lines, if it cannot mean a field of any row."""
-        key = self._settings.key
-        if key is None or self._start != 0:
-            return
-        rows = self._rows or open_rows(self._source, self._format, self._settings.rows)
-        if not any(resembles_field(row.document, key) for row in rows.rows()):
-            self._key_field, self._key = None, key
-            self.notes.append(
-                f"Warning: no row has a field {key!r}, so {key!r} is the key of every record. "
-                "Use --constant-key to confirm that."
-            )
 
     @property
     def is_repeatable(self) -> bool:
@@ -243,23 +215,7 @@ class Input:
         key, value = record
         if self._settings.has_nulls:
             return self._text_record(number, key or None, value or None)
-        if self._may_mean_field and number <= KEY_CHECK_LINES:
-            self._warn_if_key_is_field(number, value)
         return self._text_record(number, self._constant_key() if key is None else key, value)
-
-    def _warn_if_key_is_field(self, number: int, value: bytes) -> None:
-        key = self._key or ""
-        if _has_field(value, key):
-            options = "--key-field"
-        elif number == 1 and _is_column(value, key):
-            options = "--format csv --key-field"
-        else:
-            return
-        self._may_mean_field = False
-        warn(
-            f"every record gets the key {key!r}, which is also a field on line {number}. Use "
-            f"{options} to take keys from that field, or --constant-key to keep this key."
-        )
 
     def _json_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():
@@ -267,14 +223,7 @@ class Input:
         return self._row_record(json_line(number, line))
 
     def _row_record(self, row: Row) -> Outgoing:
-        try:
-            record = record_of_row(row, self.unit, self._key_field, self.encoders)
-        except InvalidRequest as error:
-            key = self._settings.key
-            if key is None or self._key is not None or resembles_field(row.document, key):
-                raise
-            hint = f"To give every record the key {key!r}, use --constant-key."
-            raise InvalidRequest(f"{error}. {hint}") from error
+        record = record_of_row(row, self.unit, self._key_field, self.encoders)
         if self._key is None:
             return record
         return msgspec.structs.replace(
@@ -322,19 +271,6 @@ class Input:
 
     def _constant_key(self) -> bytes | None:
         return None if self._key is None else os.fsencode(self._key)
-
-
-def _has_field(line: bytes, name: str) -> bool:
-    try:
-        field_of(line, name)
-    except InvalidRequest:
-        return False
-    return True
-
-
-def _is_column(header: bytes, name: str) -> bool:
-    cells = _CELL_BOUNDARY.split(header.strip(b'"'))
-    return len(cells) > 1 and name.isidentifier() and os.fsencode(name) in cells
 
 
 def _is_regular(source: BinaryIO) -> bool:

@@ -1,10 +1,7 @@
 """Rows, and the options for reading them."""
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from difflib import get_close_matches
-from functools import lru_cache
 from typing import NamedTuple
 
 import msgspec
@@ -14,9 +11,6 @@ from tidings.inputs.rows.columns import TYPES
 from tidings.inputs.text import read_separator
 
 _SHOWN_NAMES = 20
-_CACHED_NAMES = 4096
-_TYPO_SIMILARITY = 0.75
-_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
@@ -91,27 +85,6 @@ def read_types(types: Mapping[str, str]) -> dict[str, str]:
                 f"{kind!r} is not a type for column {name!r}. Use one of: {', '.join(TYPES)}."
             )
     return {name.strip(): kind.strip().lower() for name, kind in types.items()}
-
-
-def resembles_field(document: bytes, name: str) -> bool:
-    """Whether `name` resembles one of a row's fields.
-
-    It may be a field name, a path into a field, a word in a field name, or a likely typo.
-    """
-    try:
-        members = _members(document)
-    except (ValueError, RecursionError):
-        return False
-    return any(_resembles(name, member) for member in members)
-
-
-@lru_cache(maxsize=_CACHED_NAMES)
-def _resembles(name: str, member: str) -> bool:
-    """Whether `name` is a field's name, a path into it, one of its words, or a likely typo."""
-    if name == member:
-        return True
-    words = [word.lower() for word in (member, *_WORD.findall(member))]
-    return bool(get_close_matches(name.partition(".")[0].lower(), words, 1, _TYPO_SIMILARITY))
 
 
 def field_of(document: bytes, name: str) -> bytes:

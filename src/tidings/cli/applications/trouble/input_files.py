@@ -148,7 +148,6 @@ class InputOptions(NamedTuple):
             line_format = "json"
         settings = produce_input.InputSettings(
             format=produce_input.RECORDS if self.input_json else line_format,
-            key=None,
             key_field=self.input_key,
             constant_key=None,
             key_separator=read_separator(self.key_separator) if self.key_separator else None,
