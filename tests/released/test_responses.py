@@ -99,12 +99,6 @@ def check_backup_and_move(source, folder):
     run("verify", moved)
 
 
-def test_cost_totals_are_reported_under_both_released_keys():
-    bill = json.loads(run("cost", "--json", "--rate", 1))["1 MB/s"]
-    for system in ("Tidings", "Kafka"):
-        assert bill[f"{system} in all, USD"] == bill[f"{system} total, USD"] > 0
-
-
 def test_recording_covers_every_json_command_and_registry_route():
     json_commands = {
         path

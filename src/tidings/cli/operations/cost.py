@@ -24,7 +24,6 @@ from tidings.kafka.cluster.prices import (
     kafka_bill,
     postgres_bill,
 )
-from tidings.types import Json
 
 _MB = 1e6
 _HOUR_S = 3600
@@ -41,9 +40,6 @@ _NAMES = [field.name for field in fields(Prices)]
 
 _ABOUT_KEY = "about"
 """The key in a price file that describes the source of the prices."""
-
-_JSON_ALIASES = {f"{system} in all, USD": f"{system} total, USD" for system in ("Tidings", "Kafka")}
-"""The totals were released under two names, and scripts read both."""
 
 _DEFAULT_PRICES = Path(__file__).with_name("prices.toml")
 
@@ -253,11 +249,7 @@ def _named(system: str, bill: Bill) -> dict[str, float]:
 
 def _say(columns: dict[str, dict[str, float]], *, as_json: bool) -> None:
     if as_json:
-        document: dict[str, Json] = {
-            name: {**column, **{alias: column[field] for alias, field in _JSON_ALIASES.items()}}
-            for name, column in columns.items()
-        }
-        say_json(document)
+        say_json({name: {**column} for name, column in columns.items()})
         return
     titles = list(next(iter(columns.values())))
     rows = [[title, *(_cell(column[title]) for column in columns.values())] for title in titles]
