@@ -15,8 +15,8 @@ class Grant(NamedTuple):
     """The user to whom a token or key was issued."""
 
     name: str
-    password_version: int | None
-    """The version of the password that the user logged in with; None in older brokers' tokens."""
+    password_version: int
+    """The version of the password that the user logged in with. No password has version 0."""
 
 
 Login = User | Grant

@@ -280,14 +280,14 @@ async def test_token_and_key_from_a_catalog_without_logins_are_no_login() -> Non
 
 
 @on_virtual_time
-async def test_token_of_an_older_broker_is_valid_while_its_user_exists() -> None:
+async def test_token_without_a_password_version_is_refused() -> None:
     async with serving() as catalog:
         broker = catalog.broker
-        key = await Keys(broker.log, broker.clock, broker.rng).make(UserKey, "alice")
-        token = f"Bearer {key.key_id}.{key.secret}"
-        assert (await catalog.request(TABLE, authorization=token)).status == 200
-        await broker.users.change("alice", dict.fromkeys(PASSWORD))
-        assert (await catalog.request(TABLE, authorization=token)).status == 401
+        keys = Keys(broker.log, broker.clock, broker.rng)
+        for version, status in ((broker.users.version_of("alice"), 200), (None, 401)):
+            key = await keys.make(UserKey, "alice", version)
+            token = f"Bearer {key.key_id}.{key.secret}"
+            assert (await catalog.request(TABLE, authorization=token)).status == status
 
 
 @on_virtual_time

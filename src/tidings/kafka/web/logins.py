@@ -16,8 +16,6 @@ async def is_valid(broker: Broker, login: Login) -> bool:
     """
     if isinstance(login, User):
         return await broker.passwords.verify(login.name, login.password)
-    if login.password_version is None:
-        return bool(broker.users.version_of(login.name))
     if broker.users.version_of(login.name) < login.password_version:
         # The broker that issued the grant may be ahead of this one.
         await broker.catch_up()

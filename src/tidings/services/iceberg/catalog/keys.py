@@ -31,7 +31,7 @@ class UserKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     expires_ms: int
     user: str
-    password_version: int | None = None
+    password_version: int
     """See `Grant`."""
 
 
@@ -41,8 +41,8 @@ class TableKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
     expires_ms: int
     topic_id: bytes
     principal: str
-    password_version: int | None = None
-    """See `Grant`."""
+    password_version: int | None
+    """See `Grant`. None if the key was issued without a login."""
 
 
 Use = UserKey | TableKey

@@ -69,7 +69,7 @@ class Visitors:
     async def holder_of(self, request: Request, key: TableKey) -> Client | None:
         """Return the client that signed a request with a key; None if its login has ended."""
         is_user, client = check_of(request.scope), Client(_host(request), key.principal)
-        grant = Grant(key.principal.partition(":")[2], key.password_version)
+        grant = Grant(key.principal.partition(":")[2], key.password_version or 0)
         if is_user is not None:
             return client if await is_user(grant, client.host) else None
         # Another broker, which requires a login, may have issued the key.
