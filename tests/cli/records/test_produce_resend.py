@@ -142,7 +142,7 @@ def test_input_whose_offsets_repeat_is_sent_whole_and_counted_by_records(run, ka
     assert stored(kafka) == list(range(5))
 
 
-@pytest.mark.parametrize("position", ["2,1:5", "2,1:5,murmur2_random/3", "2,1:5,fnv1a/2"])
+@pytest.mark.parametrize("position", ["2,1:5,murmur2_random/3", "2,1:5,fnv1a/2"])
 def test_position_by_partition_is_refused_for_another_partitioning(run, kafka, position):
     kafka.create_topic("orders", partitions=3)
     options = ["--resume-at", position, "--partitioner", "fnv1a"]

@@ -73,9 +73,15 @@ def test_offsets_are_refused_for_an_input_that_they_cannot_describe(second):
     assert account.offsets(SENT).text() == "0:0-5"
 
 
-def test_positions_of_released_versions_keep_their_meaning():
+def test_position_counts_the_records_of_each_partition():
     assert read_position("31") == ResumePoint(31)
-    assert read_position("12,2:13,keyless:15") == ResumePoint(12, {2: 13, None: 15})
+    point = ResumePoint(12, {2: 13, None: 15}, "fnv1a/3")
+    assert read_position("12,2:13,keyless:15,fnv1a/3") == point
+
+
+def test_position_by_partition_without_its_partitioner_is_refused():
+    with pytest.raises(InvalidRequest, match="as in 12,2:13,murmur2_random/3"):
+        read_position("12,2:13")
 
 
 @pytest.mark.parametrize(

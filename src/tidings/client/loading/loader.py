@@ -331,10 +331,9 @@ def _checked(start: Position | None, partitioning: str) -> ResumePoint:
     """Return the point to start at, after checking that it means the same for this partitioning."""
     if not isinstance(start, ResumePoint):
         return ResumePoint(partitioning=partitioning)
-    written = start.partitioning or f"{JAVA}/{partitioning.partition('/')[2]}"
-    if start.ahead and written != partitioning:
+    if start.ahead and start.partitioning != partitioning:
         raise InvalidRequest(
             "--resume-at holds only for the partitioner and the number of partitions of the failed "
-            f"load: {written}, and not {partitioning}."
+            f"load: {start.partitioning}, and not {partitioning}."
         )
     return start._replace(partitioning=partitioning)

@@ -23,17 +23,17 @@ class ResumePoint(NamedTuple):
     ahead: Mapping[int | None, int] = {}
     """The same for the partitions that got further. None stands for the records without a key."""
     partitioning: str = ""
-    """The partitioner and the number of partitions for which `ahead` holds, if they are known."""
+    """The partitioner and the number of partitions for which `ahead` holds."""
 
     def __str__(self) -> str:
         ahead = [f"{_KEYLESS if key is None else key}:{first}" for key, first in self.ahead.items()]
-        partitioning = [self.partitioning] if ahead and self.partitioning else []
+        partitioning = [self.partitioning] if ahead else []
         return ",".join([str(self.first), *ahead, *partitioning])
 
     @property
     def partitioner(self) -> str | None:
         """The partitioner with which the load must continue, or None if any will do."""
-        return (self.partitioning.partition("/")[0] or JAVA) if self.ahead else None
+        return self.partitioning.partition("/")[0] if self.ahead else None
 
     def is_stored(self, number: int, partition: int | None) -> bool:
         """Return whether a record was stored before this point."""
@@ -51,9 +51,14 @@ Position = ResumePoint | SourceOffsets
 
 
 def read_position(text: str) -> Position:
-    """Parse a position such as `1200`, `1200,2:1350` or `0:0-99`, or raise InvalidRequest."""
+    """Parse a position such as `12`, `12,2:15,fnv1a/3` or `0:0-99`, or raise InvalidRequest."""
     if match := _SYNTAX.fullmatch(text):
         first, *pairs = match[1].split(",")
+        if pairs and not match[2]:
+            raise InvalidRequest(
+                f"The position {text!r} is incomplete. It must end with the partitioner and the "
+                f"number of partitions of the failed load, as in {text},{JAVA}/3."
+            )
         ahead = {
             None if partition == _KEYLESS else int(partition): int(number)
             for partition, number in (pair.split(":") for pair in pairs)
