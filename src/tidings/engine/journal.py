@@ -42,11 +42,11 @@ from tidings.engine.read.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
-from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.early_entries import EarlyEntries, HeldEntry
 from tidings.engine.write.reachability import Reachability
 from tidings.errors import Corrupt, Indeterminate, Unavailable
 from tidings.ports import Anchor, BlobStore, OrderStore, Trimmed
+from tidings.system.backoff import Backoff
 from tidings.system.outage_log import OutageLog
 from tidings.types import Slot
 
@@ -264,7 +264,7 @@ class Journal:
             tasks.create_task(self._follow())
 
     async def _recover(self) -> None:
-        backoff = Backoff(self._settings)
+        backoff = self._settings.backoff()
         while True:
             try:
                 await self._jump()
@@ -277,23 +277,23 @@ class Journal:
                 return
 
     async def _follow(self) -> None:
-        backoff = Backoff(self._settings)
-        idle_s = self._settings.anti_entropy_s
+        backoff = self._settings.backoff()
+        idle = Backoff(self._settings.anti_entropy_s, self._settings.anti_entropy_idle_s)
         while True:
             start = self.state.next_slot
             try:
                 if self.filled + self._look_ahead_slots > start:
                     await self._close_gap(start)
-                elif not await self._moves_within(idle_s):
+                elif not await self._moves_within(idle.delay_s):
                     await self.catch_up()
                 backoff.reset()
             except Unavailable as error:
                 self._outage.note_failure(error)
                 await backoff.pause()
             if self.state.next_slot > start:
-                idle_s = self._settings.anti_entropy_s
+                idle.reset()
             else:
-                idle_s = min(2 * idle_s, self._settings.anti_entropy_idle_s)
+                idle.double()
 
     async def _close_gap(self, start: Slot) -> None:
         """Wait briefly for the entry of slot `start`, then read missing entries from the store."""

@@ -17,7 +17,6 @@ from random import Random
 from typing import TypeVar
 
 from tidings.engine.settings import Settings
-from tidings.engine.write.backoff import Backoff
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import AccessDenied, BlobStore
 from tidings.store_wrappers import (
@@ -57,7 +56,7 @@ class Retries:
             Unavailable, Indeterminate: The error of the last attempt.
             AccessDenied: The store rejects this client. This is not retried.
         """
-        backoff = Backoff(self._settings, self._rng)
+        backoff = self._settings.backoff(self._rng)
         deadline_s = math.inf
         attempts = count(1)
         while True:

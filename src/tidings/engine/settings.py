@@ -1,9 +1,11 @@
 """All limits and intervals of the engine, with their units."""
 
 from dataclasses import dataclass
+from random import Random
 
 from tidings.core.limits import RESERVED_BLOBS_MAX, SUBMISSION_SLOTS_MAX
 from tidings.errors import InvalidRequest
+from tidings.system.backoff import Backoff
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -220,6 +222,10 @@ class Settings:
     def read_ahead_bytes(self) -> int:
         """The part of the blob cache that `read_ahead_share` describes."""
         return int(self.read_ahead_share * self.blob_cache_bytes)
+
+    def backoff(self, rng: Random | None = None) -> Backoff:
+        """Return the backoff for one loop that retries a store. `rng` adds jitter."""
+        return Backoff(self.retry_min_s, self.retry_max_s, rng)
 
     def __post_init__(self) -> None:
         """Validate settings whose invalid values would otherwise go unnoticed.

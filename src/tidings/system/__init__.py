@@ -1,5 +1,6 @@
 """Helpers for the process that Tidings runs in. They know nothing about logs or Kafka.
 
+- `backoff` doubles the delay between retries.
 - `child_process` runs a module in another process, and exchanges messages with it.
 - `event_loop` chooses the event loop of a server.
 - `extras` detects optional dependencies, and explains how to install them.

@@ -5,6 +5,8 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
+from tidings.system.backoff import Backoff
+
 RESTART_DELAY_S, RESTART_DELAY_S_MAX = 1.0, 60.0
 """The delay before the first restart. It doubles with each failure in a row, up to the maximum."""
 
@@ -18,7 +20,7 @@ async def supervised(name: str, run: Callable[[], Awaitable[object]]) -> AsyncIt
 
     async def keep_running() -> None:
         loop = asyncio.get_running_loop()
-        delay_s = RESTART_DELAY_S
+        backoff = Backoff(RESTART_DELAY_S, RESTART_DELAY_S_MAX)
         while True:
             started_s = loop.time()
             try:
@@ -30,9 +32,8 @@ async def supervised(name: str, run: Callable[[], Awaitable[object]]) -> AsyncIt
             if is_stopping:
                 return
             if loop.time() - started_s > RESTART_DELAY_S_MAX:
-                delay_s = RESTART_DELAY_S
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, RESTART_DELAY_S_MAX)
+                backoff.reset()
+            await backoff.pause()
 
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(keep_running(), name=name)

@@ -26,7 +26,6 @@ from tidings.engine.upkeep.extent_purger import ExtentPurger
 from tidings.engine.upkeep.padding import Padding
 from tidings.engine.upkeep.purging import LOOKUP_S, Attempt, Outcome, Purge
 from tidings.engine.upkeep.rewriter import Rewriter
-from tidings.engine.write.backoff import Backoff
 from tidings.errors import TidingsError, Unavailable
 from tidings.pacing import Pace, slices
 from tidings.ports import BlobStore, PackedBlobStore, ScrubbedOrderStore, Trimmed
@@ -203,7 +202,7 @@ class _Wait:
 
     def __init__(self, tools: Tools) -> None:
         self._tools = tools
-        self._backoff = Backoff(tools.settings)
+        self._backoff = tools.settings.backoff()
         self._progress: Hashable = None
         self._advanced_s = 0.0
 

@@ -40,7 +40,6 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep.orphans import Orphans
 from tidings.engine.upkeep.page_blobs import PageBlobs
 from tidings.engine.upkeep.page_builder import PageBuilder
-from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference
@@ -210,7 +209,7 @@ class Upkeep:
             self._prunable.clear()
 
     async def _write(self) -> None:
-        backoff = Backoff(self._settings)
+        backoff = self._settings.backoff()
         outage = OutageLog(
             logger,
             "could not write index pages or a checkpoint yet",

@@ -14,5 +14,5 @@ there. `publisher` fills a slot.
 - `lost_blobs` decides what to publish when a replica lacks a submission's blobs.
 - `places` reserves a position in the queue, and `queue_totals` keeps the size of the queue.
 - `refused_batches` keeps a producer's later batch from overtaking a rejected one.
-- `reachability` tracks whether the order store is reachable, and `backoff` paces retries.
+- `reachability` tracks whether the order store is reachable.
 """

@@ -50,7 +50,6 @@ from tidings.core.state import Applied
 from tidings.engine.journal import Journal, Missing
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
-from tidings.engine.write.backoff import Backoff
 from tidings.engine.write.lost_blobs import needed_blobs, without_blobs
 from tidings.engine.write.sizes import ENVELOPE_BYTES
 from tidings.errors import Unavailable
@@ -152,7 +151,7 @@ class Publisher:
         self._offered: dict[str, _Offer] = {}
         self._wakeup = Wakeup()
         # The pause between appends while the order store rejects them or does not respond.
-        self._pause = Backoff(settings)
+        self._pause = settings.backoff()
         self._outage = OutageLog(
             logger, "the order store accepted no entry", "the order store accepts entries again"
         )
@@ -493,7 +492,7 @@ class Publisher:
 
     async def _holds(self, slot: Slot, data: bytes) -> bool:
         """Whether a filled slot contains exactly `data`, possibly written by an earlier attempt."""
-        backoff = Backoff(self._settings)
+        backoff = self._settings.backoff()
         while True:
             try:
                 held, _ = await self._journal.entries.fetch(slot)
@@ -509,7 +508,7 @@ class Publisher:
 
     async def _find_end(self) -> None:
         """Read to the end of the journal. Trying one slot at a time might never catch up."""
-        backoff = Backoff(self._settings)
+        backoff = self._settings.backoff()
         while True:
             try:
                 await self._journal.catch_up()

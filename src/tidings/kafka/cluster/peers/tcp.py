@@ -39,6 +39,7 @@ from tidings.kafka.cluster.peers.settings import (
     PeerSettings,
 )
 from tidings.ports import MESSAGE_BYTES_MAX, Peers
+from tidings.system.backoff import Backoff
 
 logger = logging.getLogger(__name__)
 
@@ -219,15 +220,14 @@ class TcpPeers:
     async def _keep_up(self, name: str) -> None:
         """Maintain a connection to a node, reconnecting when it breaks."""
         loop = asyncio.get_running_loop()
-        pause_s = self._settings.retry_min_s
+        # With jitter, so that nodes do not all reconnect to a restarted one at once.
+        backoff = Backoff(self._settings.retry_min_s, self._settings.retry_max_s, self._rng)
         while True:
             began = loop.time()
             await self._connect(name)
             if loop.time() - began > self._settings.retry_max_s:
-                pause_s = self._settings.retry_min_s
-            # Add jitter, so that nodes do not all reconnect to a restarted one at once.
-            await asyncio.sleep(pause_s * (0.5 + self._rng.random() / 2))
-            pause_s = min(2 * pause_s, self._settings.retry_max_s)
+                backoff.reset()
+            await backoff.pause()
 
     async def _connect(self, name: str) -> None:
         """Connect to a node, and return when the connection ends."""
