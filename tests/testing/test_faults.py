@@ -18,12 +18,12 @@ from tests.support.kafka.broker_in_memory import (
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.errors import InvalidRequest
+from tidings.kafka.server.error_responses import _SHAPES
 from tidings.kafka.server.request_handler import accept
 from tidings.protocol.wire.schema import Entity
 from tidings.testing import broker
 from tidings.testing.faults import Faults
 from tidings.testing.real_broker import RunningBroker
-from tidings.trouble.wire.error_responses import _SHAPES
 
 pytestmark = pytest.mark.real
 

@@ -72,6 +72,11 @@ def write_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def reachable_host(host: str) -> str:
+    """Return the address at which this machine reaches a server that listens on `host`."""
+    return {WILDCARD_HOST: "127.0.0.1", "::": "::1"}.get(host, host)
+
+
 def split_scheme(text: str) -> tuple[str | None, str]:
     """Split a string at `://` into the scheme (None if absent) and the rest."""
     text = text.strip()

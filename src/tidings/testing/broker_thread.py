@@ -25,6 +25,7 @@ from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.inputs.addresses import reachable_host
 from tidings.inputs.file_permissions import make_private
 from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.cluster.membership import StandaloneMembership
@@ -48,7 +49,6 @@ from tidings.testing.patches import THREAD_NAME
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.reset_endpoint import ResetEndpoint
 from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
-from tidings.trouble.environment import reachable_host
 from tidings.trouble.history import Event, Recorder, stored_events
 from tidings.trouble.hosted_broker import TIMEOUT_S, HostedBroker
 from tidings.trouble.injection.injector import Trouble

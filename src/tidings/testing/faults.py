@@ -15,6 +15,7 @@ from kio.schema.errors import ErrorCode
 from tidings.errors import InvalidRequest
 from tidings.kafka.apis import APIS
 from tidings.kafka.broker import Broker
+from tidings.kafka.server.error_responses import check_has_errors, refuse
 from tidings.kafka.server.request_handler import (
     REQUEST_HANDLER,
     InlineRequest,
@@ -23,7 +24,6 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers
-from tidings.trouble.wire.error_responses import check_has_errors, refuse
 
 _MODULES = {api.module.replace("_", ""): api.module for api in APIS}
 

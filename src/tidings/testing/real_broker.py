@@ -12,7 +12,7 @@ import msgspec
 
 from tidings.embedded import EmbeddedLog, NewRecord, Record
 from tidings.errors import InvalidRequest, UnknownTopicOrPartition
-from tidings.inputs.addresses import read_host
+from tidings.inputs.addresses import reachable_host, read_host
 from tidings.inputs.paths import read_place
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
@@ -21,7 +21,6 @@ from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, FaultKind, code_of_name
 from tidings.testing.patches import explaining_fake_files
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
-from tidings.trouble.environment import reachable_host
 from tidings.trouble.history import Event, Recorder
 from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.planning.plan import Plan

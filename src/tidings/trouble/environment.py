@@ -43,8 +43,3 @@ and that of Quarkus."""
 
 RESET_VARIABLE = "TIDINGS_RESET_URL"
 """The variable for the URL at which a test suite empties the broker."""
-
-
-def reachable_host(host: str) -> str:
-    """Return the address at which this machine reaches a server that listens on `host`."""
-    return {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 -- nothing is bound here

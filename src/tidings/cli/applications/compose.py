@@ -10,6 +10,7 @@ from tidings.cli.applications.temporary_broker import TemporaryBroker
 from tidings.cli.output import say, say_text
 from tidings.cli.settings.serve import FIELDS
 from tidings.errors import InvalidRequest
+from tidings.inputs.addresses import reachable_host
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.kafka.settings import DeclaredTopic, ListenerSettings
 from tidings.kafka_config.environment import add_variables
@@ -21,7 +22,6 @@ from tidings.trouble.compose.engine import EngineError
 from tidings.trouble.compose.gateway import HOST
 from tidings.trouble.compose.replaced import Replaced
 from tidings.trouble.compose.system import ComposeSystem
-from tidings.trouble.environment import reachable_host
 
 LISTENER = "CONTAINERS"
 """The broker's listener for the containers that get no trouble."""

@@ -18,7 +18,7 @@ from tidings.cli.settings.resolution import is_given, settings_of, variable_of
 from tidings.cli.settings.security_builder import secret_files
 from tidings.cli.settings.serve import FIELDS
 from tidings.cli.settings.topics import declared_topics
-from tidings.inputs.addresses import write_address
+from tidings.inputs.addresses import reachable_host, write_address
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.setting_keys import ResolvedValue
@@ -31,12 +31,7 @@ from tidings.services.registry import web_part as registry
 from tidings.system import extras
 from tidings.testing.broker_thread import BrokerThread, Hosting
 from tidings.testing.schema_registry import RegistryAddress
-from tidings.trouble.environment import (
-    BROKER_VARIABLES,
-    REGISTRY_VARIABLES,
-    SPRING_REFERENCES,
-    reachable_host,
-)
+from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, SPRING_REFERENCES
 
 DEFAULTS = {
     "port": 0,

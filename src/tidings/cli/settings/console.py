@@ -11,7 +11,7 @@ import click
 from tidings.cli.settings.resolution import Setting, is_given
 from tidings.cli.settings.values import HOST, Integer
 from tidings.errors import InvalidRequest
-from tidings.inputs.addresses import write_address
+from tidings.inputs.addresses import reachable_host, write_address
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.settings import BrokerSettings
@@ -28,9 +28,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 PORT = 8092
-
-_LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 -- where everybody may connect
-"""The address at which to reach a broker that listens on all interfaces."""
 
 _NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?")
 
@@ -162,4 +159,4 @@ def _metrics_of(settings: BrokerSettings) -> str | None:
     if settings.metrics_port is None:
         return None
     host = settings.metrics_host or ("127.0.0.1" if settings.is_secure else settings.host)
-    return f"http://{write_address(_LOOPBACK.get(host, host), settings.metrics_port)}/metrics"
+    return f"http://{write_address(reachable_host(host), settings.metrics_port)}/metrics"

@@ -9,6 +9,7 @@ instead, which batches their appends across all connections.
   has authenticated, and `authentication` handles its requests. `rejection_log` logs which clients
   were refused. `secure_listeners` has the certificates that each listener needs.
 - `unsupported` builds the error message for an API or version that the broker does not support.
+- `error_responses` fails a request with a chosen error code, for the test broker and for trouble.
 - `user_watch` logs added and deleted users, and disconnects deleted users.
 - `connections` bounds the total memory of all connections, and how many are closed at once.
 - `socket_shutdown` drains a client's socket and shuts it down.

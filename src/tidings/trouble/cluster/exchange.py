@@ -10,6 +10,7 @@ from kio.schema.errors import ErrorCode
 from tidings.errors import InvalidRequest
 from tidings.kafka.known_brokers import group_key
 from tidings.kafka.partitions import NO_LEADER_EPOCH
+from tidings.kafka.server.error_responses import error_response, note_rejected_batches
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler
 from tidings.kafka.server.request_handler import response as response_of
 from tidings.protocol.wire.codec import Buffers, field
@@ -17,7 +18,6 @@ from tidings.protocol.wire.schema import Entity
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import group_of
 from tidings.trouble.wire import messages
-from tidings.trouble.wire.error_responses import error_response, note_rejected_batches
 from tidings.trouble.wire.messages import REQUEST_LAYOUTS, RESPONSE_LAYOUTS, replace
 from tidings.types import TopicPartition
 

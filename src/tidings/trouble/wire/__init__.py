@@ -1,4 +1,4 @@
 """Reads and rewrites the Kafka `messages` that pass through trouble.
 
-`fetches` hides the differences between versions of Fetch, and `error_responses` fails any request.
+`fetches` hides the differences between versions of Fetch.
 """

@@ -12,7 +12,7 @@ from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
 
-from tidings.inputs.addresses import write_address
+from tidings.inputs.addresses import reachable_host, write_address
 from tidings.system.fence import HIDDEN_PROCESS, Decision, Hidden, OtherPort, Server, Target
 from tidings.system.local_ports import is_local, is_taken, serving_programs
 from tidings.trouble.databases.existing_files import SQLITE
@@ -31,8 +31,6 @@ _PROGRAMS = {name: server.name for server in FENCED for name in (*server.program
 _SOCKETS = {server.socket: server.name for server in FENCED if server.socket}
 
 _DNS_PORT = 53
-
-_WILDCARDS = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 -- the targets of connections
 
 
 class UnnamedStoreGuard:
@@ -81,7 +79,7 @@ class UnnamedStoreGuard:
         return self._allows(f"write the {engine} database {path}", remedy)
 
     def _decide_on_server(self, server: Server) -> Decision:
-        host, port = _WILDCARDS.get(server.ip_address, server.ip_address), server.port
+        host, port = reachable_host(server.ip_address), server.port
         address, store = write_address(host, port), _PORTS.get(port, "")
         dependencies = self._run.application.dependencies
         if port == _DNS_PORT or any(server.is_at(entry.host, entry.port) for entry in dependencies):
