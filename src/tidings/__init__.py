@@ -8,7 +8,8 @@ with `core` and reaches its `stores` through `ports`. `store_wrappers` wraps any
 - `services` has the console, the schema registry, the REST proxy and Iceberg tables.
 - `data` has schemas, columns and SQL. `maintenance` copies and verifies stored data.
 - `testing` has tools for testing applications, and `simulator` runs whole clusters from a seed.
-- `trouble` finds bugs in applications by injecting faults.
+- `trouble` finds bugs in applications by injecting faults. `pytest_plugin` offers it and the test
+  broker to pytest.
 - `topics` has Kafka's rules for topics, `protocol` its wire format, and `deployment` opens the
   stores.
 - `inputs` parses what users type, `web` serves HTTP, and `system` has helpers for the process.

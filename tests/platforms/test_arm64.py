@@ -77,5 +77,5 @@ def consume(address, values):
 def test_suite_passes(python, subject):
     tests = TESTS_OF_C_MODULES.get(subject, RELEASED_DATA)
     # Sweeps would take hours under qemu.
-    options = [*PYTEST_OPTIONS, "-p", "tidings.testing.pytest_plugin", "-m", "not real"]
+    options = [*PYTEST_OPTIONS, "-p", "tidings.pytest_plugin", "-m", "not real"]
     run("env", "-u", "TIDINGS_TEST_SWEEPS", python, "-m", "pytest", *options, *tests)

@@ -129,7 +129,7 @@ def test_plugin_works_with_an_old_pytest_or_stays_out_of_its_way(tmp_path, versi
     with skip_if_missing():
         packages = dependencies.python_packages(PYTHON, versions.split())
     (tmp_path / "test_it.py").write_text(OLD_PYTEST_TESTS)
-    options = ["-p", "tidings.testing.pytest_plugin", "--assert=plain"]
+    options = ["-p", "tidings.pytest_plugin", "--assert=plain"]
     variables = {"PYTHONPATH": str(packages), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     result = subprocess.run(
         [sys.executable, "-m", "pytest", *options],

@@ -1,12 +1,15 @@
 """Tools for testing programs that use Tidings. They work without a test framework.
 
-**A broker in a test.** `real_broker` has `broker`, which `pytest_plugin` offers as fixtures, with
-the hooks in `pytest_promises`. The broker runs in `broker_thread`. `quarantine` keeps out clients
-of earlier tests, `schema_registry` serves its schemas, and `reset_endpoint` empties it over HTTP.
-`patches` protects the broker from a test's mocks.
-`faults` and `full_disk` let a test inject faults. `security` manages users and their client
-settings, and `authority` issues certificates and tokens. The faults of real clusters, and the
-judge of an application's promises, come from `tidings.trouble`.
+**A broker in a test.** `broker` is the way in. `pytest_plugin` offers it as fixtures, with the
+hooks in `pytest_promises`.
+
+- `startup` starts the broker in its `broker_thread`, and a test controls it with a `broker_handle`.
+- `quarantine` keeps out clients of earlier tests, `schema_registry` serves the broker's schemas,
+  and `reset_endpoint` empties it over HTTP. `patches` protects the broker from a test's mocks.
+- `faults` and `full_disk` let a test inject faults.
+- `security` manages users and their client settings. `authority` issues certificates and tokens.
+- `real_broker` adds `expect`, `judge`, `supervise` and `history` to the handle, and attaches
+  `tidings.trouble` to the thread as its `extension`. No other module imports trouble.
 
 **Tests of stores**: the suites in `contract`.
 
@@ -60,9 +63,10 @@ def broker(
 
     prepare_process()
     from tidings.testing.real_broker import running_broker  # noqa: PLC0415
+    from tidings.testing.startup import Options  # noqa: PLC0415
 
-    return running_broker(
-        data,
+    options = Options(
+        data=data,
         partitions=partitions,
         auto_create_topics=auto_create_topics,
         port=port,
@@ -71,3 +75,4 @@ def broker(
         advertised_host=advertised_host,
         security=security,
     )
+    return running_broker(options)

@@ -1,6 +1,7 @@
 """Runs a broker in its own thread. It can restart at the same address, with or without its data.
 
-The time from one start to the next is called an incarnation.
+The time from one start to the next is called an incarnation. A request passes the `quarantine`, the
+`faults` and the `extension`, in that order.
 """
 
 import asyncio
@@ -19,12 +20,12 @@ from contextlib import (
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
-from tidings.errors import InvalidRequest, Unavailable
+from tidings.errors import Unavailable
 from tidings.inputs.addresses import reachable_host
 from tidings.inputs.file_permissions import make_private
 from tidings.kafka.broker import Broker, Turn
@@ -43,18 +44,16 @@ from tidings.system.event_loop import loop_factory
 from tidings.system.local_ports import own_client_ports
 from tidings.system.loopback import ServerSocket, sockets_of
 from tidings.system.real_time import RealClock
+from tidings.testing.extension import Extension
 from tidings.testing.faults import Faults
 from tidings.testing.full_disk import Disk, on_disk
 from tidings.testing.patches import THREAD_NAME
 from tidings.testing.quarantine import Quarantine
 from tidings.testing.reset_endpoint import ResetEndpoint
 from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
-from tidings.trouble.history import Event, Recorder, stored_events
-from tidings.trouble.hosted_broker import TIMEOUT_S, HostedBroker
-from tidings.trouble.injection.injector import Trouble
 
-if TYPE_CHECKING:
-    from tidings.trouble.promises import Promise
+TIMEOUT_S = 30.0
+"""How long a caller waits for the broker before the call fails."""
 
 T = TypeVar("T")
 
@@ -72,11 +71,15 @@ class Hosting(NamedTuple):
     """How the user sets the port, for error messages."""
 
 
-class BrokerThread(HostedBroker):
-    """Runs a broker. Its methods may be called from any other thread."""
+class BrokerThread:
+    """Runs a broker. Other threads may call its methods, except for `disconnect`."""
 
     def __init__(
-        self, settings: BrokerSettings, data: Path | None, hosting: Hosting | None = None
+        self,
+        settings: BrokerSettings,
+        data: Path | None,
+        extension: Extension,
+        hosting: Hosting | None = None,
     ) -> None:
         """Configure a broker. `data` is its data folder; with None, data is kept in memory."""
         self._settings = settings
@@ -85,25 +88,23 @@ class BrokerThread(HostedBroker):
         self._memory = new_memory()
         self.port = 0
         self.host = reachable_host(settings.every_listener[0].host)
+        """The address at which this machine reaches `port`."""
         self.listening: Sequence[Listening] = ()
         self.parts: Mapping[str, WebAddress] = {}
+        """The addresses of the HTTP services, by name."""
         self.ended: Future[None] = Future()
         """Completes when the broker has stopped or crashed."""
         self.disk = Disk()
         self.faults = Faults()
-        self.trouble = Trouble(self._disconnect_node)
-        self.faults.inner = self.trouble.request_handler
-        self.recorder: Recorder | None = None
-        self.idle_timeout_s: float | None = None
-        self.promises: list[Promise] = []
-        """The promises made since the last reset."""
+        self.extension = extension
+        self.faults.inner = extension.request_handler
         self._is_stopping = False
         self._failure: BaseException | None = None
         # Completes when clients can connect.
         self._started: Future[None] = Future()
         self._clears_data = False
         # Whether the next restart is a client's reset, and whether any client came before that.
-        self._continues_run = self._had_clients = False
+        self._is_client_reset = self._had_clients = False
         self._refused_replicas = 0
         # Whether the current clients are quarantined at the next restart.
         self._quarantines_clients = False
@@ -133,7 +134,10 @@ class BrokerThread(HostedBroker):
         self._started.result(TIMEOUT_S)
 
     def restart(self, *, clear_data: bool, quarantine_clients: bool) -> None:
-        """See `HostedBroker`."""
+        """Stop the broker abruptly, and start it again.
+
+        Open connections are closed, unless their clients are quarantined.
+        """
         self._raise_if_crashed()
         self._started = Future()
         self._clears_data = clear_data
@@ -153,40 +157,34 @@ class BrokerThread(HostedBroker):
         self._raise_if_crashed()
 
     def with_log(self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
-        """See `HostedBroker`."""
+        """Run a coroutine function with the log, in the broker's thread; return its result."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._log), self._loop).result(TIMEOUT_S)
 
     def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
-        """See `HostedBroker`."""
+        """Run a coroutine function with the broker, in its thread; return its result."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._broker), self._loop).result(TIMEOUT_S)
 
-    def record(self) -> Recorder:
-        """See `HostedBroker`."""
-        if self.recorder is None:
-            recorder = Recorder(self._loop.time)
-            self.call(lambda: self.trouble.record(recorder))
-            self.recorder = recorder
-            recorder.note(*self.with_log(lambda log: stored_events(log, ())))
-        return self.recorder
+    def call(self, function: Callable[[], None]) -> None:
+        """Call a function in the broker's thread, and wait until it returns."""
 
-    def history(self) -> list[Event]:
-        """See `HostedBroker`."""
-        recorder = self.record()
-        return self.with_log(lambda log: recorder.complete(log, self._broker.log))
+        async def call(_log: EmbeddedLog) -> None:
+            function()
+
+        self.with_log(call)
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
-        """See `HostedBroker`."""
+        """Whether a client that is not quarantined is connected, to `ports` if given."""
         return bool(self._server.connections.count if ports is None else self.turns_at(ports))
 
     def turns_at(self, ports: Sequence[int]) -> set[Turn]:
-        """See `HostedBroker`."""
+        """Return the open connections to some ports, each identified by its `Turn`."""
         connections = self._server.connections
         return {entry.peer.turn for port in ports for entry in connections.open_at(port)}
 
     def own_turns_at(self, ports: Sequence[int]) -> set[Turn]:
-        """See `HostedBroker`."""
+        """Return the connections of `turns_at` that are known to come from this process."""
         turns: set[Turn] = set()
         for port in ports:
             peers = [entry.peer for entry in self._server.connections.open_at(port)]
@@ -195,14 +193,18 @@ class BrokerThread(HostedBroker):
         return turns
 
     def has_had_clients(self) -> bool:
-        """See `HostedBroker`."""
+        """Whether any client has connected since the broker was last started.
+
+        A reset that a client requests does not count as a start.
+        """
         return self._had_clients or self._server.connections.arrivals > 0
 
     def refused_replicas(self) -> int:
         """Return the latest replication factor that was too high, in any incarnation, or 0."""
         return self._broker.refused_replicas or self._refused_replicas
 
-    def _disconnect_node(self, port: int) -> None:
+    def disconnect(self, port: int) -> None:
+        """Close all connections to a port. Call this only from the broker's thread."""
         self._server.connections.end_at(port)
 
     def renew_certificate(self) -> None:
@@ -210,7 +212,11 @@ class BrokerThread(HostedBroker):
         self.call(self._server.renew_certificate)
 
     def registry_port(self) -> int:
-        """See `HostedBroker`."""
+        """Return the port of the schema registry. The first call starts the registry.
+
+        Raises:
+            InvalidRequest: The `registry` extra is not installed.
+        """
 
         async def start(_log: EmbeddedLog) -> int:
             if self._registry is None:
@@ -221,29 +227,26 @@ class BrokerThread(HostedBroker):
                     address,
                     lambda: self._broker,
                     self._requests,
-                    self.trouble.rejects_registry_request,
+                    self.extension.rejects_registry_request,
                 )
             return self._registry.port
 
         return self.with_log(start)
 
     def reset_url(self) -> str:
-        """See `HostedBroker`."""
+        """Return the URL at which a test suite resets the broker. The first call starts serving."""
         assert self._data is None, "no request may delete a data folder"
 
         async def start(_log: EmbeddedLog) -> str:
             if self._reset_endpoint is None:
-                self._reset_endpoint = ResetEndpoint(self._reset_within_run, self._requests)
+                self._reset_endpoint = ResetEndpoint(self._reset_for_client, self._requests)
             return self._reset_endpoint.url
 
         return self.with_log(start)
 
-    def _reset_within_run(self, *, keep_clients: bool) -> None:
-        if self.recorder is not None or self.trouble.cluster.instances.count > 1:
-            raise InvalidRequest(
-                "trouble cannot reset a broker while it judges records or supervises services"
-            )
-        self._continues_run = True
+    def _reset_for_client(self, *, keep_clients: bool) -> None:
+        self.extension.check_client_reset()
+        self._is_client_reset = True
         self.restart(clear_data=True, quarantine_clients=not keep_clients)
 
     def _raise_if_crashed(self) -> None:
@@ -298,7 +301,7 @@ class BrokerThread(HostedBroker):
     ) -> None:
         """Serve until a restart or stop. `stack` holds the resources that outlast a restart."""
         self._shutdown = asyncio.Event()
-        self._had_clients = self._continues_run and self.has_had_clients()
+        self._had_clients = self._is_client_reset and self.has_had_clients()
         parts = map(ListeningPart, self._hosting.parts(), [original.dup() for original in web])
         async with (
             self._storage() as storage,
@@ -308,10 +311,7 @@ class BrokerThread(HostedBroker):
             await broker.log.barrier()
             await create_declared_topics(broker)
             first, *others = [item._replace(socket=item.socket.dup()) for item in self.listening]
-            listeners = [*self.trouble.attach(broker, first), *others]
-            if self.trouble.setup.is_recorded and self.recorder is None:
-                self.recorder = Recorder(self._loop.time)
-                self.trouble.record(self.recorder)
+            listeners = [*self.extension.attach(broker, first), *others]
             server = self._server = Server(broker, requests, self._quarantine.request_handler)
             self._servers.append(server)
             self._quarantine.attach(broker)
@@ -320,7 +320,7 @@ class BrokerThread(HostedBroker):
             self._started.set_result(None)
             await self._shutdown.wait()
             self._refused_replicas = self.refused_replicas()
-            self.trouble.detach()
+            self.extension.detach()
             server.stop_accepting()
             await asyncio.sleep(0)
             server.stop_listening()
@@ -381,14 +381,8 @@ class BrokerThread(HostedBroker):
         self._clears_data = False
         self.disk.is_full = False
         self.faults.clear()
-        if self._continues_run:
-            self.trouble.forget_data()
-        else:
-            self.trouble.reset()
-        self._continues_run = False
-        self.recorder = None
-        self.promises.clear()
-        self.idle_timeout_s = None
+        self.extension.reset(is_by_client=self._is_client_reset)
+        self._is_client_reset = False
         if self._data is None:
             self._memory = new_memory(self._memory.cluster_id)
         else:

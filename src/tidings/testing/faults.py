@@ -185,7 +185,7 @@ class Faults:
         if fault is None:
             return await self.inner.answer(broker, peer, pending, answer_bytes_max)
         if fault.kind is FaultKind.CUT_BEFORE_REPLY:
-            with suppress(InvalidRequest):  # `trouble` may cut it first.
+            with suppress(InvalidRequest):  # The extension may cut it first.
                 await self.inner.answer(broker, peer, pending, answer_bytes_max)
         fault.hit()
         match fault.kind:

@@ -15,10 +15,7 @@ if TYPE_CHECKING:
 _IS_SUPPORTED = hasattr(pytest, "StashKey")  # since pytest 7.0
 
 if _IS_SUPPORTED:
-    pytest_plugins = [
-        "tidings.testing.pytest_promises",
-        "tidings.trouble.runs.pytest_plugin",
-    ]
+    pytest_plugins = ["tidings.testing.pytest_promises"]
 
     SHARED_BROKER: "pytest.StashKey[tuple[RunningBroker, Mapping[str, Any]]]" = pytest.StashKey()
     """The broker of `kafka_broker`, and the options with which it was started."""

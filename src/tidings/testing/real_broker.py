@@ -1,337 +1,71 @@
-"""`RunningBroker`, the handle through which a test controls its broker."""
+"""Adds trouble to the test broker: promises, histories, supervision and the faults of clusters.
+
+This is the only module of `tidings.testing` that imports `tidings.trouble`.
+"""
 
 import asyncio
 import os
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import TYPE_CHECKING
 
-import msgspec
-
-from tidings.embedded import EmbeddedLog, NewRecord, Record
-from tidings.errors import InvalidRequest, UnknownTopicOrPartition
-from tidings.inputs.addresses import reachable_host, read_host
-from tidings.inputs.paths import read_place
-from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings
-from tidings.protocol.security.acls import Permission
-from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.faults import Fault, FaultKind, code_of_name
-from tidings.testing.patches import explaining_fake_files
+from tidings.testing.broker_handle import BrokerHandle
+from tidings.testing.broker_thread import BrokerThread, Hosting
+from tidings.testing.startup import Options, started
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.trouble.history import Event, Recorder
-from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.injection.injector import Trouble, TroubleEvent
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.planning.seeds import Opportunity
 from tidings.trouble.runs.active_brokers import ACTIVE_BROKERS
 
 if TYPE_CHECKING:
-    from tidings.testing.security import ClientSettings, SecureBroker, Security
     from tidings.trouble.history.listings import Rows
     from tidings.trouble.promises import Promise
     from tidings.trouble.runs.judging import SourceOrSink
 
-_NODE_ID_MAX = 2**31 - 1
-
-
-INITIAL_REBALANCE_DELAY_MS = 50
-"""Apache Kafka's default is 3000 ms. 10 ms is often too short for kafka-python to get metadata.
-
-The broker waits longer for a kafka-python client that it recognizes by its client id.
-"""
-
-TEST_SETTINGS: dict[str, Any] = {
-    "retention_ms": -1,
-    "compaction_interval_ms": 200,
-    "group_session_timeout_min_ms": 1,
-    "group_initial_rebalance_delay_ms": INITIAL_REBALANCE_DELAY_MS,
-    "group_consumer_heartbeat_interval_ms": 200,
-}
-"""Tests write old records, use short session timeouts, and wait for assignments and for compaction.
-
-A group's first rebalance waits briefly, because kafka-python joins before it has metadata, assigns
-no partitions, and may not check again for minutes.
-"""
-
 
 @contextmanager
-def running_broker(
-    data: str | os.PathLike[str] | None,
-    *,
-    partitions: int,
-    auto_create_topics: bool,
-    port: int,
-    node_id: int,
-    host: str,
-    advertised_host: str | None,
-    security: "Security | str | None",
-) -> Iterator["RunningBroker"]:
+def running_broker(options: Options) -> Iterator["RunningBroker"]:
     """Run a broker until the block ends; see `tidings.testing.broker`."""
-    _check_ranges(port, node_id)
-    if advertised_host is not None:
-        advertised_host = read_host(advertised_host)
-    settings = BrokerSettings(
-        node_id=node_id,
-        host=host,
-        port=port,
-        advertised_host=advertised_host,
-        num_partitions=partitions,
-        auto_create_topics=auto_create_topics,
-        **TEST_SETTINGS,
-        shutdown_patience_s=0,
-    )
-    reachable = advertised_host or reachable_host(host)
-    with ExitStack() as stack:
-        secure = None
-        if security is not None:
-            # Imported late: most tests do not need it.
-            from tidings.testing.security import SecureBroker  # noqa: PLC0415
-
-            secure = SecureBroker(security, reachable)
-            stack.callback(secure.close)
-            settings = secure.secured(settings)
-        thread = BrokerThread(settings, None if data is None else read_place(data))
-        with explaining_fake_files():
-            thread.start()
-        stack.callback(thread.stop)
-        running = RunningBroker(thread, reachable, secure)
-        stack.enter_context(ACTIVE_BROKERS.running(running))
+    with started(options, TroubleThread) as (thread, host, secure), ACTIVE_BROKERS.running(thread):
+        running = RunningBroker(thread, host, secure)
         yield running
         running.judge()
 
 
-async def _set_password(broker: Broker, user: str, password: str) -> None:
-    await broker.users.change(user, dict(broker.users.new_credentials(password)))
+class TroubleThread(BrokerThread, HostedBroker):
+    """A broker's thread whose `Extension` is trouble's injector, so that it can host runs."""
+
+    def __init__(
+        self, settings: BrokerSettings, data: Path | None, hosting: Hosting | None = None
+    ) -> None:
+        """See `BrokerThread`."""
+        self.trouble = Trouble(self.disconnect)
+        super().__init__(settings, data, self.trouble, hosting)
+        self.promises: list[Promise] = []
+        """The promises made since the last reset."""
+        self.idle_timeout_s: float | None = None
+
+    def restart(self, *, clear_data: bool, quarantine_clients: bool) -> None:
+        """See `BrokerThread`. A reset also discards the promises."""
+        if clear_data:
+            self.promises, self.idle_timeout_s = [], None
+        super().restart(clear_data=clear_data, quarantine_clients=quarantine_clients)
 
 
-def _encoded(record: NewRecord | bytes | str | Mapping[str, Any]) -> NewRecord | bytes:
-    try:
-        if isinstance(record, Mapping):
-            return msgspec.json.encode(dict(record))
-        return record.encode() if isinstance(record, str) else record
-    except (TypeError, ValueError) as error:
-        raise InvalidRequest(f"cannot encode the record {record!r:.80}: {error}") from error
-
-
-def _check_ranges(port: int, node_id: int) -> None:
-    """Raise InvalidRequest for a port or node id that is out of range."""
-    if not 0 <= port < 2**16:
-        raise InvalidRequest(f"port={port} is out of range: 0 to 65535, where 0 picks a free port")
-    if not 0 <= node_id <= _NODE_ID_MAX:
-        raise InvalidRequest(f"node_id={node_id} is out of range: 0 to {_NODE_ID_MAX}")
-
-
-class RunningBroker:
+class RunningBroker(BrokerHandle):
     """A running broker. Its methods are thread-safe, and block briefly.
 
     `api` is the name of a Kafka API: Produce, Fetch, OffsetCommit, JoinGroup, ….
     """
 
-    def __init__(
-        self, thread: BrokerThread, host: str, secure: "SecureBroker | None" = None
-    ) -> None:
-        """Wrap a running broker that clients reach at `host`."""
-        self._thread = thread
-        self._secure = secure
-        self._host = host
-
-    @property
-    def bootstrap_servers(self) -> str:
-        """`HOST:PORT` for clients. It does not change while the broker runs."""
-        return self._address(self._thread.port)
-
-    @property
-    def schema_registry_url(self) -> str:
-        """The URL of the broker's schema registry. It does not change while the broker runs.
-
-        Raises:
-            InvalidRequest: The `registry` extra is not installed.
-        """
-        return f"http://{self._address(self._thread.registry_port())}"
-
-    def _address(self, port: int) -> str:
-        host = f"[{self._host}]" if ":" in self._host else self._host
-        return f"{host}:{port}"
-
-    # Security -----------------------------------------------------------------------------------
-
-    def client(self, user: str | None = None, *, password: str | None = None) -> "ClientSettings":
-        """Return a user's client settings for each library. `password` overrides the real one.
-
-        Without a user, the client presents no certificate, which is only possible with `SSL`.
-
-        Raises:
-            InvalidRequest: The broker has no security, or it requires a user.
-        """
-        return self._security.client(self.bootstrap_servers, user, password)
-
-    def set_password(self, user: str, password: str) -> None:
-        """Create a user, or change the password. Existing connections stay open."""
-        self._thread.with_broker(lambda broker: _set_password(broker, user, password))
-        self._security.note_password(user, password)
-
-    def allow(
-        self,
-        user: str,
-        operation: str,
-        *,
-        topic: str | None = None,
-        group: str | None = None,
-        transactional_id: str | None = None,
-    ) -> None:
-        """Grant a user an ACL operation, such as `READ` or `WRITE`.
-
-        Without a topic, group or transactional id, the resource is the cluster. `*` matches all.
-        """
-        resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
-        self._set_acl(Permission.ALLOW, user, operation, resource)
-
-    def deny(
-        self,
-        user: str,
-        operation: str,
-        *,
-        topic: str | None = None,
-        group: str | None = None,
-        transactional_id: str | None = None,
-    ) -> None:
-        """Deny an operation at once, even to connected clients; see `allow`."""
-        resource = {"topic": topic, "group": group, "transactional_id": transactional_id}
-        self._set_acl(Permission.DENY, user, operation, resource)
-
-    def _set_acl(
-        self,
-        permission: Permission,
-        user: str,
-        operation: str,
-        resource: Mapping[str, str | None],
-    ) -> None:
-        security = self._security
-        self._thread.with_broker(
-            lambda broker: security.change_right(broker, permission, user, operation, resource)
-        )
-
-    @contextmanager
-    def expired_certificate(self) -> Iterator[None]:
-        """Present an expired certificate to new connections, until the block ends."""
-        self._security.replace_certificate(expired=True)
-        self._thread.renew_certificate()
-        try:
-            yield
-        finally:
-            self._security.replace_certificate(expired=False)
-            self._thread.renew_certificate()
-
-    @contextmanager
-    def expired_tokens(self) -> Iterator[None]:
-        """Give expired tokens to clients that log in with OAUTHBEARER, until the block ends."""
-        self._security.expire_tokens(expired=True)
-        try:
-            yield
-        finally:
-            self._security.expire_tokens(expired=False)
-
-    @property
-    def _security(self) -> "SecureBroker":
-        if self._secure is None:
-            raise InvalidRequest("this broker has no security: start it with broker(security=…)")
-        return self._secure
-
-    # Topics, records and groups -----------------------------------------------------------------
-
-    def create_topic(
-        self, topic: str, partitions: int = 1, *, configs: Mapping[str, str] | None = None
-    ) -> None:
-        """Create a topic, unless it exists.
-
-        Raises:
-            InvalidRequest: The name, the number of partitions or a config is invalid.
-        """
-        self._thread.with_log(lambda log: log.create_topic(topic, partitions, configs=configs))
-
-    def append(
-        self,
-        topic: str,
-        records: Sequence[NewRecord | bytes | str | Mapping[str, Any]],
-        *,
-        partition: int | None = None,
-    ) -> list[Record]:
-        """Append records directly, without a client; return them with their offsets.
-
-        A string is encoded as UTF-8, and a dictionary as JSON.
-
-        Raises:
-            UnknownTopicOrPartition: There is no such topic or partition.
-            InvalidRequest: The topic rejects one of the records.
-        """
-        if isinstance(records, str | bytes | Mapping):
-            raise InvalidRequest("append takes a list of records: put the record in a list")
-        encoded = list(map(_encoded, records))
-        appended = self._thread.with_log(
-            lambda log: log.append_many(topic, encoded, partition=partition)
-        )
-        if self._thread.recorder is not None:
-            self._thread.recorder.note_appended(appended)
-        return appended
-
-    def records(self, topic: str, *, committed: bool = True) -> list[Record]:
-        """Read all records of a topic directly, ordered by partition and offset.
-
-        A topic that does not exist has none. `committed=False` includes the records of open and
-        aborted transactions.
-        """
-
-        async def read(log: EmbeddedLog) -> list[Record]:
-            try:
-                records = [record async for record in log.read(topic, committed=committed)]
-            except UnknownTopicOrPartition:
-                return []
-            return sorted(records, key=lambda record: (record.partition, record.offset))
-
-        return self._thread.with_log(read)
-
-    def sql(
-        self, query: str, parameters: Sequence[object] | Mapping[str, object] | None = None
-    ) -> list[dict[str, Any]]:
-        """Run an SQL query on topics, such as `select count(*) as orders from orders`.
-
-        `parameters` is a list for the placeholders `?` or `$1`, or a dictionary for `$name`.
-
-        Raises:
-            UnknownTopicOrPartition: There is no such topic.
-            InvalidRequest: The query is invalid, or the `sql` extra is not installed.
-        """
-
-        async def run(log: EmbeddedLog) -> list[dict[str, Any]]:
-            result = await log.sql(query, parameters)
-            rows: list[dict[str, Any]] = result.to_pylist(maps_as_pydicts="strict")
-            return rows
-
-        with explaining_fake_files():
-            return self._thread.with_log(run)
-
-    def committed(self, group: str, topic: str) -> dict[int, int]:
-        """Return a group's committed offsets by partition. Each is the next offset to read.
-
-        It is empty if there is no such topic.
-        """
-
-        async def read(log: EmbeddedLog) -> dict[int, int]:
-            try:
-                return await log.committed(group, topic)
-            except UnknownTopicOrPartition:
-                return {}
-
-        return self._thread.with_log(read)
-
-    def transactions(self) -> dict[str, str]:
-        """Return the state of each transactional id.
-
-        The states have Kafka's names: Empty, Ongoing, CompleteCommit or CompleteAbort.
-        """
-        return self._thread.with_log(lambda log: log.transactional_ids())
+    _thread: TroubleThread
 
     # Histories and promises -------------------------------------------------------------------
 
@@ -486,22 +220,6 @@ class RunningBroker:
             idle_timeout_s=self._thread.idle_timeout_s,
         )
 
-    # Reset and restart --------------------------------------------------------------------------
-
-    def reset(self, *, keep_clients: bool = False) -> None:
-        """Delete all topics, groups, producers and faults. The address stays the same.
-
-        Connected clients are moved to a separate broker, so that a consumer that an earlier test
-        left open cannot take the next test's records. With `keep_clients` they are disconnected and
-        may reconnect, which suits an application that runs across several tests. In memory, a reset
-        takes a few milliseconds.
-        """
-        self._thread.restart(clear_data=True, quarantine_clients=not keep_clients)
-
-    def restart(self) -> None:
-        """Stop abruptly, closing all connections, and start again with the stored data."""
-        self._thread.restart(clear_data=False, quarantine_clients=False)
-
     # Trouble ------------------------------------------------------------------------------------
 
     def begin_trouble(
@@ -514,7 +232,7 @@ class RunningBroker:
         self._thread.begin_trouble(plan, records=records, scope=scope)
 
     @property
-    def thread(self) -> BrokerThread:
+    def thread(self) -> TroubleThread:
         """The broker's internals, for the runners of trouble."""
         return self._thread
 
@@ -531,59 +249,3 @@ class RunningBroker:
     def opportunities(self) -> list[Opportunity]:
         """Return the opportunities for trouble that a baseline run has had so far."""
         return self._thread.opportunities()
-
-    # Faults -------------------------------------------------------------------------------------
-
-    def delay(self, api: str, seconds: float, *, times: int = 1) -> Fault:
-        """Execute the next requests of an API, and delay their responses."""
-        return self._add_fault(
-            Fault(FaultKind.DELAY, api, times, self._remove_fault, seconds=seconds)
-        )
-
-    def fail(self, api: str, error: str, *, times: int = 1) -> Fault:
-        """Reject the next requests with a Kafka error, given by name, without executing them."""
-        code = code_of_name(error)
-        return self._add_fault(Fault(FaultKind.ERROR, api, times, self._remove_fault, code=code))
-
-    def drop(self, api: str, *, times: int = 1) -> Fault:
-        """Ignore the next requests and all that follow on their connections, which stay open."""
-        return self._add_fault(Fault(FaultKind.DROP, api, times, self._remove_fault))
-
-    def cut(self, api: str, *, times: int = 1) -> Fault:
-        """Close the connection instead of executing each of the next requests."""
-        return self._add_fault(Fault(FaultKind.CUT, api, times, self._remove_fault))
-
-    def cut_before_reply(self, api: str, *, times: int = 1) -> Fault:
-        """Execute the next requests, and cut their connections instead of responding."""
-        return self._add_fault(Fault(FaultKind.CUT_BEFORE_REPLY, api, times, self._remove_fault))
-
-    @contextmanager
-    def paused(self) -> Iterator[None]:
-        """Hold back all requests until the block ends."""
-        faults = self._thread.faults
-        self._thread.call(faults.pause)
-        try:
-            yield
-        finally:
-            self._thread.call(faults.resume)
-
-    @contextmanager
-    def full_disk(self) -> Iterator[None]:
-        """Refuse new data, as with a full disk, until the block ends. Reads continue."""
-        self._thread.disk.is_full = True
-        try:
-            yield
-        finally:
-            self._thread.disk.is_full = False
-
-    def clear_faults(self) -> None:
-        """Remove all faults."""
-        self._thread.disk.is_full = False
-        self._thread.call(self._thread.faults.clear)
-
-    def _add_fault(self, fault: Fault) -> Fault:
-        self._thread.call(lambda: self._thread.faults.add(fault))
-        return fault
-
-    def _remove_fault(self, fault: Fault) -> None:
-        self._thread.call(lambda: self._thread.faults.remove(fault))

@@ -77,11 +77,11 @@ class SchemaRegistry:
         status = HTTPStatus.SERVICE_UNAVAILABLE
         unavailable = PlainTextResponse(status.phrase, status)
 
-        async def with_trouble(scope: "Scope", receive: "Receive", send: "Send") -> None:
+        async def with_rejections(scope: "Scope", receive: "Receive", send: "Send") -> None:
             is_down = scope["type"] == "http" and self._is_rejected(scope["method"], scope["path"])
             await (unavailable if is_down else registry)(scope, receive, send)
 
-        return with_trouble
+        return with_rejections
 
     async def handle(self, request: "Request", *, may_change: bool = True) -> "Reply":
         """See `RegistryService`."""

@@ -1,4 +1,7 @@
-"""The interface of the broker on which a run happens. `tidings.testing` implements it."""
+"""The broker on which a run happens: its thread, with the injector attached.
+
+The members without a body are those of the test broker's `BrokerThread`. The others add trouble.
+"""
 
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -9,13 +12,10 @@ from tidings.kafka.broker import Broker, Turn
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.guard import WebAddress
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
-from tidings.trouble.history import Event, Recorder
+from tidings.trouble.history import Event, Recorder, stored_events
 from tidings.trouble.injection.injector import Setup, Trouble
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.planning.seeds import Opportunity
-
-TIMEOUT_S = 30.0
-"""How long a caller waits for the broker before the call fails."""
 
 T = TypeVar("T")
 
@@ -30,8 +30,6 @@ class HostedBroker(Protocol):
     parts: Mapping[str, WebAddress]
     """The addresses of the HTTP services, by name."""
     trouble: Trouble
-    recorder: Recorder | None
-    """Records what clients do, from the first call of `record` to the next reset."""
 
     def restart(self, *, clear_data: bool, quarantine_clients: bool) -> None:
         """Stop the broker abruptly, and start it again.
@@ -45,11 +43,8 @@ class HostedBroker(Protocol):
     def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the broker, in its thread; return its result."""
 
-    def record(self) -> Recorder:
-        """Return the recorder. The first call starts the recording."""
-
-    def history(self) -> list[Event]:
-        """Return the recorded events, preceded by the records that were stored earlier."""
+    def call(self, function: Callable[[], None]) -> None:
+        """Call a function in the broker's thread, and wait until it returns."""
 
     def has_clients(self, ports: Sequence[int] | None = None) -> bool:
         """Whether a client that is not quarantined is connected, to `ports` if given."""
@@ -76,13 +71,24 @@ class HostedBroker(Protocol):
     def reset_url(self) -> str:
         """Return the URL at which a test suite resets the broker. The first call starts serving."""
 
-    def call(self, function: Callable[[], None]) -> None:
-        """Call a function in the broker's thread, and wait until it returns."""
+    @property
+    def recorder(self) -> Recorder | None:
+        """Records what clients do, from the first call of `record` to the next reset."""
+        return self.trouble.recorder
 
-        async def call(_log: EmbeddedLog) -> None:
-            function()
+    def record(self) -> Recorder:
+        """Return the recorder. The first call starts the recording."""
 
-        self.with_log(call)
+        async def start(log: EmbeddedLog) -> Recorder:
+            recorder = self.trouble.record()
+            recorder.note(*await stored_events(log, ()))
+            return recorder
+
+        return self.recorder or self.with_log(start)
+
+    def history(self) -> list[Event]:
+        """Return the recorded events, preceded by the records that were stored earlier."""
+        return self.with_broker(self.record().complete)
 
     def begin_trouble(
         self, plan: Plan | None, *, records: bool = False, scope: Scope = UNLIMITED

@@ -229,7 +229,7 @@ def start(monkeypatch):
         started.append((settings, data, hosting.parts()))
         raise Unavailable("not started")
 
-    monkeypatch.setattr(temporary_broker, "BrokerThread", thread)
+    monkeypatch.setattr(temporary_broker, "TroubleThread", thread)
     monkeypatch.setattr(run_module, "tune_process", lambda _: None)
 
     def invoke(*arguments, **variables):

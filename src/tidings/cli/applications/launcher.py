@@ -13,7 +13,7 @@ from tidings.cli.applications.temporary_broker import TemporaryBroker
 from tidings.cli.logs import logs
 from tidings.cli.settings.values import FilePath
 from tidings.system.process import Process
-from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.real_broker import TroubleThread
 
 if TYPE_CHECKING:
     from tidings.trouble.supervision.resources import Resources
@@ -28,7 +28,7 @@ class System(Protocol):
     """Several services, as a Procfile or a compose file describes them."""
 
     def around_command(
-        self, command: Sequence[str], thread: BrokerThread, variables: Mapping[str, str], log: Path
+        self, command: Sequence[str], thread: TroubleThread, variables: Mapping[str, str], log: Path
     ) -> AbstractContextManager[Mapping[str, str]]:
         """Run all services until the block ends; yield further variables for the command.
 
@@ -46,7 +46,7 @@ class System(Protocol):
         """
 
     def under_trouble(
-        self, thread: BrokerThread, task: "Task", resources: "Resources"
+        self, thread: TroubleThread, task: "Task", resources: "Resources"
     ) -> "tuple[Task, Resources]":
         """Return a task whose application has the services and their dependencies.
 
@@ -137,7 +137,7 @@ def chosen_system(context: click.Context) -> SystemOptions:
 class Launched(NamedTuple):
     """The running brokers, and the services that can be started on the first."""
 
-    threads: Sequence[BrokerThread]
+    threads: Sequence[TroubleThread]
     system: System | None
 
 

@@ -16,7 +16,7 @@ from tidings.errors import InvalidRequest
 from tidings.kafka_config.files import read_text
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
-from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.real_broker import TroubleThread
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service, labelled
 from tidings.trouble.supervision.shell import SHELL, Shell
@@ -61,7 +61,7 @@ class Procfile:
 
     @contextmanager
     def around_command(
-        self, command: Sequence[str], thread: BrokerThread, variables: Mapping[str, str], log: Path
+        self, command: Sequence[str], thread: TroubleThread, variables: Mapping[str, str], log: Path
     ) -> Iterator[Mapping[str, str]]:
         """See `System`."""
         del command, thread
@@ -87,7 +87,7 @@ class Procfile:
         return start()
 
     def under_trouble(
-        self, thread: BrokerThread, task: Task, resources: Resources
+        self, thread: TroubleThread, task: Task, resources: Resources
     ) -> tuple[Task, Resources]:
         """See `System`."""
         del thread

@@ -45,7 +45,7 @@ from tidings.kafka.serve import Ready, tune_process
 from tidings.kafka.web.parts import WebPart
 from tidings.system.foreground import Job, Launch
 from tidings.system.process import CannotStart
-from tidings.testing.broker_thread import BrokerThread
+from tidings.testing.real_broker import TroubleThread
 from tidings.trouble.cluster.nodes import NODES
 from tidings.trouble.environment import RESET_VARIABLE
 
@@ -212,7 +212,7 @@ def _with_temporary_broker(
 
 @contextmanager
 def _services(
-    system: System | None, thread: BrokerThread, variables: Mapping[str, str], suite: _Suite
+    system: System | None, thread: TroubleThread, variables: Mapping[str, str], suite: _Suite
 ) -> Iterator[Mapping[str, str]]:
     """Run the services, if there are any. Their output is kept only after a failure."""
     if system is None:
@@ -229,7 +229,7 @@ def _services(
         log.parent.rmdir()
 
 
-async def _until_exit(suite: _Suite, thread: BrokerThread, variables: Mapping[str, str]) -> None:
+async def _until_exit(suite: _Suite, thread: TroubleThread, variables: Mapping[str, str]) -> None:
     """Start the command, and wait until it has exited or the broker has crashed."""
     is_over, loop = asyncio.Event(), asyncio.get_running_loop()
 

@@ -33,8 +33,8 @@ from tidings.cli.settings.resolution import PREFIX
 from tidings.errors import InvalidRequest
 from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
-from tidings.testing.broker_thread import BrokerThread
-from tidings.testing.real_broker import TEST_SETTINGS
+from tidings.testing.real_broker import TroubleThread
+from tidings.testing.startup import TEST_SETTINGS
 from tidings.trouble.environment import BROKER_VARIABLES, SPRING_REFERENCES
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service, engine_arguments
@@ -142,7 +142,7 @@ def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
 @contextmanager
 def launched_search(
     task: Task, resources: Resources, *, broker_count: int, port: int, partitions: int | None
-) -> Iterator[tuple[Task, Resources, Sequence[BrokerThread]]]:
+) -> Iterator[tuple[Task, Resources, Sequence[TroubleThread]]]:
     """Run the brokers of a search until the block ends.
 
     Yields the task and the resources, completed by a compose file or a Procfile, and the brokers.
@@ -203,7 +203,7 @@ def _described_broker(words: list[str]) -> TemporaryBroker:
 
 
 def _with_services(
-    task: Task, resources: Resources, system: System, thread: BrokerThread
+    task: Task, resources: Resources, system: System, thread: TroubleThread
 ) -> tuple[Task, Resources]:
     task, resources = system.under_trouble(thread, task, resources)
     application = task.application
@@ -228,7 +228,7 @@ def _with_services(
 
 
 @contextmanager
-def _notice_of_silence(threads: Sequence[BrokerThread], remedies: str) -> Iterator[None]:
+def _notice_of_silence(threads: Sequence[TroubleThread], remedies: str) -> Iterator[None]:
     is_over = threading.Event()
 
     def watch() -> None:

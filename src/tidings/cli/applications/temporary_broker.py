@@ -29,7 +29,8 @@ from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import WebPart
 from tidings.services.registry import web_part as registry
 from tidings.system import extras
-from tidings.testing.broker_thread import BrokerThread, Hosting
+from tidings.testing.broker_thread import Hosting
+from tidings.testing.real_broker import TroubleThread
 from tidings.testing.schema_registry import RegistryAddress
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES, SPRING_REFERENCES
 
@@ -158,7 +159,7 @@ class TemporaryBroker:
         )
 
     @contextmanager
-    def running(self, *, has_trouble: bool) -> Iterator[BrokerThread]:
+    def running(self, *, has_trouble: bool) -> Iterator[TroubleThread]:
         """Run the broker until the block ends. Trouble serves the schema registry itself.
 
         Raises:
@@ -178,7 +179,7 @@ class TemporaryBroker:
         def parts() -> list[WebPart]:
             return [part for part in self._parts() if not (has_trouble and _is_registry(part))]
 
-        thread = BrokerThread(settings, None, Hosting(parts, address, "--port"))
+        thread = TroubleThread(settings, None, Hosting(parts, address, "--port"))
         thread.trouble.has_three_nodes = self.has_three_nodes
         thread.start()
         try:

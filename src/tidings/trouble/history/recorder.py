@@ -11,7 +11,6 @@ from tidings.core.state import State
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS_TOPIC
 from tidings.embedded import EmbeddedLog, Record
 from tidings.embedded.lifetime import Lifetime
-from tidings.engine.log import Log
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.request_handler import (
@@ -203,14 +202,15 @@ class Recorder:
         self.note(*events)
         return events
 
-    async def complete(self, log: EmbeddedLog, engine: Log) -> list[Event]:
+    async def complete(self, broker: Broker) -> list[Event]:
         """Return the events, supplemented with facts from the log that no request showed."""
-        await self._decode_new_events(log, engine.state)
+        log = EmbeddedLog(broker.log, broker.clock, Lifetime())
+        await self._decode_new_events(log, broker.log.state)
         events = self.events
         earlier = await stored_events(log, events)
         if self._decoder is not None:
             earlier = list(map(self._decoder.decode, earlier))
-        return [*earlier, *events, *final_state(self.now(), engine, events)]
+        return [*earlier, *events, *final_state(self.now(), broker.log, events)]
 
     async def _decode_new_events(self, log: EmbeddedLog, state: State) -> None:
         """Decode the records that were added since the last call, once there are schemas."""

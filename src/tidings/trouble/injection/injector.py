@@ -9,6 +9,8 @@ from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
+from tidings.embedded import Record
+from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker
 from tidings.kafka.partitions import named_topic
 from tidings.kafka.server.listeners import Listening
@@ -339,7 +341,10 @@ class _Run:
 
 
 class Trouble:
-    """A broker's fault injector. Modify it only from the broker's thread."""
+    """A broker's fault injector. Modify it only from the broker's thread.
+
+    It is the `Extension` of a test broker.
+    """
 
     def __init__(
         self, disconnect_node: Callable[[int], None], inner: RequestHandler = REQUEST_HANDLER
@@ -348,6 +353,8 @@ class Trouble:
         self._disconnect_node = disconnect_node
         self._run = _Run(Setup(), disconnect_node)
         self._inner = inner
+        self.recorder: Recorder | None = None
+        """Records what clients do, from the call of `record` to the next reset."""
         self.has_three_nodes = False
         """Whether the broker looks like a cluster even without a plan."""
         self._instance_count = 1
@@ -401,22 +408,30 @@ class Trouble:
         cluster.recorder = previous.recorder
         cluster.nodes, cluster.epochs = previous.nodes, previous.epochs
 
-    def reset(self) -> None:
-        """Start the same run again, without the recorder."""
-        self._run = _Run(self._run.setup, self._disconnect_node)
-        self._inner = REQUEST_HANDLER
-
-    def forget_data(self) -> None:
-        """Continue the run on an empty broker, after the application has reset it."""
+    def reset(self, *, is_by_client: bool) -> None:
+        """Start the same run again, without the recorder. After a client's reset, it continues."""
         run = self._run
-        run.cluster = Cluster(run.setup.scope, self._disconnect_node)
-        run.consequences = Consequences()
+        if is_by_client:
+            run.cluster = Cluster(run.setup.scope, self._disconnect_node)
+            run.consequences = Consequences()
+        else:
+            self._run = _Run(run.setup, self._disconnect_node)
+        self._inner, self.recorder = REQUEST_HANDLER, None
+
+    def check_client_reset(self) -> None:
+        """Raise InvalidRequest if the run needs the broker's data."""
+        if self.recorder is not None or self._run.cluster.instances.count > 1:
+            raise InvalidRequest(
+                "trouble cannot reset a broker while it judges records or supervises services"
+            )
 
     def attach(self, broker: Broker, first: Listening) -> Sequence[Listening]:
         """Prepare a broker before clients connect; return its listeners, starting with `first`."""
         cluster = self._run.cluster
         cluster.broker = broker
         cluster.instances = Instances(self._instance_count)
+        if self._run.setup.is_recorded and self.recorder is None:
+            self.record()
         if self._run.setup.plan is None and not self.has_three_nodes:
             return [first]
         count = self._instance_count + 1 if self._has_input_ports else self._instance_count
@@ -471,9 +486,17 @@ class Trouble:
         """Exempt all requests, or stop doing so."""
         self._run.cluster.is_suspended = is_suspended
 
-    def record(self, recorder: Recorder) -> None:
-        """Add requests and trouble to a history."""
-        self._inner, self._run.cluster.recorder = recorder.request_handler, recorder
+    def record(self) -> Recorder:
+        """Begin a history of the requests and the trouble; return its recorder."""
+        recorder = Recorder(asyncio.get_running_loop().time)
+        self._inner = recorder.request_handler
+        self.recorder = self._run.cluster.recorder = recorder
+        return recorder
+
+    def note_appended(self, records: Sequence[Record]) -> None:
+        """Add records that no client wrote to the history, if any. Any thread may call this."""
+        if (recorder := self.recorder) is not None:
+            recorder.note_appended(records)
 
     def note_idle(self, topic: str, at: At = At.IDLE) -> None:
         """Apply any event that is scheduled for a pause of a topic's consumer."""

@@ -1,34 +1,15 @@
 """The test brokers of this process, which all inject the trouble of the current test."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from tidings.trouble.cluster.scope import UNLIMITED, Scope
 from tidings.trouble.history import Event
+from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.planning.seeds import Opportunity
-
-
-class TestBroker(Protocol):
-    """The methods of `RunningBroker` that a run needs."""
-
-    def begin_trouble(self, plan: Plan | None, *, records: bool, scope: Scope) -> None:
-        """Inject the trouble of a plan, starting with the next reset."""
-
-    def restart(self) -> None:
-        """Restart with the stored data."""
-
-    def trouble(self) -> Sequence[TroubleEvent]:
-        """Return the events since the last reset."""
-
-    def opportunities(self) -> Sequence[Opportunity]:
-        """Return the opportunities of a baseline run."""
-
-    def history(self) -> Sequence[Event]:
-        """Return the recorded events."""
 
 
 @dataclass(slots=True)
@@ -45,7 +26,7 @@ class ActiveBrokers:
     """The test brokers that run in this process. One test runs at a time."""
 
     def __init__(self) -> None:
-        self._brokers: list[TestBroker] = []
+        self._brokers: list[HostedBroker] = []
         self._plan: Plan | None = None
         self._scope = UNLIMITED
         self._observations = Observations()
@@ -63,11 +44,11 @@ class ActiveBrokers:
         return self._observations
 
     @contextmanager
-    def running(self, broker: TestBroker) -> Iterator[None]:
+    def running(self, broker: HostedBroker) -> Iterator[None]:
         """Register a broker for the duration of the block."""
         if self._plan is not None:
             self._configure(broker)
-            broker.restart()
+            broker.restart(clear_data=False, quarantine_clients=False)
         self._brokers.append(broker)
         try:
             yield
@@ -79,12 +60,12 @@ class ActiveBrokers:
     def _is_recorded(self) -> bool:
         return self._plan is not None and bool(self._plan.only)
 
-    def _configure(self, broker: TestBroker) -> None:
+    def _configure(self, broker: HostedBroker) -> None:
         broker.begin_trouble(self._plan, records=self._is_recorded, scope=self._scope)
 
-    def _collect(self, broker: TestBroker) -> None:
+    def _collect(self, broker: HostedBroker) -> None:
         if self._plan is not None:
-            self._observations.events += broker.trouble()
+            self._observations.events += broker.trouble.events
             self._observations.opportunities += broker.opportunities()
         if self._is_recorded:
             self._observations.history += broker.history()

@@ -11,7 +11,7 @@ from tidings.errors import InvalidRequest
 from tidings.system.real_time import time
 from tidings.trouble.history import Event, Recorder
 from tidings.trouble.history.listings import Listing, Rows
-from tidings.trouble.hosted_broker import TIMEOUT_S, HostedBroker
+from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.promises import Promise, PromiseBroken, Verdict, judge
 from tidings.trouble.runs.idle_detection import Waiter
 
@@ -20,6 +20,9 @@ TIME_LIMIT_S = 120.0
 
 CONNECT_TIMEOUT_S = 2.0
 """How long the judge waits for an application that has not connected yet."""
+
+LISTING_TIMEOUT_S = 30.0
+"""How long a coroutine function may take to list a source or sink in the test's event loop."""
 
 IDLE_OPTION = "expect(idle_timeout_s=…)"
 
@@ -76,7 +79,7 @@ def _synchronous(function: Function) -> Rows:
             raise InvalidRequest("it is a coroutine function, so use `await judge_async()`")
         if loop is None or not loop.is_running():
             return asyncio.run(wait(result))
-        return asyncio.run_coroutine_threadsafe(wait(result), loop).result(TIMEOUT_S)
+        return asyncio.run_coroutine_threadsafe(wait(result), loop).result(LISTING_TIMEOUT_S)
 
     return rows
 

@@ -1,4 +1,4 @@
-"""The mark and options that run tests with trouble. `tidings.testing.pytest_plugin` loads them.
+"""The mark and options that run tests with trouble. `tidings.pytest_plugin` loads them.
 
 Every pytest session loads this module, so it imports the rest of the package only when needed.
 """
