@@ -256,7 +256,9 @@ def test_invalid_line_is_reported_before_anything_is_sent(
 def test_file_with_wrong_byte_order_mark_is_rejected(run: Run, tmp_path: Path) -> None:
     file = tmp_path / "lines"
     file.write_bytes(b"\xff\xfea\0\n\0b")
-    assert "mark of utf-16" in run("produce", "news", "--file", str(file), status=1).stderr
+    error = run("produce", "news", "--file", str(file), status=1).stderr
+    assert "not valid utf-16" in error
+    assert "byte-order mark" in error
 
 
 def test_json_output_encodes_binary_values_as_base64(run: Run, kafka: RunningBroker) -> None:

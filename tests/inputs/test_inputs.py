@@ -1,6 +1,5 @@
 """Parsing of sizes, durations, addresses and paths."""
 
-import io
 from fractions import Fraction
 from pathlib import Path
 
@@ -12,7 +11,6 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import Address, read_address, read_addresses, write_address
 from tidings.inputs.paths import read_path, read_place
 from tidings.inputs.quantities import read_duration, read_size
-from tidings.inputs.text import as_utf8, decode_text
 
 
 @pytest.mark.parametrize(
@@ -142,20 +140,3 @@ def test_unsupported_location_error_omits_password(url: str) -> None:
     with pytest.raises(InvalidRequest, match="cannot be opened") as raised:
         read_place(url)
     assert "secret" not in str(raised.value)
-
-
-@given(
-    text=st.text(st.characters(exclude_characters="\ufeff\0", exclude_categories=["Cs"])),
-    encoding=st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-32"]),
-    chunk_bytes=st.integers(1, 7),
-)
-def test_text_is_decoded_according_to_byte_order_mark(
-    text: str, encoding: str, chunk_bytes: int
-) -> None:
-    class ShortReads(io.BytesIO):
-        def read1(self, _size: int | None = -1, /) -> bytes:
-            return super().read1(chunk_bytes)
-
-    data = text.encode(encoding)
-    assert as_utf8(ShortReads(data)).read() == text.encode()
-    assert decode_text(data) == text

@@ -4,21 +4,19 @@ import codecs
 import io
 import os
 import re
+from collections.abc import Iterator
+from functools import partial
+from itertools import chain
 from typing import BinaryIO, cast
 
 from tidings.errors import InvalidRequest
 
 CHUNK_BYTES = 256 * 1024
 
-_MARKS = (
-    (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # must precede UTF-16, whose mark is a prefix of this one
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-)
-"""Byte-order marks and their encodings."""
+_MARK_BYTES_MAX = 4
 
+_CODECS = {"utf_8": "utf-8-sig", "utf_16": "utf-16", "utf_32": "utf-32"}
+"""The codecs that remove each byte-order mark. UTF-7's is left out: base64 can start with it."""
 
 _ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{2}|[\\t0])")
 _ESCAPES = {b"t": b"\t", b"0": b"\0", b"\\": b"\\"}
@@ -71,34 +69,55 @@ def decode_text(data: bytes) -> str:
     Raises:
         UnicodeDecodeError: The data is not valid in the detected encoding.
     """
-    for mark, encoding in _MARKS:
-        if data.startswith(mark):
-            return data[len(mark) :].decode(encoding)
-    return data.decode()
+    return data.decode(_marked_encoding(data) or "utf-8")
 
 
 def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
-    """Return a stream that converts `file` to UTF-8, and removes a byte-order mark.
+    """Return a stream that converts the buffered `file` to UTF-8, and removes a byte-order mark.
 
-    The mark takes precedence over `encoding`. Without either, bytes pass unchanged. A read blocks
-    only until enough input has arrived to decode the first characters.
+    The mark takes precedence over `encoding`. Without either, bytes pass unchanged. A line can be
+    read as soon as it has arrived.
 
     Raises:
         InvalidRequest: Raised by the stream if the bytes are invalid in the chosen encoding.
     """
-    return cast("BinaryIO", io.BufferedReader(_Utf8(file, encoding), CHUNK_BYTES))
+    chunks = iter(partial(cast("io.BufferedIOBase", file).read1, CHUNK_BYTES), b"")
+    return io.BufferedReader(_ChunkStream(_utf8_chunks(chunks, encoding)), CHUNK_BYTES)
 
 
-class _Utf8(io.RawIOBase):
-    """A raw stream that transcodes a file to UTF-8."""
+def _marked_encoding(start: bytes) -> str | None:
+    from charset_normalizer.utils import identify_sig_or_bom  # noqa: PLC0415 -- a faster start
 
-    def __init__(self, file: BinaryIO, encoding: str | None) -> None:
-        super().__init__()
-        self._file = file
-        self._source_of_encoding = f"the encoding is set to {encoding}"
-        self._decoder = None if encoding is None else codecs.getincrementaldecoder(encoding)()
-        self._rest = b""
-        self._has_begun = False
+    return _CODECS.get(identify_sig_or_bom(start)[0] or "")
+
+
+def _utf8_chunks(chunks: Iterator[bytes], encoding: str | None) -> Iterator[bytes]:
+    start = b""
+    for chunk in chunks:  # A pipe may deliver the mark in pieces.
+        start += chunk
+        if len(start) >= _MARK_BYTES_MAX or b"\n" in start:
+            break
+    marked = _marked_encoding(start)
+    encoding = marked or encoding
+    if encoding is None or marked == "utf-8-sig":
+        yield from filter(None, chain([start.removeprefix(codecs.BOM_UTF8)], chunks))
+        return
+    try:
+        yield from map(str.encode, codecs.iterdecode(chain([start], chunks), encoding))
+    except UnicodeError as error:
+        remedy = (
+            "Its byte-order mark names that encoding, and overrides --encoding. Save it again."
+            if marked
+            else "Give the right encoding with --encoding."
+        )
+        raise InvalidRequest(f"the input is not valid {encoding} ({error}). {remedy}") from error
+
+
+class _ChunkStream(io.RawIOBase):
+    """A raw stream that reads from an iterator of non-empty chunks."""
+
+    def __init__(self, chunks: Iterator[bytes]) -> None:
+        self._chunks, self._rest = chunks, b""
 
     def readable(self) -> bool:
         """See `io.RawIOBase`."""
@@ -106,45 +125,7 @@ class _Utf8(io.RawIOBase):
 
     def readinto(self, buffer: "bytearray | memoryview") -> int:  # type: ignore[override]
         """See `io.RawIOBase`."""
-        while not self._rest:
-            chunk = self._read() if self._has_begun else self._begin()
-            if self._decoder is None:
-                self._rest = chunk
-            else:
-                self._rest = self._recode(chunk)
-            if not chunk:
-                break
-        count = min(len(buffer), len(self._rest))
-        buffer[:count] = self._rest[:count]
-        self._rest = self._rest[count:]
+        data = self._rest or next(self._chunks, b"")
+        count = min(len(buffer), len(data))
+        buffer[:count], self._rest = data[:count], data[count:]
         return count
-
-    def _read(self) -> bytes:
-        read = getattr(self._file, "read1", self._file.read)
-        return cast("bytes", read(CHUNK_BYTES))
-
-    def _begin(self) -> bytes:
-        """Read the first chunk, detecting and removing any byte-order mark."""
-        self._has_begun = True
-        data = self._read()
-        while any(mark.startswith(data) and mark != data for mark, _ in _MARKS):
-            more = self._read()
-            if not more:
-                break
-            data += more
-        for mark, encoding in _MARKS:
-            if data.startswith(mark):
-                self._source_of_encoding = f"the file starts with the byte-order mark of {encoding}"
-                is_utf8 = encoding == "utf-8"
-                self._decoder = None if is_utf8 else codecs.getincrementaldecoder(encoding)()
-                return data[len(mark) :] or self._read()
-        return data
-
-    def _recode(self, chunk: bytes) -> bytes:
-        assert self._decoder is not None
-        try:
-            return self._decoder.decode(chunk, final=not chunk).encode()
-        except UnicodeError as error:
-            raise InvalidRequest(
-                f"{self._source_of_encoding}, but the content is not in that encoding: {error}"
-            ) from error

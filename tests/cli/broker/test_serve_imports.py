@@ -16,6 +16,7 @@ def test_serve_command_imports_no_optional_modules() -> None:
         "tidings.kafka.metrics.service",
         "tidings.testing",
         "tidings.trouble",
+        "charset_normalizer",
         "starlette",
         "tomllib",
     }

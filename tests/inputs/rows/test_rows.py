@@ -220,13 +220,13 @@ def test_field_of_tries_exact_name_before_dotted_path() -> None:
     assert field_of(b'{"a": {"b": 2.50}}', "a.b") == b"2.50"
 
 
-class OneByteReader(io.RawIOBase):
+class OneByteReader(io.BufferedIOBase):
     """A pipe that delivers one byte at a time."""
 
     def __init__(self, data: bytes) -> None:
         self._data = io.BytesIO(data)
 
-    def read(self, _size=-1) -> bytes:
+    def read1(self, _size=-1) -> bytes:
         return self._data.read(1)
 
 

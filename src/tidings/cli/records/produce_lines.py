@@ -52,10 +52,10 @@ class _StreamWithDeadline:
         self.deadline_s: float | None = None
         self._source = source
 
-    def read(self, size: int) -> bytes:
+    def read1(self, size: int) -> bytes:
         if self.deadline_s is not None:
             left_s = self.deadline_s - asyncio.get_running_loop().time()
             with suppress(io.UnsupportedOperation):  # An in-memory stream never blocks.
                 if left_s <= 0 or not select.select([self._source], [], [], left_s)[0]:
                     return b""
-        return cast("bytes", getattr(self._source, "read1", self._source.read)(size))
+        return cast("io.BufferedIOBase", self._source).read1(size)
