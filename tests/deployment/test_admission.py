@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.cluster.admitted_brokers import (
     BUCKET_URL,
+    CURRENT,
     ORDER_URL,
     Bucket,
     machines,
@@ -22,7 +23,7 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.admission import Admission
 from tidings.deployment.deletion_guard import OWNER_INTERVAL_S
 from tidings.deployment.generation import ProofRequest, read_generation, update_generation
-from tidings.deployment.ownership import WrongBlobStore, check_store, claim_store
+from tidings.deployment.ownership import WrongBlobStore, check_store
 from tidings.deployment.proof import LEASE_S, REQUEST_LIFETIME_S, SILENCE_S
 from tidings.deployment.store_check import adopt, check_source
 from tidings.errors import Unavailable
@@ -352,44 +353,12 @@ async def test_adopt_takes_unknown_blobs_only_by_force_and_can_be_undone(*, has_
             await adopt(mistaken, Random(0), is_forced=True)
 
 
-# Brokers of versions without proofs -------------------------------------------------------------
-
-
-@pytest.mark.parametrize("blobs", [BUCKET_URL, ALIAS])
 @on_virtual_time
-async def test_broker_joins_older_brokers_under_any_spelling(blobs) -> None:
-    stores = new_stores()
-    await claim_store(stores)
-    async with machines() as hosts:
-        old = await hosts.start(stores, is_old=True)
-        new = await hosts.start(reached_at(stores, blobs=blobs))
-        await new.blobs.put("data", b"x")
-        await new.blobs.delete("data")
-        assert old.presence.node_ids == new.presence.node_ids == [1, 2]
-
-
-@on_virtual_time
-async def test_other_path_than_older_brokers_have_claimed_needs_adopt() -> None:
-    stores = new_stores()
-    await claim_store(stores)
-    moved = with_copied_bucket(stores)
-    async with machines() as hosts:
-        await hosts.start(moved, is_old=True)
-        with pytest.raises(WrongBlobStore, match="brokers of an older version are running"):
-            await hosts.start(moved)
-        typo = reached_at(stores._replace(blobs=Bucket()), blobs="s3://copy/lgo")
-        with pytest.raises(WrongBlobStore, match="brokers of an older version are running"):
-            await adopt(typo, Random(0))
-        await adopt(moved, Random(0))
-        await hosts.start(moved)
-
-
-@on_virtual_time
-async def test_adopt_refuses_an_empty_path_beside_brokers_that_have_claimed_none() -> None:
+async def test_adopt_refuses_an_empty_path_beside_brokers_that_do_not_respond() -> None:
     stores = new_stores()
     await write_record(stores)
     async with machines() as hosts:
-        await hosts.start(stores, is_old=True)
+        await hosts.start(stores, version=CURRENT)
         with pytest.raises(WrongBlobStore, match="does not seem to be their blob store"):
             await adopt(stores._replace(blobs=Bucket()), Random(0))
         await adopt(stores, Random(0))

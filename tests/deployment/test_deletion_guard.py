@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tests.support.cluster.admitted_brokers import (
+    BEFORE_0_6,
     BUCKET_URL,
     machines,
     new_stores,
@@ -193,12 +194,15 @@ async def test_new_address_of_a_database_with_both_stores_is_not_called_a_clone(
 
 @pytest.mark.parametrize("is_clone", [False, True])
 @on_virtual_time
-async def test_ambiguous_address_of_an_older_version_counts_only_beside_it(*, is_clone) -> None:
+async def test_ambiguous_address_of_an_older_version_counts_only_after_a_clean_stop(
+    *, is_clone
+) -> None:
     stores = new_stores(order="postgres:///log?host=a")
     await claim_store(stores._replace(user=Owner("first", BUCKET_URL, ("/log",))))
     async with machines() as hosts:
-        await hosts.start(stores, is_old=True)
+        old = await hosts.start(stores, version=BEFORE_0_6)
         other = with_cloned_order(stores, "postgres:///log?host=b") if is_clone else stores
+        await old.stop()
         assert await deletes(await hosts.start(other)) != is_clone
 
 

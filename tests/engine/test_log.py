@@ -8,6 +8,7 @@ import pytest
 from tests.engine.upkeep.test_pages_and_checkpoints import BUSY, fill_pages
 from tests.support.engine.single_node import (
     A,
+    RecordingPeers,
     WatchedBlobs,
     WatchedOrder,
     make_log,
@@ -15,9 +16,9 @@ from tests.support.engine.single_node import (
     running,
 )
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.entry import AllocateProducerId, CreateTopic, ProducerStamp, RegisterProducer
+from tidings.core.entry import ProducerStamp, RegisterProducer
 from tidings.core.groups import Committed
-from tidings.core.levels import FENCED_LEVEL
+from tidings.core.levels import BASE_LEVEL, FIRST_LEVEL, NEWEST_LEVEL
 from tidings.engine.calls.outcomes import outcome
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -267,30 +268,48 @@ async def test_watch_returns_when_a_topic_is_deleted() -> None:
                 assert list(await watch.wait()) == [A]
 
 
-@on_virtual_time
-async def test_z2_new_operations_are_refused_until_all_nodes_are_upgraded() -> None:
-    order = WatchedOrder()
+async def with_topic_at_level(order: WatchedOrder, level: int) -> WatchedBlobs:
+    """Leave a journal as an earlier release did."""
     blobs = WatchedBlobs(order)
-    log = make_log(order, blobs, known_level=FENCED_LEVEL)
-    conditional_batch = NewBatch(A, b"x", expected_offset=0)
-    async with running(log):
+    async with running(log := make_log(order, blobs, known_level=level)):
         await log.create_topic("a")
-        for change in (
-            log.register_producer(RegisterProducer("t", 1000)),
-            log.save_documents({"a": b"1"}),
-            log.append_all([conditional_batch]),
-        ):
-            with pytest.raises(Unavailable, match="older version"):
-                await change
-    assert all(entry.level == FENCED_LEVEL for entry in order.entries())
-    submissions = [item for entry in order.entries() for item in entry.submissions]
-    operations = [item for submission in submissions for item in submission.operations]
-    assert [type(item) for item in operations] == [CreateTopic, *3 * [AllocateProducerId]]
-    upgraded = make_log(order, blobs, life=2)
-    async with running(upgraded):
-        await upgraded.save_documents({"a": b"1"})
-        assert upgraded.state.shared.by_name["a"].content == b"1"
-        assert await upgraded.append_all([conditional_batch]) == [0]
+    return blobs
+
+
+FIRST_WRITES = {
+    "transaction": lambda log: log.register_producer(RegisterProducer("t", 1000)),
+    "document": lambda log: log.save_documents({"a": b"1"}),
+    "conditional append": lambda log: log.append_all([NewBatch(A, b"x", expected_offset=5)]),
+}
+
+
+@pytest.mark.parametrize("write", FIRST_WRITES)
+@pytest.mark.parametrize("level", range(FIRST_LEVEL, BASE_LEVEL))
+@on_virtual_time
+async def test_z4_first_write_to_old_data_has_the_result_that_it_has_on_new_data(level, write):
+    results = []
+    for stored_level in (level, BASE_LEVEL):
+        blobs = await with_topic_at_level(order := WatchedOrder(), stored_level)
+        async with running(log := make_log(order, blobs, life=2)):
+            await asyncio.sleep(60)
+            assert len(order.entries()) == 1, "opening the data has changed it"
+            results.append(repr(await FIRST_WRITES[write](log)))
+        assert [entry.level for entry in order.entries()] == [stored_level, NEWEST_LEVEL]
+    assert results[0] == results[1]
+
+
+@on_virtual_time
+async def test_z4_first_write_to_old_data_is_not_left_to_a_peer() -> None:
+    """A peer of 0.6.0 that has just started would publish it at the old level."""
+    for node_id in (names := ("n0", "n1")):
+        blobs = await with_topic_at_level(order := WatchedOrder(), FIRST_LEVEL)
+        peer = RecordingPeers(next(name for name in names if name != node_id), names)
+        waiting = make_log(order, blobs, peers=peer, life=2, known_level=FIRST_LEVEL)
+        own = RecordingPeers(node_id, names)
+        own.send = lambda _, message, to=waiting, source=node_id: to.handle_message(source, message)
+        async with running(waiting, log := make_log(order, blobs, peers=own, life=3)):
+            await log.save_documents({"a": b"1"})
+        assert order.entries()[1].level == NEWEST_LEVEL
 
 
 @on_virtual_time

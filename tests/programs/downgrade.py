@@ -1,4 +1,7 @@
-"""Upgrades with `--hold-format-level`, and goes back. These are procedures of `restores`."""
+"""Upgrades with `--hold-format-level`, and goes back to the last release.
+
+These are procedures of `restores`.
+"""
 
 import json
 import time
@@ -14,9 +17,6 @@ from tests.support.servers import old_versions
 from tests.support.servers.databases import Server
 from tidings.kafka.cluster.settings import PresenceSettings
 
-RELEASES = ("b0504b2f", old_versions.last_release())
-"""The first release with the held format level, which is 0.2.0, and the last release."""
-
 HOLD = "--hold-format-level=10"
 TOPIC = "orders"
 
@@ -27,17 +27,15 @@ BATCHES = 9000
 class History:
     """A topic with a table, to which each version adds records."""
 
-    def __init__(self, release: str, folder: Path, *stores: str) -> None:
-        self._release, self._folder, self._stores = release, folder, stores
+    def __init__(self, folder: Path, *stores: str) -> None:
+        self._folder, self._stores = folder, stores
         self._count = 0
 
     @contextmanager
     def broker(self, *, is_old: bool) -> Iterator[TableBroker]:
         with ExitStack() as stack:
             options = [*self._stores, "--log-level=warning", *([] if is_old else [HOLD])]
-            with old_versions.importing_from_path(
-                old_versions.install(self._release) if is_old else None
-            ):
+            with old_versions.importing_from_path(last_release() if is_old else None):
                 broker = stack.enter_context(running_broker(self._folder, *options))
             yield broker
 
@@ -63,36 +61,28 @@ class History:
             assert [number for (number,) in rows.fetchall()] == ids == list(range(self._count))
 
 
-def verify_with_release(release: str, *location: str) -> None:
-    with old_versions.importing_from_path(old_versions.install(release)):
+def last_release() -> Path:
+    return old_versions.install(old_versions.last_release())
+
+
+def verify_with_last_release(*location: str) -> None:
+    with old_versions.importing_from_path(last_release()):
         status, output = tidings("verify", *location)
     assert status == 0, output
 
 
 def folder_downgrade(folder: Path, _postgres: Server) -> None:
-    for release in RELEASES:
-        (folder / release).mkdir()
-        _downgrade_folder(release, folder / release)
-
-
-def _downgrade_folder(release: str, folder: Path) -> None:
-    history = History(release, folder)
+    history = History(folder)
     for is_old in (True, False, True, False):
         with history.broker(is_old=is_old) as broker:
             history.extend(broker)
-    verify_with_release(release, str(folder / "data"))
+    verify_with_last_release(str(folder / "data"))
 
 
 def cluster_downgrade(folder: Path, postgres: Server) -> None:
-    for number, release in enumerate(RELEASES):
-        (folder / release).mkdir()
-        store = f"--store={new_database(postgres, f'downgraded{number}')}"
-        _downgrade_cluster(release, folder / release, store)
-
-
-def _downgrade_cluster(release: str, folder: Path, store: str) -> None:
     """Replace the broker twice. Each runs beside its predecessor, and then alone."""
-    history = History(release, folder, store)
+    store = f"--store={new_database(postgres, 'downgraded')}"
+    history = History(folder, store)
     with ExitStack() as previous:
         for is_old in (True, False, True):
             with ExitStack() as current:
@@ -104,4 +94,4 @@ def _downgrade_cluster(release: str, folder: Path, store: str) -> None:
                     time.sleep(PresenceSettings().forget_s + 5)
                 history.extend(broker)
                 previous.push(current.pop_all())
-    verify_with_release(release, store)
+    verify_with_last_release(store)

@@ -11,7 +11,6 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Sequence
 from io import BytesIO
 from pathlib import Path
@@ -38,13 +37,15 @@ from tests.support.servers.databases import Server
 from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
 from tidings.cli.output import say
+from tidings.core.levels import NEWEST_LEVEL
 
 BATCHES = 9000
 """More batches than fit in one index page."""
 
 LARGE_BYTES = 200_000
 
-LEVEL_8_RELEASE = "c6c2f1be"
+OLDER_RELEASES = {"c6c2f1be": 8, "b0504b2f": 10, "5f03aadb": 10}
+"""A build of 0.1.0, then 0.2.0 and 0.5.0, with their format levels."""
 
 
 def fill(address: str, prefix: str) -> Records:
@@ -187,20 +188,24 @@ def copy_through_a_folder(folder: Path, postgres: Server) -> None:
 
 
 @contextlib.contextmanager
-def side_by_side(
+def old_and_new(
     release: str, folder: Path, order: str
-) -> Iterator[tuple[Server, list[str], Records]]:
-    """Run an earlier release alongside this one; each must read all records.
-
-    Yield the old broker, the stores and the records, once both brokers have stopped.
-    """
+) -> Iterator[tuple[Server, Server, list[str]]]:
+    """Yield a broker of an earlier release and one of this version, and their stores."""
     archive = subprocess.check_output(["git", "archive", release, "src"], cwd=ROOT)
     with tarfile.open(fileobj=BytesIO(archive)) as files:
-        extract_all(files, folder)
+        extract_all(files, folder / release)
     with databases.s3() as s3, contextlib.ExitStack() as stack:
         stores = ["--order", order, "--blobs", databases.s3_url(s3.address)]
         old, new = (cluster_member(stack, [*NO_SERVICES, *stores]) for _ in range(2))
-        old._environment["PYTHONPATH"] = str(folder / "src")
+        old._environment["PYTHONPATH"] = str(folder / release / "src")
+        yield old, new, stores
+
+
+def rolling_upgrade(folder: Path, postgres: Server) -> None:
+    """Run the last release beside this version; each must read all records."""
+    order = new_database(postgres, "rolled")
+    with old_and_new(old_versions.last_release(), folder, order) as (old, new, stores):
         old.start()
         records = fill(old.address, "old")
         new.start()
@@ -218,39 +223,33 @@ def side_by_side(
             stopped.start()
         old.stop()
         new.stop()
-        yield old, stores, records
-
-
-def rolling_upgrade(folder: Path, postgres: Server) -> None:
-    """Upgrade from the previous release."""
-    order = new_database(postgres, "rolled")
-    with side_by_side(old_versions.last_release(), folder, order) as (_, stores, records):
         check_restored(stores, records)
 
 
-def upgrade_from_level_8(folder: Path, postgres: Server) -> None:
-    """Upgrade from a release that can no longer read the journal afterwards."""
-    order = new_database(postgres, "upgraded")
-    with side_by_side(LEVEL_8_RELEASE, folder, order) as (old, stores, written):
-        records = dict(written)
-        with serving(stores) as broker:
-            wait_until(
-                lambda: (
-                    time.sleep(2)
-                    or (write(broker.address, "wait", 1) and journal_level(postgres) > 8)
-                )
-            )
-            for prefix in ("one", "two", "six", "ten"):
-                records |= fill(broker.address, prefix)
-        old.begin_start()
-        wait_until(lambda: "needs format level 9" in output_of(old))
-        check_restored(stores, records)
+def upgrade_from_older_releases(folder: Path, postgres: Server) -> None:
+    """Refuse to start beside a release before the last, and take over once it has stopped."""
+    for release, level in OLDER_RELEASES.items():
+        order = new_database(postgres, database := f"upgraded_{release}")
+        with old_and_new(release, folder, order) as (old, new, stores):
+            old.start()
+            records = fill(old.address, "old")
+            new.begin_start()
+            wait_until(lambda new=new: "runs a version of Tidings before" in output_of(new))
+            new.stop()
+            records |= fill(old.address, "still")
+            assert journal_level(postgres, database) == level
+            old.stop()
+            with serving(stores) as broker:
+                for prefix in ("one", "two", "six", "ten"):
+                    records |= fill(broker.address, prefix)
+            assert journal_level(postgres, database) == NEWEST_LEVEL
+            check_restored(stores, records)
 
 
-def journal_level(postgres: Server) -> int:
+def journal_level(postgres: Server, database: str) -> int:
     with tempfile.NamedTemporaryFile("r") as output:
         query = "SELECT get_byte(entry, 1) FROM tidings.slot ORDER BY slot DESC LIMIT 1"
-        postgres_tool(postgres, "psql", "-d", "upgraded", "-At", "-o", output.name, "-c", query)
+        postgres_tool(postgres, "psql", "-d", database, "-At", "-o", output.name, "-c", query)
         return int(output.read())
 
 
@@ -264,7 +263,7 @@ PROCEDURES = {
         copy_through_a_folder,
         lagging_replica,
         rolling_upgrade,
-        upgrade_from_level_8,
+        upgrade_from_older_releases,
         folder_downgrade,
         cluster_downgrade,
     )

@@ -31,6 +31,7 @@ REMOVED_NAMES = {
     "tidings.engine.log.Log.follows_upload(self)",
     "tidings.engine.log.Log.follows_upload(sender)",
     "tidings.engine.log.Log.note_refused(may_skip)",
+    "tidings.engine.log.Log.save_group(level)",
     "tidings.engine.log.Log.successors",
     "tidings.engine.log.Log.upload_keys",
 }

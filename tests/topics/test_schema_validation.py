@@ -1,7 +1,7 @@
 """Topics that refuse records without a registered schema."""
 
 import json
-from contextlib import AsyncExitStack, closing
+from contextlib import closing
 
 import pytest
 from confluent_kafka import KafkaError, Producer
@@ -24,13 +24,9 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.client import admin
 from tidings.client.configs import Config, ConfigResourceType, change_configs
 from tidings.client.errors import BrokerRefused
-from tidings.core.levels import NEWEST_LEVEL
-from tidings.deployment.registrations import Registration
 from tidings.deployment.standalone import new_memory
 from tidings.errors import InvalidRequest
 from tidings.inputs.topic_configs import RECORD_NAME, SchemaRule, TopicDefaults
-from tidings.kafka.cluster import joining
-from tidings.kafka.known_brokers import OneBroker
 from tidings.maintenance.kafka_copy.configs import topic_configs
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -145,50 +141,6 @@ def test_schema_that_another_broker_has_just_registered_is_accepted(monkeypatch)
             record = encode_batch([RecordFields(0, None, (1).to_bytes(5), ())], Compression.NONE)
             rules = [SchemaRule("value", "TopicNameStrategy")]
             assert await second.broker.schema_validator.refusal("orders", rules, record) is None
-            assert second.broker.brokers.older_ids == []
-
-    with closing(new_process_loop()) as loop:
-        loop.run_until_complete(main())
-
-
-@pytest.mark.parametrize(
-    ("options", "older_ids", "reason"),
-    [({"hold_format_level": NEWEST_LEVEL}, (), "--hold-format-level"), ({}, (7,), "broker 7")],
-)
-@on_virtual_time
-async def test_config_is_refused_while_an_older_broker_may_run(
-    monkeypatch, options, older_ids, reason
-):
-    monkeypatch.setattr(OneBroker, "older_ids", older_ids)
-    async with working_broker(new_memory(), **options) as running:
-        client = await client_of(running)
-        await admin.create_topic(client, "plain", 1, 1, {})
-        for request in (
-            admin.create_topic(client, "validated", 1, 1, VALIDATED),
-            change_configs(client, ConfigResourceType.TOPIC, "plain", VALIDATED),
-        ):
-            with pytest.raises(BrokerRefused, match=reason):
-                await request
-
-
-def test_default_is_refused_beside_an_older_broker(monkeypatch):
-    options = {"topic_defaults": tuple(VALIDATED.items())}
-
-    def older(*fields, **named):
-        return Registration(*fields, **named | {"has_peer_heartbeats": False})
-
-    async def main():
-        cluster = Cluster(monkeypatch)
-        async with AsyncExitStack() as stack:
-            with monkeypatch.context() as patch:
-                patch.setattr(joining, "Registration", older)
-                await stack.enter_async_context(cluster.broker("a"))
-            with pytest.raises(ExceptionGroup) as raised:
-                async with cluster.broker("b", options):
-                    pass
-            assert raised.group_contains(InvalidRequest, match="broker 1 runs Tidings 0.3.0")
-        async with cluster.broker("c", options) as upgraded:
-            assert upgraded.broker.brokers.older_ids == []
 
     with closing(new_process_loop()) as loop:
         loop.run_until_complete(main())

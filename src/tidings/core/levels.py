@@ -7,7 +7,11 @@ level refuses the entry instead of folding it differently.
     Z1  the state's level is the highest that any entry has declared so far; it never decreases;
     Z2  an entry declares only a level that every node in the cluster supports;
     Z3  operations and fields of a level have no effect while the state is below it. They also leave
-        no trace in the state, because older checkpoint formats must be able to hold all of it.
+        no trace in the state, because older checkpoint formats must be able to hold all of it;
+    Z4  every new entry declares at least `BASE_LEVEL`, and the fold raises the level before it
+        applies the entry's operations. So only the fold needs to know the lower levels.
+
+Z4 needs no entry of its own, so merely opening old data changes nothing, even on a full disk.
 
 An operation's class declares its level, and marks fields that were added later with `Since`.
 """
@@ -52,6 +56,9 @@ Idle producers expire by an operation, instead of after a fixed time.
 
 RETAINED_LEVEL = 10
 """A committed offset keeps the retention time that its client asked for."""
+
+BASE_LEVEL = RETAINED_LEVEL
+"""The lowest level that this version writes, and that every node beside it supports."""
 
 NEWEST_LEVEL = RETAINED_LEVEL
 """The highest level that this version of Tidings supports."""

@@ -10,7 +10,8 @@
   `retrying_stores` retries.
 - `admission` applies the decision to a broker and keeps it in its `generation`. `store_check`
   applies it to `tidings copy` and `tidings adopt`.
-- `range_check` refuses a blob store that ignores ranges.
+- `range_check` refuses a blob store that ignores ranges, and `older_brokers` a cluster in which
+  unsupported versions run.
 - `memory_budget` scales caches and buffers down to a memory limit.
 - `stored_configs` encodes the broker configs that clients have changed.
 - `stored_retention` keeps the defaults that can delete something with the data.

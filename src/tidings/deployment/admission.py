@@ -19,6 +19,7 @@ from tidings.deployment.decision import Address, Blobs, Claim, Evidence, Proof, 
 from tidings.deployment.deletion_guard import MARKER_BLOB, DeletionGuard
 from tidings.deployment.generation import PROOF_BLOBS, Generation, read_generation
 from tidings.deployment.location import JOINT
+from tidings.deployment.older_brokers import refuse_older_brokers
 from tidings.deployment.ownership import (
     OWNER_BLOB,
     StorePair,
@@ -108,6 +109,7 @@ class Admission:
 
         Raises:
             WrongBlobStore: The blob store is not the cluster's, or it ignores ranges.
+            InvalidRequest: A broker of an unsupported version is running.
             Corrupt, Unavailable: A store is damaged or did not respond.
         """
         await self._start()
@@ -120,6 +122,7 @@ class Admission:
 
     async def _start(self) -> None:
         stores = self._stores
+        await refuse_older_brokers(stores.order)
         evidence = await gather_evidence(stores, self._page_format, Proof.PENDING)
         if enforce(evidence) is Verdict.WAIT:
             try:

@@ -46,7 +46,6 @@ class Proof(Enum):
     UNSENT = auto()  # Members run, but the request cannot be written.
     UNANSWERED = auto()
     NOBODY = auto()
-    OLDER_ELSEWHERE = auto()  # Versions without proofs run, and have claimed another path.
 
 
 class Blobs(Enum):
@@ -131,9 +130,6 @@ def decide(evidence: Evidence) -> Decision:
         return refuse(
             "the blob store {address} is not that of the running brokers, {answer}", _MOVE
         )
-    if address is Address.NEW and proof is Proof.OLDER_ELSEWHERE:
-        remedy = f"{_MOVE}. If they do use this store, confirm that with `tidings adopt`"
-        return refuse("brokers of an older version are running on {claimed}, not {address}", remedy)
     if address is Address.NEW and proof in (Proof.PENDING, Proof.UNSENT):
         return Decision(Verdict.WAIT, _UNCONFIRMED)
 

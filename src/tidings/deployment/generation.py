@@ -61,7 +61,7 @@ class Generation(msgspec.Struct, frozen=True):
     """The addresses of the order store whose brokers may delete blobs."""
     requests: tuple[ProofRequest, ...] = ()
     is_original: bool = False
-    """Whether a member reaches the order store at a recorded address. Older versions drop it."""
+    """Whether a member reaches the order store at a recorded address."""
 
     def request(self, nonce: str) -> ProofRequest | None:
         """Return the request with this nonce, or None."""

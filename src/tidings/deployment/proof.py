@@ -29,7 +29,7 @@ from tidings.deployment.generation import (
 )
 from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.location import JOINT
-from tidings.deployment.ownership import StorePair, read_address, read_claim
+from tidings.deployment.ownership import StorePair, read_address
 from tidings.deployment.registrations import CELL as BROKERS_CELL
 from tidings.deployment.registrations import decode_brokers
 from tidings.errors import Corrupt, Unavailable
@@ -56,9 +56,7 @@ UNANSWERED_S = 2 * RESPONSE_TIMEOUT_S
 """How long a requester waits for running members. One hanging request must not get them fenced."""
 
 SLOW_S = RESPONSE_TIMEOUT_S / 4
-"""A blob store is slow if a request takes this long. Members of version 0.3.0 have only one
-`RESPONSE_TIMEOUT_S` for their two requests, and for their write to the order store.
-"""
+"""A blob store is slow if a request takes this long, so that a member's requests may time out."""
 
 TIMING_INTERVAL_S = 5.0
 """How often a waiting requester times the blob store."""
@@ -177,7 +175,7 @@ class Inquiry:
             life is not Life.DEAD and broker.generation == generation.id != ""
             for broker, life in lives.items()
         )
-        if self._expects_member or any(broker.proves_stores for broker in lives):
+        if self._expects_member or lives:
             timeout_s = RESPONSE_TIMEOUT_S if self._error else UNANSWERED_S + 2 * self._slowest_s
             if liveness.now.readable_s - self._since_s < (timeout_s if has_member else SILENCE_S):
                 if self._request is None:
@@ -185,15 +183,9 @@ class Inquiry:
                 elif liveness.now.readable_s >= self._timing_due_s and self._slowest_s < SLOW_S:
                     await self._time_store(self._request)
                 return None
-        elif not running and Life.UNKNOWN in lives.values():
-            return None
         proof = Proof.NOBODY
         if has_member:
             proof = Proof.UNSENT if self._error else Proof.UNANSWERED
-        elif not all(broker.proves_stores for broker in running):
-            claimed = await read_claim(order)
-            if claimed is not None and not claimed.has_path_of(self._stores.user):
-                proof = Proof.OLDER_ELSEWHERE
         is_slow = self._slowest_s >= SLOW_S
         question = "Is it too slow for them?" if is_slow else "Can they reach it?"
         answer = self._error or f"they do not respond. {question}"

@@ -1,9 +1,7 @@
 """The cell in which all brokers of a cluster are registered.
 
 Every broker rewrites the cell each second, including registrations written by newer versions, and
-preserves the fields that it does not know. The earliest versions drop unknown fields, except inside
-`listeners`. Fields that must survive such a broker are therefore also stored as JSON in the last
-listener.
+preserves the fields that it does not know.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -25,9 +23,8 @@ BROKERS_MAX = 1000
 _NOBODY = ""
 """The placeholder incarnation of an unregistered broker."""
 
-_SURVIVING = "+"
-"""The name of the pseudo-listener whose host field holds JSON. Real listener names start with a
-letter."""
+_PSEUDO_LISTENER = "+"
+"""The last listener in a registration of version 0.6.0, which only repeats other fields."""
 
 
 class Registration(msgspec.Struct, frozen=True, array_like=True):
@@ -50,15 +47,15 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     listeners: tuple[Listener, ...] = ()
     """The advertised addresses of the broker's other listeners."""
     newest_level: int = FIRST_LEVEL
-    """The highest supported format level. Versions that know only one level omit it."""
+    """The highest supported format level."""
     listener: str = ""
     """The name of the listener at `host` and `port`; empty for the unnamed listener."""
     generation: str | None = None
-    """The generation that the broker last joined, or an empty string. Older versions omit it."""
-    has_peer_heartbeats: bool = False
-    """Whether the broker accepts heartbeats over its peer connections."""
+    """The generation that the broker last joined, or an empty string."""
+    has_peer_heartbeats: bool = True
+    """Version 0.6.0 sends peer heartbeats only to brokers that set this."""
     tests_blob_store: bool = False
-    """Whether the broker tests the blob store when a peer asks it to."""
+    """Whether the broker tests the blob store when a peer asks it to, as all do since 0.6.0."""
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
@@ -85,11 +82,6 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
         return self.host, self.port
 
     @property
-    def proves_stores(self) -> bool:
-        """Whether the broker's version responds to proof requests, and names its incarnation."""
-        return self.generation is not None
-
-    @property
     def every_listener(self) -> tuple[Listener, ...]:
         """The advertised addresses of all listeners."""
         return Listener(self.host, self.port, self.listener), *self.listeners
@@ -99,17 +91,8 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
         return next((listener for listener in self.every_listener if listener.name == name), None)
 
 
-class _Surviving(msgspec.Struct, omit_defaults=True):
-    """The fields that must survive a rewrite by an early Tidings version."""
-
-    newest_level: int = FIRST_LEVEL
-    listener: str = ""
-    generation: str | None = None
-
-
 _decode_cell = msgspec.msgpack.Decoder(list[msgspec.Raw]).decode
 _decode = msgspec.msgpack.Decoder(Registration).decode
-_decode_surviving = msgspec.json.Decoder(_Surviving).decode
 
 
 def decode_brokers(cell: bytes | None) -> list[Registration]:
@@ -129,10 +112,7 @@ def encode_brokers(brokers: Iterable[Registration], former: bytes | None = None)
     stored = _stored(former)
     by_node_id = sorted(brokers, key=lambda broker: broker.node_id)
     return msgspec.msgpack.encode(
-        [
-            stored[registration] if registration in stored else _encoded(registration)
-            for registration in by_node_id
-        ]
+        [stored.get(registration, registration) for registration in by_node_id]
     )
 
 
@@ -156,33 +136,16 @@ def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:
     if cell is None:
         return {}
     try:
-        return {_with_surviving(_decode(raw)): raw for raw in _decode_cell(cell)}
+        return {_without_repeats(_decode(raw)): raw for raw in _decode_cell(cell)}
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise Corrupt(f"the cell {CELL} holds no valid broker registrations: {error}") from error
 
 
-def _encoded(broker: Registration) -> msgspec.Raw:
-    surviving = _Surviving(broker.newest_level, broker.listener, broker.generation)
-    text = msgspec.json.encode(surviving).decode()
-    # Early versions look for a named listener only here.
-    named = [listener for listener in broker.every_listener if listener.name]
-    listeners = (*named, Listener(text, 0, _SURVIVING))
-    return msgspec.Raw(msgspec.msgpack.encode(msgspec.structs.replace(broker, listeners=listeners)))
-
-
-def _with_surviving(broker: Registration) -> Registration:
-    """Restore the registration fields that an early version may have dropped."""
-    if not broker.listeners or broker.listeners[-1].name != _SURVIVING:
-        return broker
-    *named, last = broker.listeners
-    surviving = _decode_surviving(last.host)
-    return msgspec.structs.replace(
-        broker,
-        listeners=tuple(listener for listener in named if listener.name != surviving.listener),
-        newest_level=surviving.newest_level,
-        listener=surviving.listener,
-        generation=surviving.generation,
-    )
+def _without_repeats(broker: Registration) -> Registration:
+    """Drop what version 0.6.0 adds to `listeners`: the pseudo-listener, and the first listener."""
+    repeats = _PSEUDO_LISTENER, broker.listener
+    listeners = tuple(listener for listener in broker.listeners if listener.name not in repeats)
+    return msgspec.structs.replace(broker, listeners=listeners)
 
 
 def registered(brokers: Sequence[Registration], own: Registration) -> list[Registration]:

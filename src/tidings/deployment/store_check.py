@@ -11,6 +11,7 @@ from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment import ownership
 from tidings.deployment.contents import holds_blobs, inspect_contents
 from tidings.deployment.decision import Address, Blobs, Claim, Evidence, Proof
+from tidings.deployment.older_brokers import refuse_older_brokers
 from tidings.deployment.ownership import StorePair, WrongBlobStore, enforce, read_address
 from tidings.deployment.proof import Finding, Inquiry
 from tidings.deployment.retrying_stores import retrying
@@ -20,6 +21,7 @@ from tidings.errors import Corrupt, Unavailable
 async def check_source(stores: StorePair, rng: Random) -> None:
     """Check the stores that `tidings copy` reads. They may be read-only."""
     stores = retrying(stores, rng)
+    await refuse_older_brokers(stores.order)
     await ownership.read_ownership(stores.order, stores.blobs, stores.user)
     async with _inquiry(stores, rng) as finding:
         proof = Proof.NOBODY if finding.proof is Proof.UNSENT else finding.proof
@@ -36,21 +38,20 @@ async def adopt(
 ) -> None:
     """Make a blob store the cluster's although it may lack blobs, and let its brokers delete."""
     stores = retrying(stores, rng)
-    has_owner = await check_adoptable(stores, page_format, is_forced=is_forced)
+    await refuse_older_brokers(stores.order)
+    await check_adoptable(stores, page_format, is_forced=is_forced)
     if not stores.address:
         await ownership.adopt_store(stores)
         return
     async with _inquiry(stores, rng) as finding:
-        await _adopt_shared(stores, rng, page_format, finding, has_owner=has_owner)
+        await _adopt_shared(stores, rng, page_format, finding)
 
 
 async def _adopt_shared(
-    stores: StorePair, rng: Random, page_format: PageFormat, finding: Finding, *, has_owner: bool
+    stores: StorePair, rng: Random, page_format: PageFormat, finding: Finding
 ) -> None:
-    # Older brokers may have moved here. A mistyped path has no owner.
-    proof = Proof.NOBODY if finding.proof is Proof.OLDER_ELSEWHERE and has_owner else finding.proof
-    details = {"address": stores.address, "claimed": "another path", "answer": finding.answer}
-    evidence = Evidence(Claim.OURS, await read_address(stores), proof, details=details)
+    details = {"address": stores.address, "answer": finding.answer}
+    evidence = Evidence(Claim.OURS, await read_address(stores), finding.proof, details=details)
     if finding.has_running_broker:
         contents = await inspect_contents(stores.order, stores.blobs, page_format)
         details["contents"] = contents.problem
@@ -77,8 +78,8 @@ async def _inquiry(stores: StorePair, rng: Random) -> AsyncIterator[Finding]:
 
 async def check_adoptable(
     stores: StorePair, page_format: PageFormat = IN_SEGMENTS, *, is_forced: bool = False
-) -> bool:
-    """Check that adopting a blob store takes it from no other cluster; return whether it is ours.
+) -> None:
+    """Check that adopting a blob store takes it from no other cluster.
 
     With `is_forced`, a store without an owner is always accepted, and so is a store of another
     cluster that holds this cluster's newest blobs.
@@ -86,7 +87,7 @@ async def check_adoptable(
     order, blobs, user, _ = stores
     try:
         if await ownership.read_owner(blobs, user) is not None:
-            return True
+            return
     except WrongBlobStore:
         contents = await inspect_contents(order, blobs, page_format)
         if not is_forced or contents.kind is not Blobs.FOUND:
@@ -94,11 +95,10 @@ async def check_adoptable(
     except Corrupt:
         pass
     if is_forced or not await holds_blobs(blobs):
-        return False
+        return
     contents = await inspect_contents(order, blobs, page_format)
     is_claimed = not stores.address or await order.read_cell(ownership.CLAIM_CELL) is not None
     is_known = is_claimed and await read_address(stores) is not Address.NEW
     if contents.kind is Blobs.FOREIGN or not (contents.has_own or is_known):
         details = {"cluster": user.describe(), "contents": contents.problem}
         enforce(Evidence(Claim.UNKNOWN, details=details))
-    return False

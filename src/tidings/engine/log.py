@@ -5,7 +5,7 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 
 from tidings.core.entry import SaveDocuments
-from tidings.core.levels import EXACT_LEVEL, NEWEST_LEVEL, SHARED_LEVEL
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import IN_PLACE, IN_SEGMENTS, PageFormat, covers
 from tidings.core.results import DocumentsSaved
 from tidings.core.topics import Topic
@@ -58,8 +58,8 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
 
         `page_format` is derived from the stores by default, and must never change for a journal.
 
-        `known_level` returns the highest format level that every node of the cluster knows. By
-        default, all nodes run this version of Tidings.
+        `known_level` returns the highest format level that every node of the cluster knows, which
+        is at least `BASE_LEVEL`. By default, all nodes run this version of Tidings.
 
         `batch_format` extracts record keys from batches. If it is omitted, no topic is compacted.
         """
@@ -170,7 +170,6 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         Raises:
             OffsetOutOfRange, Corrupt: The records were deleted meanwhile, or cannot be read.
         """
-        await self._raise_level(EXACT_LEVEL)
         (last,) = await self._reader.find(name, covers(offset))
         await self._parts.gatherer.gather(name, last, batch_format)
 
@@ -200,9 +199,7 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         Raises:
             Conflict: One of `versions` is outdated.
             InvalidRequest: A name or a document is too long, or there are too many.
-            Unavailable: A node runs a version of Tidings that predates shared documents.
         """
-        await self._raise_level(SHARED_LEVEL)
         operation = SaveDocuments(dict(documents), dict(versions or {}))
         return (await self._do(operation, DocumentsSaved)).version
 

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.location import Listener as Listener  # noqa: PLC0414 -- part of this API
 from tidings.types import TopicPartition
 
@@ -49,16 +48,8 @@ class KnownBrokers(Protocol):
         """Whether a broker that has the order store has taken over, so that clients must leave."""
 
     @property
-    def lowest_level(self) -> int:
-        """The highest format level that all brokers support."""
-
-    @property
-    def older_ids(self) -> Sequence[int]:
-        """The node ids of the registered brokers that run version 0.3.0 or older."""
-
-    @property
     def hides_leader_epochs(self) -> bool:
-        """Whether this is a cluster in which every broker can hide leader epochs from a client."""
+        """Whether leaders can change, so that some clients must not see the constant epoch."""
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the addresses of the live brokers that have this listener, sorted by node id."""
@@ -92,8 +83,6 @@ class OneBroker:
     absent_ids = ()
     may_count_as_dead = False
     is_dropped = False
-    lowest_level = NEWEST_LEVEL
-    older_ids = ()
     hides_leader_epochs = False
 
     def __init__(self, node_id: int, rack: str | None = None) -> None:

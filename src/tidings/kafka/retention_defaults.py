@@ -30,7 +30,6 @@ from tidings.engine.wakeup import Wakeup
 from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.cluster_configs import REFRESH_S
-from tidings.kafka.configs.held_format import PREVIOUS_VERSION
 from tidings.kafka.settings import BrokerSettings
 from tidings.system.outage_log import OutageLog
 from tidings.types import Slot
@@ -191,15 +190,10 @@ class RetentionDefaults:
             )
         if name in self._explicit or value == BUILT_IN[name]:
             return None
-        is_held = self._broker.settings.hold_format_level is not None
         return (
             f"the data was kept with {name}={value}, and this broker has no such option. "
             f"It deletes only what the built-in {BUILT_IN[name]} would delete too: "
             f"{applied}. To confirm or change that, start all brokers with {option}"
-        ) + (
-            f". Do so before a downgrade, because {PREVIOUS_VERSION} ignores the stored value"
-            if is_held
-            else ""
         )
 
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from tidings.core.levels import NEWEST_LEVEL, VERIFIED_LEVEL
+from tidings.core.levels import BASE_LEVEL, NEWEST_LEVEL
 from tidings.deployment.stored_configs import ERASURE_LAG, ERASURE_LAG_MS
 from tidings.inputs.addresses import read_host
 from tidings.inputs.container_network import ContainerNetwork
@@ -208,9 +208,9 @@ class BrokerSettings:
 
     hold_format_level: int | None = setting(
         None,
-        "Keep the data at this format level, and refuse configs that were added after version "
-        "0.2.0, so that an upgrade can be undone. Versions 0.2.0 to 0.7.0 have level 10.",
-        limits=(VERIFIED_LEVEL, NEWEST_LEVEL),
+        "Keep the data at this format level, so that an upgrade can be undone. Versions 0.6.0 and "
+        "0.7.0 have level 10.",
+        limits=(BASE_LEVEL, NEWEST_LEVEL),
         shown_default="off",
         fast=True,
     )

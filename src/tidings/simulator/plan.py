@@ -10,7 +10,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from tidings.challenge.node.designs import MODULES
-from tidings.core.levels import FIRST_LEVEL
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import PAGE_SLOTS, PageFormat
 from tidings.engine.settings import Settings
 
@@ -141,9 +141,8 @@ class Plan:
     """In-memory stores only. If negative, all record bytes go into blobs."""
     filled_slots: int = 0
     """Slots that are filled before the nodes start, so that pages end during the run."""
-    upgraded_after_s: float = 0.0
-    """The time at which all nodes have been upgraded from `former_level`."""
-    former_level: int = FIRST_LEVEL
+    former_level: int = NEWEST_LEVEL
+    """The format level at which a simulation of mistakes writes the data that it starts from."""
     trims: bool = False
     """Whether pages have segments, which lets nodes trim. In-memory stores only."""
     page_slots: int = PAGE_SLOTS
@@ -281,7 +280,6 @@ def _draw_cluster(plan: Plan, rng: Random) -> None:
         extent_bytes_max=compaction.choice((1, 300, plan.settings.extent_bytes_max)),
         gather_pages_min=compaction.choice((1, 3, plan.settings.gather_pages_min)),
     )
-    plan.upgraded_after_s = Random(f"{plan.seed}/upgrade").choice((0.0, 0.0, 1.0, 3.0))
     if rng.random() < 0.3:
         # One operation counts as several hundred bytes.
         plan.settings = replace(

@@ -93,9 +93,6 @@ def draw_restored(seed: int) -> Plan:
         seed += 2**32
     plan.design, plan.client_timeout_s = RESTORED, 3.0
     plan.chances = {kind: rate for kind, rate in plan.chances.items() if "crash" not in kind}
-    # Start at the newest format level, because entries of the previous level do not identify their
-    # predecessor.
-    plan.upgraded_after_s = 0.0
     return plan
 
 

@@ -88,11 +88,11 @@ def test_float_column_becomes_double_with_its_schema():
     assert table.column("value") == [{"a": 4.5}, {"a": 0.1}]
 
 
-def test_table_begun_beside_older_brokers_keeps_double_until_a_rebuild_with_a_hint():
+def test_table_with_a_double_for_a_float_keeps_it_until_a_rebuild_with_a_hint():
     table = table_of(record("R", a="float"))
-    table.has_floats = False
+    table.hints = "value.a:double"
     table.append([framed(struct.pack("<f", 4.1))])
-    table.has_floats = True
+    table.hints = ""
     table.append([framed(struct.pack("<f", 4.1))])
     assert table.read().schema.field("value").type[0].type == pa.float64()
     for hints in "value.a:float", "":

@@ -18,9 +18,10 @@ from tests.support.engine.single_node import (
     running,
 )
 from tests.support.entry_limit import check_entry_limit
+from tests.support.next_level import pretend_next_level
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import CreateTopic, Entry, InBlob, RegisterProducer, operation_size
-from tidings.core.levels import TRANSACTIONS_LEVEL
+from tidings.core.levels import BASE_LEVEL
 from tidings.crc import crc32c
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -403,9 +404,10 @@ async def test_expired_submission_is_resubmitted_and_applied_once() -> None:
 
 
 @on_virtual_time
-async def test_operation_is_rejected_until_the_journal_has_its_format_level() -> None:
+async def test_operation_is_rejected_until_the_journal_has_its_format_level(monkeypatch) -> None:
+    monkeypatch.setattr(RegisterProducer, "level", pretend_next_level(monkeypatch))
     order = WatchedOrder()
-    log = make_log(order, WatchedBlobs(order), known_level=TRANSACTIONS_LEVEL - 1)
+    log = make_log(order, WatchedBlobs(order), known_level=BASE_LEVEL)
     async with running(log):
         await log.create_topic("a")
         with pytest.raises(Unavailable, match="older version"):

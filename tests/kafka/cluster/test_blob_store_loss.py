@@ -2,16 +2,13 @@
 
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from functools import partial
 from random import Random
 
 import pytest
 
 from tests.support.cluster.started_brokers import Cluster, Failing, run
 from tests.support.stores.scripted import ScriptedBlobs
-from tidings.deployment.registrations import Registration
 from tidings.errors import Unavailable
-from tidings.kafka.cluster import joining
 from tidings.kafka.metrics.service import readiness, serving_status
 
 SETTLING_S = 60
@@ -131,20 +128,5 @@ def test_store_that_fails_some_requests_moves_no_partition(fault, share, monkeyp
                 await rng.choice(brokers).upload()
                 await asyncio.sleep(5)
             assert [broker.changes for broker in brokers] == [[], []]
-
-    run(main())
-
-
-def test_older_peer_is_not_asked_and_is_no_evidence(monkeypatch):
-    def of_older_version(*fields, **named):
-        return partial(Registration, *fields, **named)(tests_blob_store=False)
-
-    async def main():
-        monkeypatch.setattr(joining, "Registration", of_older_version)
-        async with members(monkeypatch) as (lost, older):
-            lost.link.refuse("*")
-            await asyncio.sleep(SETTLING_S)
-            assert lost.serving.around.blob_probe.trouble
-            assert older.changes == []
 
     run(main())

@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.registrations import (
     BROKERS_MAX,
@@ -33,22 +32,14 @@ def test_unknown_registration_fields_survive_a_rewrite_by_another_broker() -> No
     assert decode_brokers(changed) == [broker(1), broker(2, beat=5)]
 
 
-OLD_FIELD_COUNT = 11
-"""The number of registration fields that the oldest release keeps when it rewrites the cell."""
-
-
 @pytest.mark.parametrize("listener", ["", "login"])
-def test_registration_survives_rewrite_by_the_oldest_release(listener: str) -> None:
+def test_listeners_that_version_0_6_repeats_are_dropped(listener: str) -> None:
     inside = Listener("inside", 2, "inside")
-    new = msgspec.structs.replace(
-        broker(1), listener=listener, listeners=(inside,), newest_level=NEWEST_LEVEL
-    )
-    stored = msgspec.msgpack.decode(encode_brokers([new]))
-    truncated = msgspec.msgpack.encode([fields[:OLD_FIELD_COUNT] for fields in stored])
-    assert decode_brokers(truncated) == [new]
-    # Old brokers read named listeners from this field only.
-    names = {name for _, _, name in stored[0][OLD_FIELD_COUNT - 1]}
-    assert {"inside", listener} - {""} <= names
+    meant = msgspec.structs.replace(broker(1), listener=listener, listeners=(inside,))
+    named = [each for each in meant.every_listener if each.name]
+    stored = msgspec.structs.replace(meant, listeners=(*named, Listener("{}", 0, "+")))
+    assert decode_brokers(msgspec.msgpack.encode([stored])) == [meant]
+    assert decode_brokers(encode_brokers([meant])) == [meant]
 
 
 @pytest.mark.parametrize("cell", [b"", b"\xc1", b"\x91\x01", msgspec.msgpack.encode({"a": 1})])

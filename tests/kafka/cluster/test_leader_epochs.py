@@ -1,6 +1,5 @@
 """Which clients get a leader epoch in Metadata responses."""
 
-import asyncio
 from functools import partial
 
 from tests.support.cluster.started_brokers import Cluster, run
@@ -13,9 +12,7 @@ from tests.support.kafka.broker_in_memory import (
 )
 from tests.support.kafka.topics_log import TopicsLog
 from tests.support.virtual_time import on_virtual_time
-from tidings.deployment.registrations import Registration
 from tidings.kafka.apis import OFFSET_FOR_LEADER_EPOCH_KEY
-from tidings.kafka.cluster import joining
 from tidings.kafka.server.request_handler import Peer
 
 SETTLING_S = 10
@@ -83,30 +80,3 @@ def test_unknown_client_gets_the_epoch_unless_its_versions_fit_librdkafka_2_3_or
 async def test_broker_outside_a_cluster_reports_the_epoch():
     assert await epochs_for(broker_on(TopicsLog(news=1))) == {0}
     assert await offers_validation(broker_on(TopicsLog()), "librdkafka 2.6.0")
-
-
-def test_epoch_is_reported_while_an_older_broker_reports_it(monkeypatch):
-    def of_older_version(*fields, **named):
-        return partial(Registration, *fields, **named)(tests_blob_store=False)
-
-    async def main():
-        cluster = Cluster(monkeypatch)
-        async with cluster.broker("upgraded") as upgraded:
-            monkeypatch.setattr(joining, "Registration", of_older_version)
-            async with cluster.broker("older"):
-                await asyncio.sleep(SETTLING_S)
-                assert await epochs_for(upgraded.broker) == {0}
-            await asyncio.sleep(SETTLING_S)
-            assert await epochs_for(upgraded.broker) == {-1}
-
-    run(main())
-
-
-def test_unregistered_broker_does_not_count_as_an_older_version(monkeypatch):
-    async def main():
-        async with Cluster(monkeypatch).broker("one") as serving:
-            await serving.broker.brokers.unregister(7)
-            assert serving.broker.brokers.older_ids == []
-            assert await epochs_for(serving.broker) == {-1}
-
-    run(main())

@@ -36,18 +36,16 @@ class Broker:
         link.after("*", lambda _request, _result: asyncio.sleep(self.round_trip_s / 2))
         link.respond("swap_cell", result=False, when=lambda _request: self.loses_races)
 
-    async def start(self, tasks: asyncio.TaskGroup, *, is_old: bool) -> None:
+    async def start(self, tasks: asyncio.TaskGroup) -> None:
         port = len(self._brokers)
-        own = Registration(
-            0, f"life {port}", "host", port, "host", 9, None, 0, has_peer_heartbeats=not is_old
-        )
+        own = Registration(0, f"life {port}", "host", port, "host", 9, None, 0)
         own = await register(self._link, own, node_id=None, settings=SETTINGS)
         self.presence = Presence(
             self._link,
             own,
             settings=SETTINGS,
             is_linked=lambda _: True,
-            send=(lambda *_: None) if is_old else self._send,
+            send=self._send,
         )
         self._brokers.append(self)
         self.task = tasks.create_task(self.presence.serve())
@@ -63,13 +61,11 @@ class Broker:
 
 
 @asynccontextmanager
-async def cluster(
-    count: int, round_trip_s: float, *, has_old_broker: bool = False
-) -> AsyncIterator[list[Broker]]:
+async def cluster(count: int, round_trip_s: float) -> AsyncIterator[list[Broker]]:
     store, brokers = MemoryOrderStore(), []
     async with asyncio.TaskGroup() as tasks:
-        for number in range(1, count + 1):
-            await Broker(store, brokers).start(tasks, is_old=has_old_broker and number == count)
+        for _ in range(count):
+            await Broker(store, brokers).start(tasks)
             await asyncio.sleep(0.3)
         await asyncio.sleep(3)
         for broker in brokers:
@@ -152,14 +148,6 @@ async def test_broker_refuses_records_unless_every_peer_confirms() -> None:
         brokers[0].loses_races = brokers[2].is_deaf = brokers[2].is_mute = True
         assert (False, True) in await observe(brokers, 30)
         assert 1 in brokers[1].presence.node_ids
-
-
-@on_virtual_time
-async def test_older_broker_gets_no_peer_heartbeats_and_counts_as_unconfirmed() -> None:
-    async with cluster(3, 0.01, has_old_broker=True) as brokers:
-        brokers[0].loses_races = True
-        assert (False, True) in await observe(brokers, 30)
-        assert brokers[2].received_count == 0
 
 
 @on_virtual_time

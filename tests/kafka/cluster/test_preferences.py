@@ -8,7 +8,6 @@ import msgspec
 import pytest
 
 from tests.support.kafka.topics_log import TopicsLog
-from tidings.core.levels import EXACT_LEVEL
 from tidings.core.shared_documents import SharedDocument
 from tidings.engine.log import Log
 from tidings.kafka.cluster.preferences import PLACES_MAX, Preferences, placed, preferred
@@ -61,15 +60,12 @@ def leaders(
     return [preferences.of(TopicPartition(topic, number), listener) for number in range(count)]
 
 
-def test_leaders_are_spread_once_all_brokers_are_upgraded() -> None:
+def test_leaders_are_spread_once_the_topic_is_known() -> None:
     log = TopicsLog(news=6, large=2 * PLACES_MAX + 10)
     preferences = Preferences(nodes_on)
     hashed = [preferred(TopicPartition("news", number), [1, 2, 3]) for number in range(6)]
     assert leaders(preferences, "news", 6) == hashed
     preferences.follow(cast("Log", log))
-    log.state.level = EXACT_LEVEL - 1
-    assert leaders(preferences, "news", 6) == hashed
-    log.state.level = EXACT_LEVEL
     assert Counter(leaders(preferences, "news", 6)) == {1: 2, 2: 2, 3: 2}
     assert Counter(leaders(preferences, "news", 6, OUTSIDE)) == {2: 3, 3: 3}
     # Added partitions are spread evenly too.

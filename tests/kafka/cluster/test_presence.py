@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.stores.scripted import ScriptedOrder
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.levels import NEWEST_LEVEL
+from tidings.core.levels import BASE_LEVEL
 from tidings.deployment.identity import read_or_make_identity
 from tidings.deployment.registrations import CELL, Registration, decode_brokers
 from tidings.errors import Fenced, InvalidRequest
@@ -343,16 +343,19 @@ async def running(store: ScriptedOrder, *brokers: Registration) -> AsyncIterator
             broker.task.cancel()
 
 
+NEXT_LEVEL = BASE_LEVEL + 1
+
+
 def with_level(level: int, own: Registration) -> Registration:
     return msgspec.structs.replace(own, newest_level=level)
 
 
 async def upgrade(broker: Broker, tasks: asyncio.TaskGroup) -> Broker:
-    """Stop a broker and replace it with one that supports format level 2."""
+    """Stop a broker and replace it with one that supports the next format level."""
     broker.task.cancel()
     await broker.presence.leave()
     own = broker.presence.own
-    new = with_level(2, new_registration(own.port, "upgraded"))
+    new = with_level(NEXT_LEVEL, new_registration(own.port, "upgraded"))
     upgraded = Broker(broker.store, await register_broker(broker.store, new, own.node_id), ())
     upgraded.task = tasks.create_task(upgraded.presence.serve())
     await asyncio.sleep(2 * SETTINGS.beat_interval_s)
@@ -369,58 +372,40 @@ async def test_format_level_rises_a_minute_after_the_last_upgrade(order: Sequenc
         new = [await upgrade(old[index], tasks) for index in order]
         last_upgrade_s = asyncio.get_running_loop().time() - 2 * SETTINGS.beat_interval_s
         while asyncio.get_running_loop().time() < last_upgrade_s + SETTINGS.forget_s - 0.5:
-            assert [broker.presence.agreed_level.level for broker in new] == [1, 1, 1]
+            assert [broker.presence.agreed_level.level for broker in new] == [BASE_LEVEL] * 3
             await asyncio.sleep(0.5)
         await asyncio.sleep(3 * SETTINGS.beat_interval_s)
-        assert [broker.presence.agreed_level.level for broker in new] == [2, 2, 2]
+        assert [broker.presence.agreed_level.level for broker in new] == [NEXT_LEVEL] * 3
         for broker in new:
             broker.task.cancel()
 
 
 @on_virtual_time
 async def test_new_journal_uses_the_newest_format_level_immediately() -> None:
-    async with running(ScriptedOrder(), with_level(2, new_registration(1))) as (broker,):
+    async with running(ScriptedOrder(), with_level(NEXT_LEVEL, new_registration(1))) as (broker,):
         agreed = broker.presence.agreed_level
-        agreed.note_journal(lambda: 1, is_empty=False)
-        assert agreed.level == 1
-        agreed.note_journal(lambda: 1, is_empty=True)
-        assert agreed.level == 2
+        assert agreed.level == BASE_LEVEL
+        agreed.note_empty_journal()
+        assert agreed.level == NEXT_LEVEL
 
 
 @on_virtual_time
 async def test_old_broker_holds_back_the_format_level_until_forgotten() -> None:
     async with running(
-        ScriptedOrder(), with_level(2, new_registration(1)), new_registration(2)
+        ScriptedOrder(), with_level(NEXT_LEVEL, new_registration(1)), new_registration(2)
     ) as (
         new,
         old,
     ):
         agreed = new.presence.agreed_level
-        agreed.note_journal(lambda: 1, is_empty=True)
-        assert agreed.level == 1
+        agreed.note_empty_journal()
+        assert agreed.level == BASE_LEVEL
         old.task.cancel()
         await old.presence.leave()
         await asyncio.sleep(SETTINGS.forget_s - 2 * SETTINGS.beat_interval_s)
-        assert agreed.level == 1
+        assert agreed.level == BASE_LEVEL
         await asyncio.sleep(4 * SETTINGS.beat_interval_s)
-        assert agreed.level == 2
-
-
-@pytest.mark.parametrize(("journal_level", "warnings"), [(1, 1), (NEWEST_LEVEL, 0)])
-def test_features_blocked_by_an_old_broker_are_logged_once(
-    journal_level: int, warnings: int, caplog: pytest.LogCaptureFixture
-) -> None:
-    async def main() -> None:
-        async with running(
-            ScriptedOrder(), with_level(NEWEST_LEVEL, new_registration(1)), new_registration(2)
-        ) as (new, _):
-            new.presence.agreed_level.note_journal(lambda: journal_level, is_empty=False)
-            await asyncio.sleep(SETTINGS.forget_s)
-
-    run(main())
-    messages = [record.message for record in caplog.records if record.levelname == "WARNING"]
-    assert len(messages) == warnings
-    assert all("broker 2 runs" in message and "transactions" in message for message in messages)
+        assert agreed.level == NEXT_LEVEL
 
 
 @on_virtual_time
@@ -584,7 +569,7 @@ async def test_introduce_returns_once_all_brokers_list_the_new_broker() -> None:
 async def test_introduce_also_waits_for_a_broker_that_has_just_started() -> None:
     store, brokers = ScriptedOrder(), []
     for port in (1, 2):
-        own = msgspec.structs.replace(new_registration(port), has_peer_heartbeats=True)
+        own = new_registration(port)
         brokers.append(Broker(store, await register_broker(store, own), ()))
     early, late = brokers
     await late.presence.look()

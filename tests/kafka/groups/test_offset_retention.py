@@ -14,7 +14,6 @@ from tests.support.kafka.groups_log import Committed, GroupsLog, StoredGroup
 from tests.support.kafka.single_broker import single_broker
 from tests.support.stores.scripted import GatedOrder
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.levels import RETAINED_LEVEL
 from tidings.core.membership.document import (
     GroupDocument,
     MemberDocument,
@@ -126,18 +125,6 @@ async def test_offset_is_kept_for_the_longer_of_both_retention_times(
         await asyncio.sleep(140)
         assert broker.log.state.committed_offset("g", A) == (7 if kept_minutes == 20 else None)
         assert broker.log.state.committed_offset("g", B) is None
-
-
-@pytest.mark.parametrize(("level", "stored_ms"), [(RETAINED_LEVEL - 1, 0), (RETAINED_LEVEL, 5000)])
-@on_virtual_time
-async def test_commit_with_a_retention_time_succeeds_beside_older_brokers(
-    level: int, stored_ms: int
-) -> None:
-    async with running_broker(known_level=lambda: level) as broker:
-        await broker.log.create_topic("t")
-        await call(broker, "offset_commit", 2, **commit_request(7, 5000))
-        commit = broker.log.state.groups["g"].committed[A]
-        assert (commit.offset, commit.retention_ms) == (7, stored_ms)
 
 
 def test_many_groups_expire_in_the_time_of_a_few_writes() -> None:

@@ -24,7 +24,6 @@ class ThreeBrokers:
 
     node_ids = (1, 2, 3)
     absent_ids: tuple[int, ...] = (4,)
-    older_ids: tuple[int, ...] = ()
     hides_leader_epochs: bool = False
 
     def live(self, _listener: Listener) -> Sequence[KnownBroker]:

@@ -16,7 +16,6 @@ from tests.support.kafka.broker_in_memory import (
 )
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.inputs.zones import read_zone_subnets
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.preferences import Preferences
@@ -38,11 +37,9 @@ class Brokers:
     """Five brokers in three zones."""
 
     absent_ids = ()
-    older_ids = ()
     hides_leader_epochs = False
     may_count_as_dead = False
     is_dropped = False
-    lowest_level = NEWEST_LEVEL
 
     def __init__(self, log):
         self.node_ids = list(RACKS)

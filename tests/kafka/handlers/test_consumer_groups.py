@@ -23,7 +23,6 @@ from tests.support.kafka.group_requests import (
 )
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.levels import AMENDED_LEVEL, EXACT_LEVEL
 from tidings.core.membership.document import _CHAIN_START
 from tidings.core.membership.subscription import write_assignment, write_subscription
 from tidings.errors import Unavailable
@@ -52,18 +51,15 @@ def partitions_of(response: Any) -> dict[Any, tuple[int, ...]]:
     return {topic.topic_id: topic.partitions for topic in response.assignment.topic_partitions}
 
 
-@pytest.mark.parametrize("level", [EXACT_LEVEL, AMENDED_LEVEL])
 @on_virtual_time
-async def test_incremental_group_saves_require_the_amendment_format_level(level: int) -> None:
-    async with single_broker(lambda: level) as broker, asyncio.TaskGroup() as tasks:
+async def test_group_of_several_members_is_saved_incrementally() -> None:
+    async with single_broker() as broker, asyncio.TaskGroup() as tasks:
         running = tasks.create_task(broker.run())
         await broker.log.create_topic("t", 2)
         for number in range(6):
             response = await heartbeat(broker, member_id=f"member {number}")
             assert response.error_code is ErrorCode.none
-        assert broker.log.state.level == level
-        is_chain = broker.log.state.groups["g"].document.startswith(_CHAIN_START)
-        assert is_chain is (level == AMENDED_LEVEL)
+        assert broker.log.state.groups["g"].document.startswith(_CHAIN_START)
         running.cancel()
 
 

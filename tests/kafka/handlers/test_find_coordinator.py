@@ -5,9 +5,7 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tests.support.kafka.topics_log import TopicsLog
-from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.kafka.apis import API_OF_KEY
-from tidings.kafka.known_brokers import OneBroker
 from tidings.testing.loop import run
 
 FIND_COORDINATOR = API_OF_KEY[10]
@@ -36,31 +34,6 @@ def test_batched_lookup_returns_this_broker_for_each_group(version: int) -> None
 def test_coordinator_of_a_transactional_id_is_this_broker() -> None:
     coordinator = find_coordinator(2, key="payments", key_type=1)
     assert (coordinator.error_code, coordinator.node_id) == (ErrorCode.none, 1)
-
-
-class UpgradingCluster(OneBroker):
-    """A cluster in which one broker still runs the oldest format level."""
-
-    lowest_level = FIRST_LEVEL
-
-
-def test_transaction_coordinator_is_unavailable_during_an_upgrade() -> None:
-    async def main() -> None:
-        log = TopicsLog()
-        broker = broker_on(log)
-        broker.brokers = UpgradingCluster(1)
-        log.state.level = FIRST_LEVEL
-        coordinator = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
-        assert coordinator.error_code == ErrorCode.coordinator_not_available
-        assert "older version" in coordinator.error_message
-        coordinator = await call(broker, "find_coordinator", 2, key="readers", key_type=0)
-        assert coordinator.error_code == ErrorCode.none
-        # Once the journal is upgraded, the registration of an old broker has no effect.
-        log.state.level = NEWEST_LEVEL
-        coordinator = await call(broker, "find_coordinator", 2, key="payments", key_type=1)
-        assert coordinator.error_code == ErrorCode.none
-
-    run(main())
 
 
 def test_unknown_coordinator_type_is_rejected() -> None:

@@ -13,7 +13,6 @@ from tests.support.kafka.broker_in_memory import call, call_as
 from tests.support.kafka.guarded_broker import ALICE, allow, guarded_broker
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.levels import SHARED_LEVEL
 from tidings.core.membership.topology import TOPICS_MAX, TOPOLOGY_BYTES_MAX, StatusCode
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.consumer_groups import WAITING_INTERVAL_MS
@@ -279,14 +278,6 @@ async def test_group_survives_a_coordinator_restart() -> None:
             response = await heartbeat(broker, epoch)
             assert (response.error_code, response.member_epoch) == (ErrorCode.none, epoch)
             assert (await broker.coordinator.list_groups())["app"].state.value == "Stable"
-
-
-@on_virtual_time
-async def test_streams_group_is_rejected_until_all_brokers_are_upgraded() -> None:
-    async with serving(known_level=lambda: SHARED_LEVEL) as broker:
-        response = await heartbeat(broker)
-        assert response.error_code is ErrorCode.coordinator_not_available
-        assert "app" not in broker.log.state.groups
 
 
 # Admin requests ---------------------------------------------------------------------------------

@@ -9,14 +9,13 @@ from kio.schema.errors import ErrorCode
 
 from tests.support.kafka.broker_in_memory import call, request_frame, response_bytes
 from tests.support.kafka.single_broker import single_broker
-from tidings.core.entry import Operation
-from tidings.core.levels import FENCED_LEVEL, NEWEST_LEVEL
-from tidings.core.needed_levels import needed_level
+from tests.support.virtual_time import on_virtual_time
 from tidings.kafka.broker import Broker
 from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression, read_header
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.schema import response_class
+from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
 from tidings.topics.transactions.transaction_coordinator import CHECK_INTERVAL_S
@@ -560,36 +559,23 @@ def test_list_transactions_filters_by_id_pattern() -> None:
     with_broker(scenario)
 
 
-def test_transactions_are_unavailable_until_all_brokers_are_upgraded() -> None:
-    """The journal must not contain operations that an old broker would misread."""
-    cluster_level = [FENCED_LEVEL]
-
-    async def scenario(broker: Broker) -> None:
-        submitted: list[Operation] = []
-        broker.log.journal.observers.append(
-            lambda _, __, applied: submitted.extend(
-                operation for submission, _ in applied for operation in submission.operations
-            )
-        )
-        client, v1_client = (
-            TransactionalProducer(broker),
-            TransactionalProducer(broker, uses_v2=False),
-        )
-        assert await client.init() in RETRIABLE
-        client.producer = v1_client.producer = (0, 0)
-        assert await client.produce() in RETRIABLE
-        assert await client.commit_offset(1) in RETRIABLE
-        assert await client.end() in RETRIABLE
-        assert await v1_client.add("a") == [ErrorCode.concurrent_transactions]
-        assert broker.log.state.level == FENCED_LEVEL
-        assert submitted
-        assert all(needed_level(operation) <= FENCED_LEVEL for operation in submitted)
-        cluster_level[0] = NEWEST_LEVEL
-        assert await client.init() is ErrorCode.none
-        assert await client.produce() is ErrorCode.none
-        assert await client.end() is ErrorCode.none
-
-    with_broker(scenario, known_level=lambda: cluster_level[0])
+@on_virtual_time
+async def test_transaction_cannot_write_to_a_partition_that_it_did_not_add_before_a_restart():
+    order = MemoryOrderStore(is_exclusive=True)
+    async with single_broker(order=order) as broker:
+        await broker.log.create_topic("a")
+        await broker.log.create_topic("b")
+        client = TransactionalProducer(broker, uses_v2=False)
+        await client.init()
+        await client.add("a")
+    async with single_broker(order=order, seed="new") as broker, asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(broker.transactions.run())
+        resumed = TransactionalProducer(broker, uses_v2=False)
+        resumed.producer = client.producer
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        assert await resumed.produce(topic="b", version=9) is ErrorCode.invalid_txn_state
+        assert await resumed.produce(topic="a", version=9) is ErrorCode.none
+        running.cancel()
 
 
 def test_api_versions_advertises_transaction_version_2() -> None:

@@ -11,6 +11,7 @@ import msgspec
 
 from tests.support.engine.single_node import A, make_log, running
 from tests.support.stores.scripted import Request, ScriptedBlobs
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.admission import Admission, is_admission_blob
 from tidings.deployment.location import ClusterLocation
@@ -105,6 +106,12 @@ async def write_record(stores: StorePair) -> None:
         await log.append(A, b"too large for an entry", create_topic=True)
 
 
+CURRENT = {"newest_level": NEWEST_LEVEL, "tests_blob_store": True}
+"""The fields of a registration that tell versions apart."""
+
+BEFORE_0_6 = CURRENT | {"tests_blob_store": False}
+
+
 class Broker:
     """A broker from its start to its exit."""
 
@@ -119,14 +126,14 @@ class Broker:
         self.exit_reason = ""
         self._running: list[asyncio.Task[None]] = []
 
-    async def start(self, *, is_old: bool) -> None:
-        """Start as `tidings serve` does. An old version only registers and sends heartbeats."""
-        self._is_old = is_old
-        if not is_old:
+    async def start(self, version: dict | None) -> None:
+        """Start as `tidings serve` does. Another `version` only registers and sends heartbeats."""
+        self._is_old = version is not None
+        if not self._is_old:
             await self.admission.start()
-        generation_id = lambda: None if is_old else self.admission.generation_id  # noqa: E731
+        generation_id = lambda: self.admission.generation_id  # noqa: E731
         own = Registration(0, f"life {self._number}", "host", self.port, "host", 9, None, 0)
-        own = msgspec.structs.replace(own, generation=generation_id())
+        own = msgspec.structs.replace(own, generation=generation_id(), **(version or CURRENT))
         settings, order = PresenceSettings(), self.stores.order
         own = await register(order, own, node_id=None, settings=settings)
         self.presence = Presence(
@@ -171,11 +178,11 @@ class Machines:
         self.brokers: list[Broker] = []
 
     async def start(
-        self, stores: StorePair, *, port: int | None = None, is_old: bool = False
+        self, stores: StorePair, *, port: int | None = None, version: dict | None = None
     ) -> Broker:
         broker = Broker(stores, self.tasks, port)
         self.brokers.append(broker)
-        await broker.start(is_old=is_old)
+        await broker.start(version)
         return broker
 
 

@@ -36,7 +36,6 @@ class InMemoryTable:
         self.schemas = Schemas(lambda: self.catalog, keeps_former_names=False)
         self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
         self.hints = self.formats = ""
-        self.has_floats = True
         self.end = 0
         self.now_ms = NOW_MS
 
@@ -46,7 +45,7 @@ class InMemoryTable:
 
     @property
     def topic(self) -> TopicInfo:
-        return TopicInfo("orders", bytes(16), self.hints, self.formats, self.has_floats)
+        return TopicInfo("orders", bytes(16), self.hints, self.formats)
 
     def _names(self) -> Names:
         return Names("table/a/", len(self.files))

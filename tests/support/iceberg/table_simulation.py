@@ -14,7 +14,6 @@ from random import Random
 from tests.support.iceberg.plain_format import PlainFormat
 from tests.support.stores.scripted import ScriptedBlobs, ScriptedOrder
 from tidings.core.entry import InTransaction, ProducerStamp
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.table_documents import FOLDER, TableDocument, decode_table, table_name
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -144,7 +143,6 @@ class TableWorld:
             clock=self.clock,
             rng=Random(f"{self.seed}/{node}/{getattr(self, 'lives', 0)}"),
             settings=Settings(retention_interval_s=DAY_S, compaction_interval_s=DAY_S),
-            known_level=lambda: NEWEST_LEVEL,
         )
 
     def _observe(self) -> None:

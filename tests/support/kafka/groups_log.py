@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 
 from tests.support.kafka.configured_log import ConfiguredLog
 from tidings.core.entry import ANY_VERSION, SaveDocuments
-from tidings.core.levels import EXACT_LEVEL, FIRST_LEVEL
 from tidings.core.results import Refused
 from tidings.core.shared_documents import SharedDocuments
 from tidings.core.transactions import Transactions
@@ -38,7 +37,6 @@ class State:
         default_factory=lambda: Transactions(new_producer_id=lambda: 0)
     )
     shared: SharedDocuments = field(default_factory=SharedDocuments)
-    level: int = EXACT_LEVEL
 
 
 class GroupsLog(ConfiguredLog):
@@ -66,9 +64,8 @@ class GroupsLog(ConfiguredLog):
         """Return immediately."""
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
     ) -> int:
-        del level
         await asyncio.sleep(self.save_s)
         await self.may_save.wait()
         if self.failure is not None:
@@ -76,7 +73,8 @@ class GroupsLog(ConfiguredLog):
         stored = self.state.groups.setdefault(group, StoredGroup())
         if version != stored.version + 1:
             raise Fenced(f"version {version} does not follow {stored.version}")
-        stored.version, stored.document = version, document
+        stored.version = version
+        stored.document = stored.document + document if is_amendment else document
         self.save_count += 1
         return version
 

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from tests.support.kafka.groups_log import State, StoredGroup
 from tests.support.kafka.simulated_group import GroupSimulation, LostError, T, UnsettledLog
 from tidings.core.entry import ANY_VERSION
-from tidings.core.levels import FIRST_LEVEL
 from tidings.core.membership.messages import GroupError
 from tidings.kafka.groups.group_coordinator import GroupCoordinator
 from tidings.testing.clock import SimClock
@@ -55,10 +54,11 @@ class Fold:
         self.catch_up()
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
     ) -> int:
-        del level
-        saved_version = await self._shared.save_group(group, version, document)
+        saved_version = await self._shared.save_group(
+            group, version, document, is_amendment=is_amendment
+        )
         self.catch_up()
         return saved_version
 

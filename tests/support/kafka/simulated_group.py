@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from tests.support.kafka.groups_log import GroupsLog, StoredGroup
-from tidings.core.levels import FIRST_LEVEL
 from tidings.core.membership.document import MemberProtocol, decode_group
 from tidings.core.membership.messages import (
     Claim,
@@ -51,12 +50,13 @@ class UnsettledLog(GroupsLog):
         self.failures_percent = 0
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, level: int = FIRST_LEVEL
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
     ) -> int:
-        del level
         roll = self._rng.randrange(100)
         if roll < self.failures_percent // 2:
             raise Unavailable("a full disk")
+        if is_amendment:
+            document = self.state.groups[group].document + document
         loop = asyncio.get_running_loop()
         applied: asyncio.Future[bool] = loop.create_future()
         loop.call_later(

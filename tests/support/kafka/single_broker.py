@@ -2,12 +2,11 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
 from tests.support.kafka.broker_in_memory import CLUSTER_ID
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.standalone import NoPeers, Storage
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
@@ -23,7 +22,6 @@ from tidings.topics.workers import NoThreads
 
 @asynccontextmanager
 async def single_broker(
-    known_level: Callable[[], int] = lambda: NEWEST_LEVEL,
     *,
     order: MemoryOrderStore | None = None,
     blobs: MemoryBlobStore | None = None,
@@ -31,7 +29,7 @@ async def single_broker(
     seed: str = "broker/n0",
     **settings: Any,
 ) -> AsyncIterator[Broker]:
-    """Run a broker on in-memory stores. `known_level` is the other brokers' format level.
+    """Run a broker on in-memory stores.
 
     To restart on the same stores, pass a different `seed`.
     """
@@ -42,7 +40,6 @@ async def single_broker(
         peers=NoPeers("n0"),
         clock=clock,
         rng=random.Random(seed),
-        known_level=known_level,
         settings=log_settings,
     )
     async with asyncio.TaskGroup() as tasks:

@@ -3,7 +3,6 @@
 from dataclasses import dataclass, field
 
 from tests.support.kafka.configured_log import ConfiguredLog
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.shared_documents import SharedDocuments
 from tidings.errors import TidingsError
 from tidings.types import TopicPartition
@@ -20,7 +19,6 @@ class Topic:
 class TopicsState:
     topics: dict[str, Topic] = field(default_factory=dict)
     topic_ids: dict[bytes, str] = field(default_factory=dict)
-    level: int = NEWEST_LEVEL
     shared: SharedDocuments = field(default_factory=SharedDocuments)
 
     def has_partition(self, name: TopicPartition) -> bool:

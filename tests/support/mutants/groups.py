@@ -93,12 +93,4 @@ GROUP_MUTANTS = [
         "        return closed\n",
         GROUPS,
     ),
-    Mutant(
-        "group amendments are written at level 7",
-        LIVE_GROUPS,
-        "level >= AMENDED_LEVEL:",
-        "level >= EXACT_LEVEL:",
-        test="tests/kafka/handlers/test_consumer_groups.py::"
-        "test_incremental_group_saves_require_the_amendment_format_level",
-    ),
 ]

@@ -35,13 +35,11 @@ from tidings.cli.settings.sources import SOURCE_OPTIONS, kafka_translation
 from tidings.cli.settings.tables import tables_parts
 from tidings.cli.settings.topics import TopicCounts, declared_topics
 from tidings.errors import Corrupt, InvalidRequest, TidingsError
-from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
 from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups
-from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.settings import CLUSTER_DEFAULTS, DECLARED_CONFIGS, BrokerSettings
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
@@ -178,10 +176,6 @@ def validated_settings(
     settings = replace(settings, declared_topics=(*topics, *settings.declared_topics))
     check_first_users(settings)
     check_super_users(settings)
-    try:
-        check_held(settings, dict(settings.topic_defaults))
-    except InvalidConfig as error:
-        raise click.UsageError(f"{error}.") from error
     check_ignored_settings(context, values, settings)
     return fit_into_memory(context, settings, is_in_memory=location is None)
 

@@ -106,13 +106,11 @@ class Column:
         stored: Type = None,
         *,
         can_retype: bool = False,
-        has_floats: bool = True,
     ) -> None:
         """`stored` is the column's type in an existing table.
 
         With `can_retype`, the placeholders in `stored` can take any type, because the caller
-        rewrites the table. Without `has_floats`, and in exports, only a hint gives a field the type
-        `FLOAT`.
+        rewrites the table. In exports, only a hint gives a field the type `FLOAT`.
         """
         self.name = origin.part
         self.record_types = TopicTypes()
@@ -129,7 +127,7 @@ class Column:
         self._rules = Rules(
             fits_all=target is ColumnPurpose.EXPORT,
             is_permanent=target is ColumnPurpose.TABLE,
-            has_floats=has_floats and target is not ColumnPurpose.EXPORT,
+            has_floats=target is not ColumnPurpose.EXPORT,
         )
         self._applies_connect = any(hint.type == CONNECT for hint in hints)
         self._needs_logical = any(hint.type in (CONNECT, *TIMES, types.DECIMAL) for hint in hints)

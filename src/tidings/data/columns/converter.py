@@ -50,7 +50,6 @@ class Converter:
         *,
         formats: str = "",
         can_retype: bool = False,
-        has_floats: bool = True,
     ) -> None:
         """`hints` and `formats` are the configs `table.types` and `record.formats`.
 
@@ -66,7 +65,6 @@ class Converter:
                 hints_for(name, hints),
                 stored.get(name),
                 can_retype=can_retype,
-                has_floats=has_floats,
             )
             for name, origin in origins_of(topic, self._formats).items()
         ]

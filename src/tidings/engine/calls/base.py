@@ -4,7 +4,6 @@ import random
 from collections.abc import Iterable, Mapping
 
 from tidings.core.entry import ANY_TOPIC, AllocateProducerId, CreateTopic, Operation
-from tidings.core.levels import EXACT_LEVEL
 from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.core.results import ProducerIdAllocated
 from tidings.core.state import State
@@ -13,7 +12,6 @@ from tidings.engine.parts import Parts
 from tidings.engine.read.reader import Reader
 from tidings.engine.upkeep.eraser import Eraser
 from tidings.engine.write.submitter import Submitter
-from tidings.errors import Unavailable
 from tidings.types import TopicPartition
 
 
@@ -62,23 +60,8 @@ class Calls:
 
     async def allocate_producer_id(self) -> int:
         """Return a new, unique producer id."""
-        operation = AllocateProducerId(self.state.level >= EXACT_LEVEL)
+        operation = AllocateProducerId(follows_time=True)
         return (await self._do(operation, ProducerIdAllocated)).producer_id
-
-    async def _raise_level(self, level: int) -> None:
-        """Raise the journal's format level, if every node supports the new level.
-
-        Raises:
-            Unavailable: A node might not support the level.
-        """
-        if self.state.level < level:
-            # Every entry records the highest level that all nodes support.
-            await self.allocate_producer_id()
-        if self.state.level < level:
-            raise Unavailable(
-                "a node in the cluster runs an older version of Tidings that does not support "
-                "this operation: upgrade it"
-            )
 
     async def _do(self, operation: Operation, kind: type[T]) -> T:
         (result,) = await self._submitter.submit([operation])

@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 
-from msgspec.structs import replace
-
 from tidings.core.entry import (
     ANY_VERSION,
     CommitOffsets,
@@ -13,7 +11,6 @@ from tidings.core.entry import (
     SaveGroup,
 )
 from tidings.core.groups import NO_DETAIL
-from tidings.core.levels import FIRST_LEVEL, STRICT_LEVEL, TRANSACTIONS_LEVEL
 from tidings.core.results import Done, GroupSaved
 from tidings.engine.calls.base import Calls
 from tidings.engine.calls.outcomes import taken
@@ -42,7 +39,7 @@ class GroupCalls(Calls):
         holds the leader epoch and the metadata that a client sent with an offset. With a
         `transaction`, the offsets take effect when the transaction commits. `topic_ids` maps topic
         names to ids. `first_document` is saved with the offsets, unless the group has a document.
-        `retention_ms` is stored with them from format level 10 on.
+        `retention_ms` is stored with them.
 
         Raises:
             UnknownProducer, ProducerFenced, NoTransaction: The transaction is not open.
@@ -50,11 +47,6 @@ class GroupCalls(Calls):
             Fenced: The group's document has another version; no offset was committed.
         """
         topic_ids = {**self.ids_of(offsets), **(topic_ids or {})}
-        if transaction is not None:
-            await self._raise_level(TRANSACTIONS_LEVEL)
-            if self.state.level < STRICT_LEVEL:
-                # Adding groups is not required until all nodes support that operation.
-                transaction = replace(transaction, joins=True)
         in_order = [details.get(name, NO_DETAIL) for name in offsets] if details else []
         commit = CommitOffsets(
             group,
@@ -91,7 +83,6 @@ class GroupCalls(Calls):
         version: int,
         document: bytes,
         *,
-        level: int = FIRST_LEVEL,
         is_amendment: bool = False,
     ) -> int:
         """Save a group's document if `version` is the next version; return the stored version.
@@ -99,14 +90,11 @@ class GroupCalls(Calls):
         The first version is 1. If a group of this name was deleted, the document gets a higher
         version than requested, because versions are not reused.
 
-        Only nodes that support the format `level` can read the document. With `is_amendment`,
-        `document` is appended to the stored document.
+        With `is_amendment`, `document` is appended to the stored document.
 
         Raises:
             Fenced: Another coordinator has replaced the document.
-            Unavailable: A node runs an older version of Tidings.
         """
-        await self._raise_level(level)
         operation = SaveGroup(group, version, document, is_amendment)
         return (await self._do(operation, GroupSaved)).version
 

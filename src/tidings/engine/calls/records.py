@@ -22,7 +22,6 @@ from tidings.core.entry import (
     Operation,
     ProducerStamp,
 )
-from tidings.core.levels import SHARED_LEVEL
 from tidings.core.results import Placed, RecordsDeleted
 from tidings.engine.calls.base import Calls
 from tidings.engine.calls.outcomes import outcome, taken
@@ -109,8 +108,6 @@ class RecordCalls(Calls):
         new = [self._new_topic(name, 1) for name in names if name not in self.state.topics]
         operations: list[Operation] = [*new, *map(self._append_of, batches)]
         operations += map(self._with_ids, commits)
-        if any(batch.expected_offset != ANY_OFFSET for batch in batches):
-            await self._raise_level(SHARED_LEVEL)
         results = await self._submitter.submit(operations)
         return [outcome(result) for result in results[len(new) : len(new) + len(batches)]]
 

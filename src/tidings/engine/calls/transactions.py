@@ -13,7 +13,6 @@ from tidings.core.entry import (
     RegisterProducer,
     operation_size,
 )
-from tidings.core.levels import EXACT_LEVEL, STRICT_LEVEL, TRANSACTIONS_LEVEL
 from tidings.core.results import Done, ProducerRegistered, TransactionEnded
 from tidings.engine.calls.base import Calls
 from tidings.engine.calls.outcomes import taken
@@ -33,14 +32,9 @@ class TransactionCalls(Calls):
 
         Raises:
             ProducerFenced: Another client has since become the producer.
-            Unavailable: A transaction is open that `abort` does not name, or a node runs an older
-                version of Tidings that does not know transactions.
+            Unavailable: A transaction is open that `abort` does not name.
         """
-        await self._raise_level(TRANSACTIONS_LEVEL)
-        follows_time = self.state.level >= EXACT_LEVEL
-        operations: list[Operation] = [
-            msgspec.structs.replace(registration, follows_time=follows_time)
-        ]
+        operations: list[Operation] = [msgspec.structs.replace(registration, follows_time=True)]
         if abort is not None:
             operations.insert(0, abort)
         return taken((await self._submitter.submit(operations))[-1], ProducerRegistered)
@@ -57,9 +51,7 @@ class TransactionCalls(Calls):
             UnknownTopicOrPartition: A partition does not exist; nothing was added.
             UnknownProducer, ProducerFenced: The transactional id is not this producer's.
         """
-        await self._raise_level(TRANSACTIONS_LEVEL)
-        named = list(groups) if self.state.level >= STRICT_LEVEL else []
-        await self._do(AddToTransaction(transaction, list(partitions), named), Done)
+        await self._do(AddToTransaction(transaction, list(partitions), list(groups)), Done)
 
     async def end_transaction(self, end: EndTransaction) -> TransactionEnded:
         """Commit or abort a transaction, in all its partitions and groups at once.
@@ -69,7 +61,6 @@ class TransactionCalls(Calls):
             NoTransaction: No transaction is open, and the last one had a different outcome.
             Unavailable: A transaction is open that `end` does not name.
         """
-        await self._raise_level(TRANSACTIONS_LEVEL)
         return await self._do(end, TransactionEnded)
 
     async def forget_transactional_ids(self, producers: Sequence[tuple[str, int, int]]) -> None:

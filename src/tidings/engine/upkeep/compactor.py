@@ -18,7 +18,6 @@ from typing import NamedTuple
 import msgspec
 
 from tidings.core.extents import begin_before, compacted_part, end_of
-from tidings.core.levels import SHARED_LEVEL
 from tidings.core.pages import IndexEnd, IndexEntry, covers
 from tidings.core.partition import Partition
 from tidings.core.topics import Topic
@@ -114,7 +113,7 @@ class Compactor:
             self.has_looked.set()
         while True:
             await self._schedule.next()
-            if self._journal.state.level >= SHARED_LEVEL and self._journal.state.partitions:
+            if self._journal.state.partitions:
                 await self._chore.do(self._dirtiest(), self._compact)
             self.has_looked.set()
 

@@ -11,8 +11,7 @@ import math
 
 import msgspec
 
-from tidings.core.entry import ForgetPages, SaveDocuments
-from tidings.core.levels import SHARED_LEVEL
+from tidings.core.entry import SaveDocuments
 from tidings.core.results import DocumentsSaved
 from tidings.engine.journal import Missing
 from tidings.engine.upkeep.erasure import Erasure, Tools
@@ -156,9 +155,6 @@ class Eraser:
         )
 
     async def _save(self, last: LastPass) -> None:
-        if self._journal.state.level < SHARED_LEVEL:
-            # Any entry raises the level, and an idle journal may have none of this version.
-            await self._submitter.submit([ForgetPages([])])
         operation = SaveDocuments({DOCUMENT: msgspec.msgpack.encode(last)})
         (result,) = await self._submitter.submit([operation])
         if not isinstance(result, DocumentsSaved):

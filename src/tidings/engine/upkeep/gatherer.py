@@ -13,7 +13,6 @@ so that if compaction is enabled later, it starts at the beginning of the topic.
 from itertools import takewhile
 
 from tidings.core.extents import Extent, end_of
-from tidings.core.levels import EXACT_LEVEL
 from tidings.core.pages import IndexEnd, SectionRef
 from tidings.core.partition import Partition
 from tidings.engine.journal import Journal
@@ -61,9 +60,7 @@ class Gatherer:
         schedule.skip_first_if_new(self._journal)
         while True:
             await schedule.next()
-            # Older nodes would treat gathered records as compacted.
-            if self._journal.state.level >= EXACT_LEVEL:
-                await self._chore.do(self._scattered(), self._gather)
+            await self._chore.do(self._scattered(), self._gather)
 
     def _scattered(self) -> list[TopicPartition]:
         """Return the partitions with many sections in sparse pages."""

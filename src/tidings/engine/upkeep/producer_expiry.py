@@ -12,7 +12,6 @@ from contextlib import suppress
 
 from tidings.core.entry import ExpireProducers
 from tidings.core.idle_producers import EARLY_EXPIRY_MS, PRODUCER_IDLE_MS_MAX
-from tidings.core.levels import VERIFIED_LEVEL
 from tidings.engine.journal import Journal
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
@@ -64,7 +63,7 @@ class ProducerExpiry:
             with suppress(TimeoutError):
                 async with asyncio.timeout(interval_s):
                     await self._is_changed.wait()
-            if self._preference.is_own and self._journal.state.level >= VERIFIED_LEVEL:
+            if self._preference.is_own:
                 try:
                     for idle_ms in _steps(await self._count_by_idle_s(), self._expiration_ms):
                         await self._submitter.submit([ExpireProducers(idle_ms)])

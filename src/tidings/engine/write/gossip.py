@@ -60,9 +60,7 @@ class Entries(msgspec.Struct, frozen=True, array_like=True, tag=1):
     start: Slot
     entries: list[bytes]
     has_waiting_readers: bool = False
-    """Whether the sender wants new records at once. This is not a message of its own, because
-    older nodes ignore a further field, but complain about an unknown message.
-    """
+    """Whether the sender wants new records at once."""
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):

@@ -26,7 +26,7 @@ UPLOAD_WAIT_S: Final = 2.0
 """How long a handover waits for another node's upload, in addition to the linger."""
 
 SILENT_INTERVAL_S: Final = 10.0
-"""How often a node is asked after it has failed to reply. Older versions log each request."""
+"""How often a node is asked after it has failed to reply."""
 
 HANDOVERS_MAX: Final = 1024
 """The maximum number of handovers in progress. Further batches do not wait."""

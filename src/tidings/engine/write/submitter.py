@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from typing import cast
 
 from tidings.core.entry import Append, Inline, Operation, check_operation, operation_size
-from tidings.core.levels import NEWEST_LEVEL
+from tidings.core.levels import BASE_LEVEL, NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
 from tidings.core.results import Result
 from tidings.engine.journal import Journal
@@ -275,7 +275,7 @@ class Submitter:
     def _check(self, request: Request, *, lingers: bool) -> None:
         """Raise InvalidRequest or Unavailable if a request cannot be queued."""
         settings, operations, sizes = self._settings, request.operations, request.sizes
-        level = self._journal.state.level
+        level = max(self._journal.state.level, BASE_LEVEL)  # Z4
         if level < NEWEST_LEVEL and any(
             needed_level(operation) > level for operation in operations
         ):

@@ -25,9 +25,8 @@ class DroppedBrokers:
         return [broker for broker, _ in self._brokers.values()]
 
     def add(self, broker: Registration, now_s: float) -> None:
-        """Remember a broker whose session has ended, if its version accepts the message."""
-        if broker.has_peer_heartbeats:
-            self._brokers[broker.node_id] = broker, now_s + self._timeout_s
+        """Remember a broker whose session has ended."""
+        self._brokers[broker.node_id] = broker, now_s + self._timeout_s
 
     def discard(self, node_id: int) -> None:
         """Forget a broker that is listed again, or whose process has exited."""

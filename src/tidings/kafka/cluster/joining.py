@@ -18,7 +18,6 @@ from tidings.engine.journal import Journal
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import InvalidRequest
-from tidings.inputs.config_type import InvalidConfig
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster import peer_heartbeats
 from tidings.kafka.cluster.blob_probe import BlobProbe
@@ -38,7 +37,6 @@ from tidings.kafka.cluster.settings import (
     WRITE_ROUND_TRIPS,
     PresenceSettings,
 )
-from tidings.kafka.configs.held_format import check_enforced
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.server.runtime import Runtime
 from tidings.kafka.settings import BrokerSettings
@@ -83,8 +81,7 @@ async def join(
     """Register a broker that has at least one listener. See `wait_for_stores` for `on_wait`.
 
     Raises:
-        InvalidRequest: Its node id is taken, an address is invalid, or another broker would
-            ignore one of its topic defaults.
+        InvalidRequest: Its node id is taken, or an address is invalid.
         AccessDenied: The order store rejects this broker's credentials.
         Corrupt: The registrations in the order store cannot be read.
     """
@@ -110,7 +107,6 @@ async def join(
         newest_level=settings.hold_format_level or NEWEST_LEVEL,
         listener=name,
         generation=storage.admission.generation_id,
-        has_peer_heartbeats=True,
         tests_blob_store=True,
     )
     own = await wait_for_stores(
@@ -138,14 +134,6 @@ async def join(
         blob_witness=lambda: probe.witness,
     )
     await wait_for_stores(presence.discover, on_wait)
-    try:
-        # The registrations of dead brokers remain if all brokers are upgraded at once.
-        older_ids = [peer.node_id for peer in presence.peers if not peer.has_peer_heartbeats]
-        check_enforced(older_ids, dict(settings.topic_defaults))
-    except InvalidConfig as error:
-        await presence.leave()
-        gossip.close()
-        raise InvalidRequest(f"{error}.") from error
     return BrokerMembership(
         storage, replace(settings, node_id=own.node_id), presence, peers, gossip, blob_probe=probe
     )

@@ -7,11 +7,9 @@ and confirms that. The sender counts the session from the time at which it sent 
 its own estimate never ends later than the peer's session.
 
 A broker that has lost the store cannot read that the others have dropped it. So they tell it, in a
-heartbeat that names it. Version 0.4.0 ignores that part.
+heartbeat that names it.
 
 A broker that has lost the blob store asks the others whether they have it; see `blob_probe`.
-
-Only brokers that have `Registration.has_peer_heartbeats` get these messages.
 """
 
 import asyncio
@@ -46,7 +44,7 @@ class _Confirmation(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class _BlobQuestion(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Asks a broker that has `Registration.tests_blob_store` whether it can use the blob store."""
+    """Asks a broker whether it can use the blob store."""
 
     sender: str
     sent_at: float
@@ -104,7 +102,7 @@ class PeerHeartbeats:
         self._peers = {
             broker.incarnation: self._peers.get(broker.incarnation) or _Peer(broker)
             for broker in brokers
-            if broker.has_peer_heartbeats and broker.incarnation != self._incarnation
+            if broker.incarnation != self._incarnation
         }
 
     def send(self, *, is_late: bool) -> None:
@@ -170,8 +168,7 @@ class PeerHeartbeats:
         """Ask all peers to test the blob store."""
         message = _encode(_BlobQuestion(self._incarnation, self._now()))
         for peer in self._peers.values():
-            if peer.registration.tests_blob_store:
-                self._send(peer.registration.node_id, message)
+            self._send(peer.registration.node_id, message)
 
     def blob_witness(self, since_s: float) -> str | None:
         """Return the incarnation of the last peer to have used the blob store since a time."""

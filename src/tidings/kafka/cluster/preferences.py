@@ -7,7 +7,6 @@ the same coordinator. Brokers with the same view of the live brokers compute the
 import hashlib
 from collections.abc import Callable, Sequence
 
-from tidings.core.levels import EXACT_LEVEL
 from tidings.core.topics import Topic
 from tidings.engine.log import Log
 from tidings.kafka.cluster.settings import PREFERENCES_MAX
@@ -62,14 +61,8 @@ class Preferences:
         return node_id
 
     def _topic(self, name: str) -> Topic | None:
-        """Return a topic's metadata, or None if its leaders must be chosen independently.
-
-        Older versions choose them independently, and a share group needs all brokers to agree on a
-        leader.
-        """
-        if self._log is None or self._log.state.level < EXACT_LEVEL:
-            return None
-        return self._log.state.topics.get(name)
+        """Return a topic's metadata, or None if it is unknown."""
+        return None if self._log is None else self._log.state.topics.get(name)
 
     def _leader(
         self, name: TopicPartition, topic: Topic, listener: Listener | None, among: tuple[int, ...]

@@ -48,6 +48,8 @@ logger = logging.getLogger(__name__)
 class Presence:
     """A registered broker's view of the cluster."""
 
+    hides_leader_epochs = True
+
     def __init__(
         self,
         order: OrderStore,
@@ -151,21 +153,6 @@ class Presence:
         is_in_doubt = state in UNSEEN or self._roster.is_overdue(self._loop.time())
         return is_in_doubt and not self._is_confirmed(excuses_newcomers=True)
 
-    @property
-    def lowest_level(self) -> int:
-        """See `KnownBrokers`."""
-        return self.agreed_level.lowest_level
-
-    @property
-    def older_ids(self) -> Sequence[int]:
-        """See `KnownBrokers`. All newer versions have peer heartbeats."""
-        return [broker.node_id for broker in self._roster.members if not broker.has_peer_heartbeats]
-
-    @property
-    def hides_leader_epochs(self) -> bool:
-        """See `KnownBrokers`. The versions that can are those that test the blob store."""
-        return all(broker.tests_blob_store for broker in self._roster.members)
-
     def _is_confirmed(self, *, excuses_newcomers: bool) -> bool:
         confirmed_at, now_s = self.peer_heartbeats.confirmed_at, self._loop.time()
         return self._roster.is_confirmed(confirmed_at, now_s, excuses_newcomers=excuses_newcomers)
@@ -191,7 +178,8 @@ class Presence:
     def follow(self, log: Log) -> None:
         """Start using the journal's state, now that this broker has read it."""
         self._preferences.follow(log)
-        self.agreed_level.note_journal(lambda: log.state.level, is_empty=log.state.next_slot == 0)
+        if log.state.next_slot == 0:
+            self.agreed_level.note_empty_journal()
 
     def _node_ids_on(self, listener: Listener | None) -> Sequence[int]:
         if listener is None:

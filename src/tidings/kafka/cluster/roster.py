@@ -80,7 +80,7 @@ class Roster:
         waiting = [broker.incarnation for broker in self.registered if not broker.is_running]
         self._newcomers = {name: until for name, until in self._newcomers.items() if until >= now_s}
         for broker in brokers:
-            if broker.is_running and broker.has_peer_heartbeats and broker.incarnation in waiting:
+            if broker.is_running and broker.incarnation in waiting:
                 self._newcomers[broker.incarnation] = now_s + self._settings.beat_interval_s
 
     def set_running(self, running: Sequence[Registration], now_s: float) -> None:
@@ -97,11 +97,6 @@ class Roster:
         self.serving = tuple(broker for broker in running if broker.is_serving) or (self.own,)
 
     # The other brokers --------------------------------------------------------------------------
-
-    @property
-    def members(self) -> list[Registration]:
-        """The registrations without the placeholders, which say nothing about a version."""
-        return [broker for broker in self.registered if not broker.is_unregistered]
 
     def alive(self, brokers: Sequence[Registration], *, is_new: bool) -> list[Registration]:
         """Return those brokers whose session lasts, by node id. For `is_new`, see `NEW`."""
@@ -135,12 +130,9 @@ class Roster:
         """Whether a process is registered in this order store, or was until it was dropped.
 
         A clone's brokers have the secret and may have the node id, but never the incarnation.
-        Older versions name none.
         """
         return any(
-            broker.incarnation == incarnation
-            if broker.proves_stores or incarnation
-            else self.liveness.has_moved(node_id) and not broker.is_unregistered
+            broker.incarnation == incarnation and not broker.is_unregistered
             for broker in (*self.registered, *self.dropped.registrations)
             if broker.node_id == node_id
         )
@@ -183,8 +175,7 @@ class Roster:
         A member of a generation gives way only to another, or the generation could look ended.
         """
         if not self.can_beat or not all(
-            broker.has_peer_heartbeats and self.is_linked(broker.node_id)
-            for broker in self.others(self.running)
+            self.is_linked(broker.node_id) for broker in self.others(self.running)
         ):
             return False
         changed_at = self.liveness.changed_at

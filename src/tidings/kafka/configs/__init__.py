@@ -2,7 +2,6 @@
 
 - `broker_configs` lists the broker configs.
 - `cluster_configs` stores the broker configs that clients change at run time.
-- `held_format` refuses new configs while an upgrade is on trial.
 - `broker_loggers` exposes log levels as configs.
 - `group_configs` lists the configs of groups, and `client_metrics` those of metrics subscriptions.
 - `config_documents` stores both.

@@ -45,7 +45,6 @@ from tidings.kafka.configs.broker_configs import (
     REPLICATION_FACTOR,
 )
 from tidings.kafka.configs.config_documents import ConfigChange
-from tidings.kafka.configs.held_format import check_held
 from tidings.kafka.connection_limits import ConnectionLimits, read_overrides
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import OrderStore
@@ -224,7 +223,6 @@ class ClusterConfigs:
         def change_cell(cell: bytes | None) -> bytes | None:
             present = decode_configs(cell)
             changes = plan(present.of(scope))
-            check_held(self.settings, changes)
             configs = self._with_changes(present, scope, changes)
             self._check(configs.effective)
             return None if validate_only or configs == present else encode_configs(configs)

@@ -59,10 +59,6 @@ class State(Protocol):
     """The folded state."""
 
     @property
-    def level(self) -> int:
-        """The format level of the journal."""
-
-    @property
     def groups(self) -> Mapping[str, StoredGroup]:
         """The groups by id."""
 
@@ -94,13 +90,12 @@ class GroupLog(Protocol):
         version: int,
         document: bytes,
         *,
-        level: int = ...,
         is_amendment: bool = ...,
     ) -> int:
         """Replace a group's document, or append to it, and return its new version.
 
         `version` must be the current version plus 1. The result may be higher if the group had no
-        document. All brokers must support the format `level`.
+        document.
         """
 
     async def commit_offsets(

@@ -11,7 +11,6 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-from tidings.core.levels import AMENDED_LEVEL, EXACT_LEVEL, FIRST_LEVEL, SHARED_LEVEL, STREAMS_LEVEL
 from tidings.core.membership.classic_group import Group, GroupLimits, GroupState
 from tidings.core.membership.document import (
     PACKED_FROM_BYTES,
@@ -23,7 +22,6 @@ from tidings.core.membership.document import (
     decode_group,
     encode_group,
     generation_of,
-    is_packed,
     pack_group,
 )
 from tidings.core.membership.heartbeat_group import KnownTopics
@@ -493,20 +491,11 @@ class LiveGroups:
         data = live.encoder.layout(document)
         if len(data) > PACKED_FROM_BYTES:
             data = await self._workers.run(partial(pack_group, data))
-        level = EXACT_LEVEL if is_packed(data) else _LEVELS.get(type(document), SHARED_LEVEL)
-        if self._log.state.level >= AMENDED_LEVEL:
-            data = live.encoder.make_amendable(document, data)
-        return await save(data, level=level)
+        return await save(live.encoder.make_amendable(document, data))
 
 
 _owner: type[GroupOwner] = LiveGroups
 
-
-_LEVELS: dict[type[AnyGroupDocument], int] = {
-    GroupDocument: FIRST_LEVEL,
-    StreamsGroupDocument: STREAMS_LEVEL,
-}
-"""The format level of each document type that does not use `SHARED_LEVEL`."""
 
 NO_DOCUMENT = GroupDocument(0, "", None, None, is_assigned=False, members=[])
 """The placeholder document for a group that has only committed offsets."""

@@ -38,7 +38,6 @@ from tidings.kafka.configs.client_metrics import (
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
-from tidings.kafka.configs.held_format import check_enforced, check_held
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER_CONFIGS,
@@ -477,8 +476,6 @@ async def _alter_topic(
     present = own_configs(topic.configs) if topic else {}
     changes = plan(_Table(TOPIC_CONFIGS, parse_configs), present, resource.configs)
     changes = with_synonyms(present, changes)
-    check_held(broker.settings, changes)
-    check_enforced(broker.brokers.older_ids, changes)
     merged = {**present, **changes}
     check_consistent({name: value for name, value in merged.items() if value is not None})
     topic = _topic(broker, resource.resource_name)

@@ -8,7 +8,6 @@ from typing import Any
 
 from kio.schema.errors import ErrorCode
 
-from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.refusal import error_fields, lacking
 from tidings.kafka.known_brokers import group_key, preferred_broker, transaction_key
@@ -39,26 +38,11 @@ async def find_coordinator(broker: Broker, context: Context, request: Entity) ->
     }
 
 
-def _has_transactions(broker: Broker) -> bool:
-    """Whether all brokers support transactions."""
-    level = max(broker.log.state.level, broker.brokers.lowest_level)
-    return level >= TRANSACTIONS_LEVEL
-
-
 def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> dict[str, Any]:
     if key_type in _KEY_OF:
         right = _RIGHT_OF[key_type]
         if not context.allows(right, key):
             return {**error_fields(lacking(right, key)), **_NO_COORDINATOR}
-        if key_type == _TRANSACTION and not _has_transactions(broker):
-            # An older broker would respond with an error that is fatal for the producer.
-            return {
-                "error_code": ErrorCode.coordinator_not_available,
-                "error_message": (
-                    "a broker runs an older version that does not support transactions"
-                ),
-                **_NO_COORDINATOR,
-            }
         coordinator = preferred_broker(broker.brokers, context.listener, _KEY_OF[key_type](key))
         if coordinator is None:
             return {

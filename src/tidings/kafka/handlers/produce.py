@@ -601,12 +601,8 @@ def result_of(
         return ProducedPartition(name.partition, ErrorCode.none, outcome, log_append_time_ms, start)
     text, code = str(outcome), _refusal_code(outcome, version)
     if (claim := batch.transaction) is not None:
-        is_unadded = isinstance(outcome, NoTransaction) and version < JOINS_FROM
-        if is_unadded and broker.transactions.lost_additions.note(claim, name):
-            code = ErrorCode.not_enough_replicas
-        else:
-            holder = claim.producer_id, claim.epoch
-            text = broker.transactions.reason_of(outcome, claim.transactional_id, holder)
+        holder = claim.producer_id, claim.epoch
+        text = broker.transactions.reason_of(outcome, claim.transactional_id, holder)
     refused = ProducedPartition(name.partition, code, error_text=text)
     return _note_error(broker, name.topic, refused)
 

@@ -33,7 +33,6 @@ from tidings.core.membership.topology import InternalTopic
 from tidings.core.topics import Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.configs.held_format import check_enforced, check_held
 from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.handlers.configs import describe_topic_configs
 from tidings.kafka.handlers.reassignments import check_brokers
@@ -191,8 +190,6 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
         check_right(context, CREATE_TOPIC, topic.name)
     _check_name(broker, context, topic.name, planned.names)
     configs = parse_configs({config.name: config.value for config in topic.configs})
-    check_held(broker.settings, configs)
-    check_enforced(broker.brokers.older_ids, configs)
     if topic.assignments:
         count, factor = _assigned(broker, topic)
     else:

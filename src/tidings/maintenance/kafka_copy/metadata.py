@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from tidings.core.groups import NO_LEADER_EPOCH
-from tidings.core.levels import SHARED_LEVEL
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
 from tidings.core.membership.document import ShareGroupDocument, decode_group, encode_group
 from tidings.core.sharing import SharePartitionDocument, encode_share_partition
@@ -118,7 +117,7 @@ async def _save_group(log: Log, group: str, now_ms: int, *, is_share: bool) -> N
     version = stored.version + 1 if stored else 1
     if is_share:
         document = encode_group(ShareGroupDocument(0, 0, {}, [], now_ms))
-        await log.save_group(group, version, document, level=SHARED_LEVEL)
+        await log.save_group(group, version, document)
     else:
         await log.save_group(group, version, encode_group(replace(NO_DOCUMENT, saved_ms=now_ms)))
 

@@ -19,8 +19,6 @@ class TopicInfo(msgspec.Struct, frozen=True, array_like=True):
     """The topic's `table.types` config."""
     formats: str = ""
     """The topic's `record.formats` config."""
-    has_floats: bool = True
-    """Whether all brokers can write a table that has a field of the type float."""
 
 
 class StoredBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -22,7 +22,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from tidings.core.levels import RETAINED_LEVEL
 from tidings.core.table_documents import TableDocument, decode_table, table_name
 from tidings.engine.log import Log
 from tidings.errors import (
@@ -259,10 +258,8 @@ class Table:
     def _info(self) -> TopicInfo:
         self._check_topic()
         config = self._log.config_of(self._log.state.topics[self._topic])
-        # The first version with this level is also the first that knows the type.
-        has_floats = self._log.state.level >= RETAINED_LEVEL
         hints, formats = config.table_types, config.record_formats
-        return TopicInfo(self._topic, self.topic_id, hints, formats, has_floats)
+        return TopicInfo(self._topic, self.topic_id, hints, formats)
 
     async def drop(self, before_ms: int) -> None:
         """Drop the data files whose records are all older than `before_ms`.

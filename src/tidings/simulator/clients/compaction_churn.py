@@ -94,7 +94,6 @@ def draw_compaction(seed: int) -> Plan:
         kind: interval_s for kind, interval_s in plan.intervals_s.items() if kind != "clock-jump"
     }
     plan.trouble_s = 0.3
-    plan.upgraded_after_s = 0.0
     plan.slow_reads = rng.choice((0.0, 0.5))
     plan.settings = replace(
         Settings(),

@@ -79,23 +79,14 @@ class _Replaced(Exception):
 
 
 def produce_steadily(world: NodeWorld, tasks: asyncio.TaskGroup) -> list[asyncio.Task[None]]:
-    """Start this module's clients once all nodes are upgraded; return their tasks."""
+    """Start this module's clients, and return their tasks."""
     acts: list[Coroutine[Any, Any, None]] = [
         *(keep_producing(world, number) for number in range(world.plan.steady_producers)),
         *(abort_overdue(world, node) for node in world.nodes),
         recreate_topic(world),
         cause_outages(world),
     ]
-    return [tasks.create_task(_once_upgraded(world, client)) for client in acts]
-
-
-async def _once_upgraded(world: NodeWorld, client: Coroutine[Any, Any, None]) -> None:
-    try:
-        await asyncio.sleep(world.plan.upgraded_after_s)
-        await client
-    finally:
-        # Otherwise Python warns about a coroutine that was never awaited.
-        client.close()
+    return [tasks.create_task(client) for client in acts]
 
 
 async def keep_producing(world: NodeWorld, number: int) -> None:

@@ -13,7 +13,6 @@ from dataclasses import replace
 from random import Random
 from typing import Final
 
-from tidings.core.levels import TRANSACTIONS_LEVEL
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, ProducerFenced, TidingsError, UnknownProducer
@@ -65,8 +64,6 @@ def draw_transactions(seed: int) -> Plan:
     plan.chances = {kind: rate / 10 for kind, rate in plan.chances.items()}
     plan.intervals_s |= {"crash": 1.0}
     plan.trouble_s = 0.3
-    plan.upgraded_after_s = Random(f"{seed}/upgrade").choice((0.0, 2.0))
-    plan.former_level = TRANSACTIONS_LEVEL
     plan.steady_producers = 6
     plan.settings = replace(
         plan.settings,

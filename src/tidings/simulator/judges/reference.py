@@ -19,7 +19,6 @@ from tidings.core.entry import (
     CommitOffsets,
     CompactRecords,
     CreateTopic,
-    DeleteGroup,
     DeleteRecords,
     DeleteTopic,
     DoomBlobs,
@@ -35,7 +34,6 @@ from tidings.core.entry import (
     Submission,
     decode_entry,
 )
-from tidings.core.levels import FENCED_LEVEL
 from tidings.core.pages import IndexEntry, Page, PageFormat, decode_page, encode_page
 from tidings.core.results import (
     Done,
@@ -83,8 +81,6 @@ class Reference:
         # For each existing partition, the end offset and end bytes of every batch.
         self._ends: dict[TopicPartition, list[tuple[int, int]]] = {}
         self._committed: dict[tuple[str, TopicPartition], Offset] = {}
-        # Whether a group was deleted at a format level that allows its versions to be reused.
-        self._was_group_unfenced = False
         # The current document of the `group_churn` group.
         self._document = b""
         # The page of each data blob that an applied operation refers to.
@@ -371,15 +367,12 @@ class Reference:
                     blob = self._storage.blob_ever(payload.name)
                     assert len(blob) >= payload.position + payload.size_bytes, f"A5: {payload}"
             case CommitOffsets(group, _, True, [(_, text)]), Done() if group == GROUP:
-                is_meant = self._was_group_unfenced or text.encode() == self._document
-                assert is_meant, f"A8: {text} commits for {self._document!r}"
+                assert text.encode() == self._document, f"A8: {text} commits for {self._document!r}"
                 self._trace.count("group commit")
             case EndTransaction(), TransactionEnded(partitions=partitions) if partitions:
                 self._end_transaction(operation, partitions)
             case SaveGroup(group, _, document), GroupSaved() if group == GROUP:
                 self._document = document
-            case DeleteGroup(), Done():
-                self._was_group_unfenced |= self.state.level < FENCED_LEVEL
             case CommitOffsets(group, offsets, False), Done():
                 for name, _ in offsets:
                     now = self.state.groups[group].committed[name].offset
@@ -414,9 +407,7 @@ class Reference:
 
     def _check_topic_id(self, topic: str, topic_id: bytes) -> None:
         is_meant = topic_id in (ANY_TOPIC, self._topic_ids[topic])
-        assert is_meant or self.state.level < FENCED_LEVEL, (
-            f"A8: the operation was for an earlier topic {topic}"
-        )
+        assert is_meant, f"A8: the operation was for an earlier topic {topic}"
 
     def _check_append(self, operation: Append, base: Offset) -> None:
         self._check_topic_id(operation.partition.topic, operation.topic_id)

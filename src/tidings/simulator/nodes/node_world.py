@@ -28,7 +28,6 @@ from tidings.core.entry import (
     Submission,
     encode_entry,
 )
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
@@ -193,7 +192,6 @@ class NodeWorld(World[EngineNode]):
             settings=self.plan.settings,
             journal=JOURNAL,
             page_format=self.plan.page_format,
-            known_level=self._known_level,
             batch_format=SimulatedBatches(),
         )
         eraser_of(log).set_max_lag(self._erasure_lag_ms)
@@ -208,10 +206,6 @@ class NodeWorld(World[EngineNode]):
         self._erasure_lag_ms = -1
         for node in self.nodes:
             eraser_of(node.running_log).set_max_lag(-1)
-
-    def _known_level(self) -> int:
-        is_upgraded = asyncio.get_running_loop().time() >= self.plan.upgraded_after_s
-        return NEWEST_LEVEL if is_upgraded else self.plan.former_level
 
     def _end_life(self, node: EngineNode, life: Incarnation) -> None:
         super()._end_life(node, life)

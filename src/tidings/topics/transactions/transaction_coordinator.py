@@ -26,7 +26,6 @@ from tidings.core.entry import (
     InTransaction,
     RegisterProducer,
 )
-from tidings.core.levels import EXACT_LEVEL
 from tidings.core.results import ProducerRegistered, Refused, TransactionEnded
 from tidings.core.transactions import (
     EPOCH_MAX,
@@ -47,7 +46,6 @@ from tidings.errors import (
 )
 from tidings.pacing import Pace
 from tidings.ports import Clock
-from tidings.topics.transactions.lost_additions import LostAdditions
 from tidings.topics.transactions.markers import marker
 from tidings.topics.transactions.timeouts import TransactionTimeouts
 from tidings.types import TopicPartition
@@ -115,7 +113,6 @@ class TransactionCoordinator:
         self._check_interval_s = check_interval_s
         self._is_own = is_own
         self._time_outs = TransactionTimeouts()
-        self.lost_additions = LostAdditions(log)
 
     # Requests -----------------------------------------------------------------------------------
     #
@@ -208,8 +205,6 @@ class TransactionCoordinator:
         self, claim: InTransaction, on_arrival: TransactionalProducer | None
     ) -> InTransaction:
         """Like `bind`, for a batch that arrived while its transactional id had this state."""
-        if self._log.state.level < EXACT_LEVEL:
-            return claim
         if claim.joins:
             # These clients have a new epoch for each transaction.
             is_holder = on_arrival is not None and on_arrival.epoch == claim.epoch
@@ -226,12 +221,11 @@ class TransactionCoordinator:
     def _number_for(self, transaction: InTransaction) -> int:
         """Return the number of the transaction that a request refers to.
 
-        It is `ANY_TRANSACTION` if the producer is unknown, or while an older node that does not
-        support these numbers may still be running.
+        It is `ANY_TRANSACTION` if the producer is unknown.
         """
         known = self._known(transaction.transactional_id)
         holder = transaction.producer_id, transaction.epoch
-        if known is None or known.identity != holder or self._log.state.level < EXACT_LEVEL:
+        if known is None or known.identity != holder:
             return ANY_TRANSACTION
         return known.number_for(transaction)
 
@@ -283,9 +277,7 @@ class TransactionCoordinator:
         """
         try:
             abort = self._abort(transactional_id, known)
-            if is_overdue and self._log.state.level >= EXACT_LEVEL:
-                abort = replace(abort, is_overdue=True)
-            await self._log.end_transaction(abort)
+            await self._log.end_transaction(replace(abort, is_overdue=is_overdue))
         except (NoTransaction, ProducerFenced, UnknownProducer):
             return False
         except Unavailable:
@@ -371,19 +363,14 @@ class TransactionCoordinator:
     async def run(self) -> None:
         """Periodically abort timed-out transactions, until cancelled."""
         await self._log.wait_until_recovered()
-        self.lost_additions.start()
         loop = asyncio.get_running_loop()
         interval_s = min(
             max(self._id_expiration_ms / 1000, FORGET_INTERVAL_S_MIN), FORGET_INTERVAL_S
         )
-        started_s = loop.time()
-        forget_s = started_s + interval_s
+        forget_s = loop.time() + interval_s
         while True:
-            await self.lost_additions.write()
             await self.abort_overdue()
             if loop.time() >= forget_s:
-                if loop.time() >= started_s + FORGET_INTERVAL_S:
-                    self.lost_additions.expire()
                 await self.forget_idle()
                 forget_s = loop.time() + interval_s
             await asyncio.sleep(self._check_interval_s)

@@ -9,7 +9,6 @@ Each instance of the application has its own three ports, which identify the sen
 import zlib
 from collections.abc import Sequence
 
-from tidings.core.levels import NEWEST_LEVEL
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener, transaction_key
 from tidings.kafka.server.listeners import Listening, listen_for_clients
 from tidings.types import TopicPartition
@@ -37,8 +36,6 @@ class ThreeNodes:
     absent_ids = ()
     may_count_as_dead = False
     is_dropped = False
-    lowest_level = NEWEST_LEVEL
-    older_ids = ()
     hides_leader_epochs = False
 
     def __init__(self) -> None:

@@ -64,7 +64,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     certificate: bytes = b""
     """The fingerprint of the sender's TLS certificate; empty if it has none."""
     incarnation: str = ""
-    """Identifies this run of the sender's process. Older versions omit it."""
+    """Identifies this run of the sender's process."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -181,7 +181,6 @@ class Addition:
             stored,
             formats=self._topic.formats,
             can_retype=is_small,
-            has_floats=self._topic.has_floats,
         )
         if not self._row_count:
             self._writer.evolve(converter)

@@ -66,7 +66,6 @@ class Rebuild:
             self._topic.hints,
             self._types,
             formats=self._topic.formats,
-            has_floats=self._topic.has_floats,
         )
 
     def next_file(self, names: Names) -> dict[str, bytes]:

@@ -1,0 +1,60 @@
+"""Nothing starts beside a broker before 0.6.0. `make restores` tests that with real releases."""
+
+import asyncio
+from random import Random
+
+import pytest
+
+from tests.support.cluster.admitted_brokers import BEFORE_0_6, CURRENT, machines, new_stores
+from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.generation import read_generation
+from tidings.deployment.store_check import adopt, check_source
+from tidings.errors import InvalidRequest
+
+HOLDING_LEVEL_9 = CURRENT | {"newest_level": 9}
+
+
+@pytest.mark.parametrize(
+    ("version", "message"),
+    [
+        (BEFORE_0_6, "Broker 1 at host:7 runs a version of Tidings before 0.6.0. Stop all such"),
+        (HOLDING_LEVEL_9, "holds format level 9.* without --hold-format-level"),
+    ],
+)
+@on_virtual_time
+async def test_running_older_broker_is_named_and_nothing_is_changed(version, message):
+    stores = new_stores()
+    async with machines() as hosts:
+        await hosts.start(stores, port=7, version=version)
+        with pytest.raises(InvalidRequest, match=message):
+            await hosts.start(stores)
+        for command in (adopt, check_source):
+            with pytest.raises(InvalidRequest, match=message):
+                await command(stores, Random(0))
+    assert not stores.blobs.contents
+    assert not (await read_generation(stores.order)).id
+
+
+@pytest.mark.parametrize("port", [7, 8])
+@on_virtual_time
+async def test_registration_of_a_killed_older_broker_prevents_no_start(port):
+    stores = new_stores()
+    async with machines() as hosts:
+        (await hosts.start(stores, port=7, version=BEFORE_0_6 | {"newest_level": 8})).halt()
+        brokers = [await hosts.start(stores, port=port), await hosts.start(stores, port=9)]
+        for broker in brokers:
+            await broker.blobs.put("data", b"x")
+            assert broker.presence.agreed_level.level == CURRENT["newest_level"]
+
+
+@on_virtual_time
+async def test_placeholder_of_an_unregistered_broker_is_no_older_broker():
+    stores = new_stores()
+    async with machines() as hosts, asyncio.TaskGroup() as tasks:
+        first = await hosts.start(stores)
+        killed = await hosts.start(stores, version=BEFORE_0_6)
+        killed.halt()
+        starting = tasks.create_task(hosts.start(stores))
+        await asyncio.sleep(1)
+        await first.presence.unregister(killed.presence.own.node_id)
+        assert (await starting).admission.generation_id == first.admission.generation_id
