@@ -19,6 +19,7 @@ from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError, Unavailable
 from tidings.ports import Clock
+from tidings.system.backoff import Backoff
 from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
@@ -87,19 +88,20 @@ class Eraser:
         if not self._journal.state.next_slot:
             self._beginning = LastPass(self._clock.now_ms())
         loop, interval_s = asyncio.get_running_loop(), self._tools.settings.collect_interval_s
-        failed_s, backoff_s = -math.inf, 0.0
+        failed_s, backoff = -math.inf, Backoff(interval_s / 2, math.inf)
         while self._journal.state.page_format.has_segments:
             await self._is_enabled.wait()
             await asyncio.sleep(min(interval_s, max(self._share_s(LEISURE_SHARE), interval_s / 10)))
-            backoff_s = min(backoff_s, max(interval_s, self._share_s(RETRY_SHARE)))
+            backoff_s = min(backoff.delay_s, max(interval_s, self._share_s(RETRY_SHARE)))
             if not self._is_enabled.is_set() or loop.time() < failed_s + backoff_s:
                 continue
             try:
                 await self._erase_if_due()
-                backoff_s = 0.0
+                backoff.reset()
             except TidingsError as error:
                 logger.warning("could not erase all deleted records yet: %s", error)
-                failed_s, backoff_s = loop.time(), max(interval_s, 2 * backoff_s)
+                failed_s = loop.time()
+                backoff.double()
 
     def _share_s(self, share: float) -> float:
         return share * self._lag_ms_max / 1000

@@ -7,6 +7,7 @@ ahead if the link is merely slow.
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -17,6 +18,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.write.link import STALL_S_MIN, BlobStoreLink
 from tidings.errors import Unavailable
 from tidings.ports import AccessDenied
+from tidings.system.backoff import Backoff
 from tidings.system.outage_log import OutageLog
 
 logger = logging.getLogger(__name__)
@@ -160,9 +162,10 @@ class BlobWriter:
         """Once a put is overdue, repeat it until it succeeds. A hedge may hang too."""
         begun_s = self._loop.time()
         await self._sleep_until(lambda: begun_s + self.link.hedge_s)
-        interval_s = self.link.hedge_s
+        backoff = Backoff(self.link.hedge_s, math.inf)
         while True:
             async with self._hedges:
+                interval_s = min(backoff.delay_s, max(STALL_S_MIN, self.link.hedge_s))
                 next_s = self._loop.time() + interval_s
                 with suppress(Unavailable, TimeoutError):
                     async with asyncio.timeout_at(next_s):
@@ -171,7 +174,7 @@ class BlobWriter:
                     self._blobs.retries.failure_count += 1
                     return
             await asyncio.sleep(next_s - self._loop.time())
-            interval_s = min(2 * interval_s, max(STALL_S_MIN, self.link.hedge_s))
+            backoff.double()
 
     async def _time_out(self, _name: str, _data: bytes) -> None:
         """Raise Unavailable once no put has completed for too long."""
