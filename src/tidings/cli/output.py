@@ -11,6 +11,7 @@ import click
 import msgspec
 
 from tidings.inputs.escaping import visible, visible_json
+from tidings.inputs.text_tables import aligned
 from tidings.types import Json
 
 _BAR_WIDTH = 30
@@ -106,14 +107,10 @@ def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
         [visible(title) for title in titles],
         *([visible(str(cell)) for cell in row] for row in row_list),
     ]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(titles))]
-    is_number = [
-        bool(row_list) and all(isinstance(row[column], int) for row in row_list)
+    numbers = [
+        column
         for column in range(len(titles))
+        if row_list and all(isinstance(row[column], int) for row in row_list)
     ]
-    for line in lines:
-        cells = [
-            cell.rjust(width) if right else cell.ljust(width)
-            for cell, width, right in zip(line, widths, is_number, strict=True)
-        ]
+    for cells in aligned(lines, right=numbers):
         say("  ".join(cells).rstrip())

@@ -25,5 +25,6 @@ shows a valid form.
 - `urls`: credentials in URLs.
 - `zones`: the subnets of each zone.
 
-`escaping` handles output: it escapes client-supplied text for terminals and log lines.
+Two modules handle output. `escaping` escapes client-supplied text for terminals and log lines, and
+`text_tables` aligns columns.
 """

@@ -7,6 +7,7 @@ from tidings.cli.output import say
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import ListedGroup, group_offsets, instance_id_of, partitions_of
 from tidings.client.topics import PartitionKey
+from tidings.inputs.text_tables import aligned
 from tidings.protocol.wire.schema import Entity
 
 MISSING = "-"
@@ -35,15 +36,10 @@ def say_error(message: str) -> None:
 def say_rows(titles: Sequence[str], rows: Iterable[Row], *, pads_last: bool = False) -> None:
     """Print an empty line and a table."""
     lines = [list(titles), *([str(row.get(title, MISSING)) for title in titles] for row in rows)]
-    widths = [
-        max(_WIDTHS.get(title, _WIDTH), *(len(line[column]) for line in lines))
-        for column, title in enumerate(titles)
-    ]
-    if not pads_last:
-        widths[-1] = 0
+    widths_min = [_WIDTHS.get(title, _WIDTH) for title in titles]
     say("")
-    for line in lines:
-        say(" ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)))
+    for line, cells in zip(lines, aligned(lines, widths_min=widths_min), strict=True):
+        say(" ".join(cells if pads_last else [*cells[:-1], line[-1]]))
 
 
 def say_groups(groups: Sequence[ListedGroup], *, has_type: bool, has_state: bool) -> None:

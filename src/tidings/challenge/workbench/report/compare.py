@@ -17,6 +17,7 @@ from tidings.challenge.workbench.report.fault_periods import FaultPeriod, find_f
 from tidings.challenge.workbench.report.page import REPORT, duration, table
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.challenge.workbench.report.series import Bins, cut, latencies, rates
+from tidings.inputs.text_tables import aligned
 from tidings.web.document import document
 from tidings.web.markup import Markup, join, tag
 
@@ -117,12 +118,7 @@ def rows(compared: Sequence[ComparedRun]) -> list[list[str]]:
 
 def table_lines(compared: Sequence[ComparedRun]) -> Iterator[str]:
     """Format the comparison table as lines of plain text."""
-    cells = [list(HEADINGS), *rows(compared)]
-    widths = [max(len(row[index]) for row in cells) for index in range(len(HEADINGS))]
-    for row in cells:
-        first, *others = row
-        padded = (cell.rjust(width) for cell, width in zip(others, widths[1:], strict=True))
-        yield "  ".join([first.ljust(widths[0]), *padded])
+    yield from map("  ".join, aligned([HEADINGS, *rows(compared)], right=range(1, len(HEADINGS))))
     for run in compared:
         if not run.valid:
             yield f"{run.run_name} is INVALID: {run.reasons}"
