@@ -4,8 +4,9 @@ import os
 import subprocess
 import sys
 from itertools import count
-from pathlib import Path
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from tidings.system import headroom
@@ -32,13 +33,12 @@ def test_room(monkeypatch, *, idle_s, demand_s, own_s, available_bytes, has_room
         patch.setattr(headroom, "_demands_s", lambda: [(7, next(demands_s))])
         patch.setattr(headroom, "cpu_count", lambda: 2)
         patch.setattr(headroom, "read_memory_limit", lambda: None)
-        patch.setattr(headroom, "_available_bytes", lambda: available_bytes)
+        patch.setattr(psutil, "virtual_memory", lambda: SimpleNamespace(available=available_bytes))
         patch.setattr(headroom, "_largest_child_bytes", lambda: GIB)
         assert headroom.Headroom().has_room(1, 1) == has_room
 
 
 @pytest.mark.real
-@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
 def test_demand_includes_descendants_and_no_other_process() -> None:
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as child:
         ids = dict(headroom._demands_s())
@@ -47,10 +47,14 @@ def test_demand_includes_descendants_and_no_other_process() -> None:
     assert os.getppid() not in ids
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="it needs Linux")
-def test_demand_is_user_time_and_system_time(monkeypatch, tmp_path: Path) -> None:
-    process, ticks = tmp_path / str(os.getpid()), os.sysconf("SC_CLK_TCK")
-    process.mkdir()
-    (process / "stat").write_text(f"5 (a) b) R 1 5 5 0 -1 0 9 9 9 9 {2 * ticks} {ticks} 7 7 20")
-    monkeypatch.setattr(headroom, "Path", lambda _proc: tmp_path)
-    assert list(headroom._demands_s()) == [(os.getpid(), 3.0)]
+def test_demand_is_user_time_and_system_time(monkeypatch) -> None:
+    times = SimpleNamespace(user=2.0, system=1.0, children_user=7.0, children_system=7.0)
+    monkeypatch.setattr(psutil.Process, "cpu_times", lambda _: times)
+    assert dict(headroom._demands_s())[os.getpid()] == 3.0
+
+
+def test_idle_time_counts_only_the_cpus_of_this_process(monkeypatch) -> None:
+    times = [SimpleNamespace(idle=idle_s) for idle_s in (1.0, 2.0, 4.0)]
+    monkeypatch.setattr(psutil, "cpu_times", lambda **_: times)
+    monkeypatch.setattr(headroom, "_cpus", lambda: {0, 2})
+    assert headroom._idle_s() == 5.0

@@ -33,7 +33,7 @@ class FairClock:
 
 
 def _waits_ns(process_groups: Collection[int]) -> Iterator[tuple[Path, int]]:
-    for process in members_of(process_groups):
+    for process_id in members_of(process_groups):
         with suppress(OSError, IndexError):  # It has ended.
-            for thread in (process / "task").iterdir():
+            for thread in Path(f"/proc/{process_id}/task").iterdir():
                 yield thread, int((thread / "schedstat").read_bytes().split()[1])

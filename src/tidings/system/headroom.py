@@ -1,4 +1,4 @@
-"""Tells whether the machine has room for more work. Only Linux reports enough for that.
+"""Tells whether the machine has room for more work.
 
 There is room if a CPU is idle. On a busy machine there is room too while this process and its
 descendants use less than half of the CPUs. Time spent waiting for a CPU is not use: other programs
@@ -8,11 +8,12 @@ cause that wait, and a search that gave way to them would get one run at a time.
 import os
 import sys
 import time
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
 from math import inf
 from pathlib import Path
+
+import psutil
 
 from tidings.system.memory_limit import read_memory_limit
 
@@ -77,7 +78,8 @@ class Headroom:
         self._mean_demand = weight * self._mean_demand + (1 - weight) * demand
         is_light = 0 < max(demand, self._mean_demand) <= DEMAND_PER_CPU_MAX * cpu_count()
         size_bytes = _largest_child_bytes()
-        spare_bytes = min(_available_bytes(), self._limit_bytes - (process_count + 1) * size_bytes)
+        allowed_bytes = self._limit_bytes - (process_count + 1) * size_bytes
+        spare_bytes = min(psutil.virtual_memory().available, allowed_bytes)
         return (
             (is_light or self._idle_s - idle_s >= IDLE_CPUS_MIN * elapsed_s)
             and self._own_s - own_s <= OWN_CPU_SHARE_MAX * elapsed_s
@@ -87,37 +89,17 @@ class Headroom:
 
 def _idle_s() -> float:
     """Return the total idle time of the CPUs that this process may use."""
-    names, idle_s = {f"cpu{number}" for number in _cpus()}, 0.0
-    if sys.platform == "linux":
-        with suppress(OSError):
-            rows = map(str.split, Path("/proc/stat").read_text("utf-8").splitlines())
-            idle_s = sum(int(row[4]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
-    return idle_s
+    cpus, times = _cpus(), psutil.cpu_times(percpu=True)
+    return sum(cpu.idle for number, cpu in enumerate(times) if number in cpus)
 
 
 def _demands_s() -> Iterator[tuple[int, float]]:
     """Yield the id of this process and of each descendant, and how long it has used the CPUs."""
-    children: dict[int, list[int]] = defaultdict(list)
-    used_s: dict[int, float] = {}
-    if sys.platform == "linux":
-        for process in Path("/proc").glob("[0-9]*"):
-            with suppress(OSError, IndexError):  # It has ended.
-                fields = (process / "stat").read_bytes().rpartition(b")")[2].split()
-                parent_id, user_ticks, system_ticks = (int(fields[i]) for i in (1, 11, 12))
-                children[parent_id].append(int(process.name))
-                used_s[int(process.name)] = (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
-    left = [os.getpid()]
-    while left:
-        process_id = left.pop()
-        left += children.pop(process_id, ())
-        yield process_id, used_s.get(process_id, 0.0)
-
-
-def _available_bytes() -> int:
-    with suppress(OSError, IndexError):
-        text = Path("/proc/meminfo").read_text("utf-8")
-        return 1024 * int(text.partition("MemAvailable:")[2].split()[0])
-    return 0
+    own = psutil.Process()
+    for process in (own, *own.children(recursive=True)):
+        with suppress(psutil.Error):  # It has ended.
+            times = process.cpu_times()
+            yield process.pid, times.user + times.system
 
 
 def _largest_child_bytes() -> int:

@@ -3,6 +3,7 @@
 import errno
 import os
 import socket
+import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from functools import lru_cache
@@ -36,9 +37,9 @@ def is_served_by(port: int, process_groups: Collection[int]) -> bool | None:
     sockets = _listeners(port)
     own: set[str] = set()
     if sockets:
-        for process in members_of(process_groups):
+        for process_id in members_of(process_groups):
             with suppress(OSError):  # The process has ended.
-                own.update(_open_files(process))
+                own.update(_open_files(process_id))
     return None if sockets is None else bool(sockets) and sockets.keys() <= own
 
 
@@ -47,60 +48,46 @@ def serving_programs(port: int, names: Collection[str]) -> set[str]:
 
     The sockets of another user's process are hidden, so it counts if that user has the port.
     """
+    import psutil  # noqa: PLC0415 -- a faster start
+
     sockets = _listeners(port) or {}
     found: set[str] = set()
-    if not sockets:
-        return found
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # The process has ended.
-            if (name := (process / "comm").read_text("utf-8", "replace").strip()) not in names:
+    for process in psutil.process_iter() if sockets else ():
+        with suppress(OSError, psutil.Error):  # The process has ended.
+            if (name := process.name()) not in names:
                 continue
             try:
-                if not sockets.keys().isdisjoint(_open_files(process)):
+                if not sockets.keys().isdisjoint(_open_files(process.pid)):
                     found.add(name)
             except PermissionError:
-                status = (process / "status").read_text("utf-8", "replace")
-                if (
-                    user_id := int(status.partition("Uid:")[2].split()[0])
-                ) and user_id in sockets.values():
+                if sys.platform == "linux" and process.uids().real in set(sockets.values()) - {0}:
                     found.add(name)
     return found
 
 
 def own_client_ports(server_port: int) -> set[int]:
-    """Return the ports from which this process is connected to a server. Only Linux shows them."""
-    rows = _sockets_with(server_port) or ()
-    own = set(_open_files(Path("/proc/self"))) if rows else set()
-    return {
-        _port_of(row[1])
-        for row in rows
-        if _port_of(row[2]) == server_port and f"socket:[{row[9]}]" in own
-    }
+    """Return the ports from which this process is connected to a server."""
+    import psutil  # noqa: PLC0415 -- a faster start
+
+    ends = ((entry.laddr, entry.raddr) for entry in psutil.Process().net_connections("tcp"))
+    return {own.port for own, peer in ends if own and peer and peer.port == server_port}
 
 
 def _listeners(port: int) -> dict[str, int] | None:
-    """Return the user of each socket that listens on a port; None where that is unknown."""
-    if (rows := _sockets_with(port)) is None:
-        return None
-    listening = (row for row in rows if _port_of(row[1]) == port and row[3] == _LISTENING)
-    return {f"socket:[{row[9]}]": int(row[7]) for row in listening}
+    """Return the user of each socket that listens on a port; None except on Linux.
 
-
-def _sockets_with(port: int) -> list[list[str]] | None:
-    """Return the rows of Linux's TCP tables that may name a port; None on other systems."""
+    psutil does not report a socket's user, and reads the open files of every process for this.
+    """
     tables = [path.read_text("utf-8") for path in Path("/proc/net").glob("tcp*")]
     # The tables also have thousands of closed connections, which are not worth splitting.
     suffix = f":{port:04X}"
-    rows = [line.split() for table in tables for line in table.splitlines() if suffix in line]
-    return rows if tables else None
+    rows = (line.split() for table in tables for line in table.splitlines() if suffix in line)
+    listening = (row for row in rows if row[1].endswith(suffix) and row[3] == _LISTENING)
+    return {f"socket:[{row[9]}]": int(row[7]) for row in listening} if tables else None
 
 
-def _port_of(address: str) -> int:
-    return int(address.rpartition(":")[2], 16)
-
-
-def _open_files(process: Path) -> Iterator[str]:
-    for descriptor in (process / "fd").iterdir():
+def _open_files(process_id: int) -> Iterator[str]:
+    for descriptor in Path(f"/proc/{process_id}/fd").iterdir():
         with suppress(FileNotFoundError):
             yield str(descriptor.readlink())
 

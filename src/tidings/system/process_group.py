@@ -13,7 +13,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from pathlib import Path
 
 _WATCHDOG_SCRIPT = 'read -r group || exit; read -r _; kill -s KILL -- "-$group"'
 
@@ -101,12 +100,14 @@ class ProcessGroup:
                 watchdog.kill()
 
 
-def members_of(process_groups: Collection[int]) -> list[Path]:
-    """Return the folder in /proc of each process in some groups. Only Linux has any."""
-    members: list[Path] = []
-    if sys.platform == "linux" and process_groups:
-        for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 -- this is polled
+def members_of(process_groups: Collection[int]) -> list[int]:
+    """Return the id of each process in some groups. Windows has none."""
+    import psutil  # noqa: PLC0415 -- a faster start
+
+    members: list[int] = []
+    if sys.platform != "win32" and process_groups:
+        for process_id in psutil.pids():
             with suppress(OSError):  # It has ended.
-                if os.getpgid(int(name)) in process_groups:
-                    members.append(Path("/proc", name))
+                if os.getpgid(process_id) in process_groups:
+                    members.append(process_id)
     return members

@@ -284,8 +284,6 @@ def test_kill_counts_although_a_client_of_the_test_stays_connected(monkeypatch):
 def test_kill_counts_although_the_test_reads_a_topic(monkeypatch, topic, moment):
     if moment == "before":  # This case must also work where the owner of a socket is unknown.
         monkeypatch.setattr(broker_thread, "own_client_ports", lambda _: set())
-    elif not Path("/proc/net").exists():
-        pytest.skip("only Linux shows which connections are the test's")
     monkeypatch.setattr(deployment, "DISCONNECT_TIMEOUT_S", 1.0)
     kill = kind_named("killed application", "before", At.COMMIT)
     with broker() as kafka, forced(kill), ExitStack() as consumers:

@@ -17,6 +17,7 @@ def test_serve_command_imports_no_optional_modules() -> None:
         "tidings.testing",
         "tidings.trouble",
         "charset_normalizer",
+        "psutil",
         "starlette",
         "tomllib",
     }

@@ -1,10 +1,11 @@
 """Metrics of a broker's current state. They are computed only at scrape time."""
 
-import mmap
+import sys
 import time
 from collections.abc import Iterator
 from itertools import islice
-from pathlib import Path
+
+import psutil
 
 import tidings
 from tidings.core.extents import compacted_part, end_of
@@ -228,14 +229,7 @@ def _process() -> Iterator[Family]:
     )
     if (files_max := open_files_max()) is not None:
         yield _gauge("process_max_fds", "The limit of open files.", files_max)
-    statm = Path("/proc/self/statm")
-    if statm.exists():
-        pages = int(statm.read_text("utf-8").split()[1])
-        yield _gauge(
-            "process_resident_memory_bytes",
-            "Resident memory.",
-            pages * mmap.PAGESIZE,
-        )
-        yield _gauge(
-            "process_open_fds", "Open files.", sum(1 for _ in Path("/proc/self/fd").iterdir())
-        )
+    process = psutil.Process()
+    yield _gauge("process_resident_memory_bytes", "Resident memory.", process.memory_info().rss)
+    if sys.platform != "win32":
+        yield _gauge("process_open_fds", "Open files.", process.num_fds())
