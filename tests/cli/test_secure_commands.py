@@ -200,6 +200,7 @@ def test_properties_file_is_parsed_as_in_java() -> None:
     )
     expected = {"a": "4", "b": "2 ", "c": "3", "d": "", "e": "xy", "f=g": "é\t\\"}
     assert read_properties(text) == expected | {"path": "C:\\x", "end": ""}
+    assert read_properties(r"password=\ud83d\udd11\ufeff") == {"password": "\U0001f511\ufeff"}
     with pytest.raises(InvalidRequest):
         read_properties("= x")
 

@@ -19,7 +19,7 @@ def read_properties(text: str) -> dict[str, str]:
     for line in _logical_lines(text):
         match = _LINE.fullmatch(line)
         assert match is not None, "the pattern matches every line"
-        name, value = (_ESCAPE.sub(_unescaped, part) for part in match.groups())
+        name, value = map(_without_escapes, match.groups())
         if not name:
             raise InvalidRequest("a line of the properties file has no name")
         properties[name] = value
@@ -40,6 +40,12 @@ def _logical_lines(text: str) -> list[str]:
         elif stripped[:-1]:
             unfinished.append(stripped[:-1])
     return [*lines, "".join(unfinished)] if unfinished else lines
+
+
+def _without_escapes(text: str) -> str:
+    # Java escapes a character above U+FFFF as a surrogate pair, which UTF-16 joins.
+    units = _ESCAPE.sub(_unescaped, text).encode("utf-16", "surrogatepass")
+    return units.decode("utf-16", "surrogatepass")
 
 
 def _unescaped(match: re.Match[str]) -> str:
