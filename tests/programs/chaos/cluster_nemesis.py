@@ -5,6 +5,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 
 from tests.programs.chaos import cluster_plan as kinds
 from tests.programs.chaos.broker import START_TIMEOUT_S
@@ -116,15 +117,17 @@ class Nemesis:
                     )
                     break
 
-    def upgrade(self, member: Member) -> None:
-        """Restart a broker of an earlier version with the code of this checkout."""
+    def change_version(self, member: Member, old_package: Path | None) -> None:
+        """Restart a broker with the code of an earlier version, or with None, of this checkout."""
         self.await_all()
         if status := member.broker.terminate():
             self._recorder.report_violation(f"{member.name} exited with {status} after SIGTERM")
-        del member.broker.environment["PYTHONPATH"]
+        member.broker.environment.pop("PYTHONPATH", None)
+        if old_package:
+            member.broker.environment["PYTHONPATH"] = str(old_package)
         member.broker.start()
         self.await_all()
-        self._print_line(f"upgraded {member.name}")
+        self._print_line(f"{'downgraded' if old_package else 'upgraded'} {member.name}")
 
     def _brokers(self, fault: Fault) -> list[Member]:
         return [self._cluster.members[number] for number in fault.brokers]

@@ -17,8 +17,8 @@ With --never-heal, the faults are instead small and permanent (`lasting_faults`)
 With --slow-stores, nothing fails, but a store or a broker is slow for minutes (`slow_periods`).
 With --zones, each broker dies together with a member of etcd. Topics linger and merge, some are
 compacted or expire (`upkeep`), and the run ends with a backup under load and its `restore`.
-With --upgrade-from, the brokers start as that commit, and one is upgraded before each third of the
-faults.
+With --upgrade-from, the brokers start as that commit, are upgraded one at a time, and then go back
+in the same way. Faults follow each step.
 
 With --incidents, clients with default settings go through one ordinary incident at a time, and the
 run prints how long they wait (`incident_run`). PostgreSQL then has TLS and SCRAM.
@@ -32,6 +32,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 from random import Random
 
@@ -188,7 +189,9 @@ class ClusterChaos:
         for member in servers.members:
             if self._settings.old_package:
                 member.broker.environment["PYTHONPATH"] = str(self._settings.old_package)
-            self._set_topic_defaults(member, is_old=bool(self._settings.old_package))
+            if self._settings.has_zones:
+                configs = "blob.linger.ms=100;blob.merge.age.ms=1000"
+                member.broker.environment["TIDINGS_SERVE_TOPIC_DEFAULTS"] = configs
             member.broker.start()
         nemesis.await_all()
         create_topics(servers.address, [*TOPICS, COPIES, ORDERS], PARTITIONS)
@@ -260,23 +263,17 @@ class ClusterChaos:
             listed = ", ".join(f"{count:,} {kind}" for kind, count in counts.items())
             self._print_progress(f"replayed through {member.name}: {listed}")
 
-    def _set_topic_defaults(self, member: Member, *, is_old: bool) -> None:
-        """Configure a broker's next start. Version 0.2.0 can only read what others have merged."""
-        if self._settings.has_zones:
-            configs = "blob.linger.ms=100" + ("" if is_old else ";blob.merge.age.ms=1000")
-            member.broker.environment["TIDINGS_SERVE_TOPIC_DEFAULTS"] = configs
-
     def _run_plan(self, nemesis: Nemesis, servers: Cluster, rng: Random) -> None:
         settings = self._settings
         if settings.old_package is None:
             nemesis.run(plan(rng, settings.seconds, BROKERS, settings.kinds))
             return
-        for member in servers.members:
+        steps = list(product((None, settings.old_package), servers.members))
+        for package, member in steps:
             nemesis.await_all()
             self._replay_through(member)
-            self._set_topic_defaults(member, is_old=False)
-            nemesis.upgrade(member)
-            nemesis.run(plan(rng, settings.seconds / BROKERS, BROKERS, settings.kinds))
+            nemesis.change_version(member, package)
+            nemesis.run(plan(rng, settings.seconds / len(steps), BROKERS, settings.kinds))
 
     def _print_progress(self, line: str) -> None:
         events = self._recorder.events()
