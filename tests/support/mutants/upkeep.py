@@ -267,7 +267,7 @@ UPKEEP_MUTANTS = [
         NUMBERS,
         "        self._doom_below(wanted.origin, wanted.first_number, now_ms)\n",
         "",
-        UPKEEP,
+        test="tests/core/test_blob_numbers.py::test_x2_new_reservation_dooms_the_unused_numbers",
     ),
     Mutant(
         "expired reservations are never doomed",
