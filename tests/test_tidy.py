@@ -2,6 +2,7 @@
 
 import ast
 import dataclasses
+import inspect
 import re
 from collections.abc import Callable, Iterator
 from functools import cache
@@ -226,6 +227,7 @@ def test_encoding_check_detects_the_encoding_of_the_locale(source: str) -> None:
 
 def test_every_engine_setting_is_used() -> None:
     used = "\n".join(path.read_text() for path in PURE if path.name != "settings.py")
+    used += inspect.getsource(Settings.backoff).replace("self.", "settings.")
     for setting in dataclasses.fields(Settings):
         assert re.search(rf"ettings\.{setting.name}\b", used), f"{setting.name} is never read"
 
