@@ -60,7 +60,6 @@ from tidings.trouble.supervision.task import (
     Application,
     ShortFormTask,
     Task,
-    UnnamedStores,
 )
 from tidings.trouble.supervision.work import has_records
 
@@ -126,9 +125,7 @@ class CommandRunner:
         The fence is optional if no original databases need protection.
         """
         application, resources = self.task.application, self.resources
-        has_fence = (
-            application.is_fenced and application.unnamed_stores is not UnnamedStores.UNWATCHED
-        )
+        has_fence = application.is_fenced and application.is_service
         is_kept = resources.databases or resources.stack or resources.protection.is_fence_dropped
         if is_kept or not (has_fence and result.failure and blocks_sudo()):
             return False

@@ -6,7 +6,6 @@ results with those of baselines. Their class variables list how the rest of the 
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import Enum, auto
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple, Self
 
@@ -31,15 +30,6 @@ TIME_LIMIT_S = 300.0
 INSTANCES_MAX = 8
 
 
-class UnnamedStores(Enum):
-    """The policy for a database or a broker that no option names."""
-
-    UNWATCHED = auto()
-    WARNED = auto()
-    """The runs without trouble are watched, and the user gets a warning."""
-    DENIED = auto()
-
-
 class Application(NamedTuple):
     """A command, and how to run it."""
 
@@ -57,8 +47,9 @@ class Application(NamedTuple):
     idle_timeout_s: float | None = None
     stop_timeout_s: float = STOP_TIMEOUT_S
     is_fenced: bool = True
-    """Whether the application is denied the originals of its databases, and `unnamed_stores`."""
-    unnamed_stores: UnnamedStores = UnnamedStores.UNWATCHED
+    """Whether the application is denied the originals of its databases, and unnamed stores."""
+    is_service: bool = False
+    """Whether the search provides its input. Only a service is kept from unnamed stores."""
 
     def shell_variables(self, broker_address: str) -> dict[str, str]:
         """Return the variables of a command that reaches the dependencies without their relays."""

@@ -87,8 +87,8 @@ def test_users_own_kafka_is_denied_with_the_variable_that_names_it(monkeypatch) 
         ((), 'add --database REDIS_URL="$REDIS_URL"', False),
         (("--jobs=2",), 'add --relay REDIS_URL="$REDIS_URL"', False),
         (("--relay=OTHER={url}",), "exit status 7", True),
-        (("--setup=true",), "Not protected: the application can connect to Redis", True),
-        (("--sink-command=true",), "Not protected: the application can connect to Redis", True),
+        (("--setup=true",), "tried to connect to Redis", False),
+        (("--sink-command=true",), "tried to connect to Redis", False),
     ],
 )
 def test_unnamed_redis_is_written_only_if_the_user_knows(monkeypatch, options, words, is_written):
@@ -215,6 +215,25 @@ def test_write_to_an_existing_sqlite_file_is_denied(journal_mode: str, script: s
 
 @pytest.mark.real
 @needs_fence
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--source=orders --input=orders",
+        "--source=orders --sink=invoices --input=orders --key-separator=:",
+        "--source=orders --input-command=true",
+        "--input=orders=orders --setup=true",
+    ],
+)
+def test_every_search_of_a_service_protects_an_existing_database(options: str) -> None:
+    before = own_file("delete")
+    Path("orders").write_text("a:1\n")
+    words = [*options.split(), "--output=runs", sys.executable, "-c", "open('own.db', 'w')"]
+    output = CliRunner().invoke(main, ["trouble", *words]).output
+    assert ("was denied" in output, Path("own.db").read_bytes()) == (True, before), output
+
+
+@pytest.mark.real
+@needs_fence
 @pytest.mark.parametrize("journal_mode", ["delete", "wal"])
 def test_service_may_read_an_existing_file_and_write_new_ones(journal_mode: str) -> None:
     before = own_file(journal_mode)
@@ -270,12 +289,12 @@ def test_write_to_an_existing_duckdb_file_needs_an_option(warehouse_rows, script
 @pytest.mark.extended
 @pytest.mark.real
 @needs_fence
-def test_duckdb_file_may_be_read_and_a_setup_only_gets_a_warning(warehouse_rows) -> None:
+def test_duckdb_file_may_be_read_and_a_setup_allows_no_write(warehouse_rows) -> None:
     output = search(f"{WAREHOUSE}; db.execute('select * from t').fetchall(); db.close()")
     assert ("exit status 7" in output, "own.duckdb" in output) == (True, False), output
     output = search(f"{WAREHOUSE}; db.execute('delete from t')", "--setup=true")
-    assert "Not protected: the application can write the DuckDB database" in output
-    assert warehouse_rows() == []
+    assert "tried to write the DuckDB database" in output
+    assert warehouse_rows() == [(1,)]
 
 
 @pytest.mark.extended

@@ -28,7 +28,7 @@ from tidings.trouble.supervision import commands, phases
 from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.shell import Shell
-from tidings.trouble.supervision.task import PromiseTask, ShortFormTask, Task, UnnamedStores
+from tidings.trouble.supervision.task import PromiseTask, ShortFormTask, Task
 
 pytestmark = pytest.mark.real
 
@@ -264,16 +264,16 @@ def test_suite_gets_outages_only_on_request(options: list[str], outage_s: float)
 
 
 @pytest.mark.parametrize(
-    ("options", "form", "stores"),
+    ("options", "form", "is_guarded"),
     [
-        ("--setup=true", Task, UnnamedStores.UNWATCHED),
-        ("--source=a --sink=b", PromiseTask, UnnamedStores.UNWATCHED),
-        ("--source=a --input-command=true", PromiseTask, UnnamedStores.WARNED),
-        ("--source-command=true", PromiseTask, UnnamedStores.WARNED),
-        ("--input-command=true", ShortFormTask, UnnamedStores.DENIED),
-        ("--source-command=true --database=SHOP=shop.db", ShortFormTask, UnnamedStores.WARNED),
+        ("--setup=true", Task, False),
+        ("--source=a --sink=b", PromiseTask, False),
+        ("--source=a --input-command=true", PromiseTask, True),
+        ("--source-command=true", PromiseTask, True),
+        ("--input-command=true", ShortFormTask, True),
+        ("--source-command=true --database=SHOP=shop.db", ShortFormTask, True),
     ],
 )
-def test_options_choose_the_form_and_its_protection(options, form, stores) -> None:
+def test_options_choose_the_form_and_its_protection(options, form, is_guarded) -> None:
     task, _ = task_of_arguments([*options.split(), "--output=runs", "true"])
-    assert (type(task), task.application.unnamed_stores) == (form, stores)
+    assert (type(task), task.application.is_service) == (form, is_guarded)

@@ -45,7 +45,6 @@ from tidings.trouble.supervision.task import (
     ShortFormTask,
     Task,
     UnknownSources,
-    UnnamedStores,
 )
 
 
@@ -173,8 +172,7 @@ def _promise_task(options: TaskOptions, promise: Promise) -> PromiseTask:
     task = PromiseTask(
         promise=promise, rules=rules if is_compared else None, **_shared_fields(options, promise)
     )
-    stores = UnnamedStores.DENIED if has_compose_file() else UnnamedStores.WARNED
-    return task.with_application(unnamed_stores=stores) if is_service else task
+    return task.with_application(is_service=is_service)
 
 
 def _short_form_task(options: TaskOptions) -> ShortFormTask:
@@ -194,12 +192,7 @@ def _short_form_task(options: TaskOptions) -> ShortFormTask:
         unknown_sources=unknown_sources,
         **_shared_fields(options, promise, implies_all_faults=True),
     )
-    # A user who resets or lists a store knows that the application uses it.
-    is_known = options.has_store_commands and not has_compose_file()
-    return task.with_application(
-        allows_duplicates=False,
-        unnamed_stores=UnnamedStores.WARNED if is_known else UnnamedStores.DENIED,
-    )
+    return task.with_application(allows_duplicates=False, is_service=True)
 
 
 def _stated_promise(options: TaskOptions, stated: PromiseOptions) -> Promise | None:

@@ -33,7 +33,6 @@ from tidings.trouble.supervision.guards.unnamed_stores import UnnamedStoreGuard
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.neighbors import CONNECTIONS_USED_UP
 from tidings.trouble.supervision.services import Running, engine_arguments
-from tidings.trouble.supervision.task import UnnamedStores
 
 CHECK_INTERVAL_S = 1.0
 """How long an application that has yet to connect gets for each record."""
@@ -106,8 +105,7 @@ class DatabaseGuard:
         self._protection.files.begin_run()
         if is_baseline:
             stack.callback(self._protection.list_files)
-        is_denied = application.unnamed_stores is UnnamedStores.DENIED
-        if is_denied or (is_baseline and application.unnamed_stores is UnnamedStores.WARNED):
+        if application.is_service:
             self._unnamed = UnnamedStoreGuard(self._run, self._is_own_port)
             taken, has_stack = application.shell_variables(""), bool(self._run.resources.stack)
             stack.callback(self._protection.list_destinations, taken, has_stack=has_stack)
@@ -118,7 +116,7 @@ class DatabaseGuard:
         elif self._databases or self._unnamed or self._run.footprint:
             reason = self._raise_fence(stack)
             self._why_unfenced = reason if self._databases else ""
-            if reason and (self._databases or is_denied):
+            if reason and (self._databases or application.is_service):
                 self._protection.warn_of_no_fence(reason)
             if reason and self._run.footprint:
                 self._run.footprint.note_obstacle(

@@ -21,7 +21,7 @@ from tidings.trouble.server_types import FENCED
 from tidings.trouble.supervision.guards.remedies import file_remedy, server_remedy
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.footprint import is_stateless
-from tidings.trouble.supervision.task import FOLDER_VARIABLE, UnnamedStores
+from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
 CHECKED_SERVERS_MAX = 100
 """The most servers of a run whose protocol is checked. Further ones are known only by port."""
@@ -111,10 +111,7 @@ class UnnamedStoreGuard:
         return self._allows(f"connect to {store} at {address}", remedy)
 
     def _allows(self, action: str, remedy: str) -> bool:
-        """Stop the search at an action, or warn of it. `action` completes "tried to"."""
-        if self._run.application.unnamed_stores is not UnnamedStores.DENIED:
-            self._protection.warn(f"the application can {action}, which no option names", remedy)
-            return True
+        """Stop the search at an action. `action` completes "tried to"."""
         self._protection.denial = self._protection.denial or (
             f"The application tried to {action}, which is not part of the test. That was denied, "
             f"and the search was stopped. {remedy} To allow everything, add --no-fence."
