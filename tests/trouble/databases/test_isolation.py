@@ -238,6 +238,7 @@ def client_of(server: OwnServer, user: str) -> str:
         ("mysql", "tidings", "create procedure p() delete from reports.t", COPY, "call p()"),
         ("mysql", "modest", "", COPY, "insert into reports.t values (2)"),
         ("mysql", "modest", "", "reports", "delete from t"),
+        ("mysql", "modest", "", "reports", "/*M! set statement sql_mode=0 for */ delete from t"),
         ("mysql", "modest", "", COPY, "update joined set other = 2"),
         ("mysql", "modest", TRIGGER, COPY, "insert into logged values (1)"),
     ],

@@ -137,6 +137,15 @@ def test_mysql_executes_a_prepared_write_inside_a_transaction_that_is_rolled_bac
     assert (accepted, response[3:13]) == (commands, b"\1\xff\xbd\x04#40001")
 
 
+@pytest.mark.parametrize(
+    ("statement", "error_name"), [(b"delete from t", "a deadlock"), (b"select 1", "")]
+)
+def test_mariadb_statement_with_a_timeout_is_a_victim_if_it_writes(statement, error_name) -> None:
+    deadlocks = MySqlDeadlocks()
+    deadlocks.note_request(packet(b"\3SET STATEMENT max_statement_time=30 FOR " + statement))
+    assert deadlocks.error_name == error_name
+
+
 @pytest.mark.extended
 def test_mysql_rolls_back_the_transaction_and_keeps_the_connection() -> None:
     pymysql = pytest.importorskip("pymysql")

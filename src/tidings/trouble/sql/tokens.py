@@ -6,7 +6,7 @@ A `dialect` is `POSTGRESQL` or `MYSQL`.
 import re
 from collections.abc import Iterator
 from enum import Enum, auto
-from itertools import groupby
+from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from tidings.trouble.server_types import MYSQL, POSTGRESQL
@@ -160,7 +160,24 @@ def tokenize(text: str, dialect: str) -> Iterator[Token]:
 def statements(text: str, dialect: str) -> Iterator[Iterator[Token]]:
     """Yield the tokens of each nonempty statement. They are valid until the next statement.
 
-    The text is read lazily, so the first word of a large INSERT costs little.
+    MariaDB's `SET STATEMENT … FOR` only sets variables for the statement that follows, so that
+    prefix is left out. The text is read lazily, so the first word of a large INSERT costs little.
     """
     groups = groupby(tokenize(text, dialect), lambda token: token.text == ";")
-    return (tokens for is_separator, tokens in groups if not is_separator)
+    for is_separator, tokens in groups:
+        if not is_separator:
+            yield _without_settings(tokens) if dialect == MYSQL else tokens
+
+
+def _without_settings(tokens: Iterator[Token]) -> Iterator[Token]:
+    """Skip each `SET STATEMENT … FOR`, unless its values could have an effect of their own."""
+    head = list(islice(tokens, 2))
+    while [token.word for token in head] == ["set", "statement"]:
+        for token in tokens:
+            head.append(token)
+            if token.word in ("for", "(", "next"):  # as in NEXT VALUE FOR
+                break
+        if head[-1].word != "for" or not (following := list(islice(tokens, 2))):
+            break
+        head = following
+    return chain(head, tokens)

@@ -21,13 +21,13 @@ _ALLOWED = re.compile(
     rf"""(?: select | with | \( | values | table | show | describe | desc | explain | handler
     | insert | replace | update | delete | truncate | load\ (?:data|xml) | call | do
     | begin | start\ transaction | commit | rollback | savepoint | release | xa | lock\ tables?
-    | unlock\ tables? | set | use | prepare | execute | (?:deallocate|drop)\ prepare | kill\ query
-    | analyze | optimize | check | checksum | repair | signal | get
+    | unlock\ tables? | set(?!\ statement\b) | use | prepare | execute | kill\ query
+    | (?:deallocate|drop)\ prepare | analyze | optimize | check | checksum | repair | signal | get
     | (?:create|alter|drop|rename) (?:\ (?-x:{_MODIFIERS}))* \ {_OBJECTS}
     # The statements of a trigger's or a routine's body, which also end with semicolons.
     | declare | if | elseif | else | case | when | end | while | repeat | until | loop | for | leave
     | iterate | open | fetch | close | return | resignal | \w+\ :
-    ) (?:\ |$)""",  # noqa: S608 -- a pattern, not a query
+    ) (?:\ |$)""",
     re.VERBOSE,
 )
 
