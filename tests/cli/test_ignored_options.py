@@ -213,7 +213,7 @@ REVIEWED = {
     "topics purge": "--before --partition",
     "trouble": f"""
         {PROMISE} {LAUNCH} --runs --seed --time-limit --jobs --keep-going --no-shrink --strict
-        --junit --database --ignore --no-fence --allow-path
+        --junit --database --ignore --no-fence --allow-path --allow-server
         --any-sink --sink-command --source-command --setup
         --check --relay --instances --input --input-* --key-separator --idle-timeout --stop-timeout
         --no-restart --exempt-* --exclude --only --all-faults --bad-records --known-bugs

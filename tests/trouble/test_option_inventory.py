@@ -12,7 +12,7 @@ from tests import ROOT
 from tests.support.trouble.remedies import refusal, refused_remedies, shell_words
 from tidings.cli.applications.trouble.command import trouble
 from tidings.cli.applications.trouble.diagnosis import diagnose_files
-from tidings.trouble.supervision.guards.remedies import destination_remedy
+from tidings.trouble.supervision.guards.remedies import server_remedy
 from tidings.trouble.supervision.resources import Resources
 
 PACKAGES = ROOT / "src/tidings/trouble", ROOT / "src/tidings/cli/applications/trouble"
@@ -87,6 +87,7 @@ SINKS = "--source=orders --sink=a --sink=b"
         ("--input=orders=orders", "--source=orders", ""),
         ("--ignore=audit", "", INPUT),
         ("--allow-path=cache", "", INPUT),
+        ("--allow-server=localhost:1", "", INPUT),
         ("--no-fence", "", INPUT),
         ("--idle-timeout=1", "", "--source=a --sink=b"),
         ("--input=a.http", "--key=id", ""),
@@ -128,5 +129,5 @@ def test_advice_for_a_compose_file_has_no_option_that_it_excludes(monkeypatch, t
         Path(name).write_text("{}")
     resources = Resources(stack=Mock())
     resources.protection.files.inherited = [Path("seen.db")]
-    advice = diagnose_files(resources), destination_remedy(["127.0.0.1:1"], (), has_stack=True)
+    advice = diagnose_files(resources), server_remedy("127.0.0.1:1", "", (), has_stack=True)
     assert not refused_remedies(["--compose=compose.json", INPUT, "--output=runs"], "".join(advice))

@@ -618,10 +618,12 @@ def test_relay_for_an_api_keeps_its_url(monkeypatch) -> None:
         monkeypatch.setenv("RATES_URL", f"http://localhost:{api.server_port}/orders")
         step = f"import urllib.request as u; u.urlopen(os.environ['RATES_URL']); {CORRECT_STEP}"
         first = search(step, *LISTED)
+        assert first.exit_code == 2, first.output
+        passes_with("--allow-server", first, step, *LISTED)
         assert "because there is no --relay" in everything(first)
         output = passes_with("--relay", first, step, *LISTED)
         api.shutdown()
-    assert not re.search("also connects|no --relay", output + Path("runs/search.log").read_text())
+    assert "no --relay" not in output + Path("runs/search.log").read_text()
 
 
 @pytest.fixture
@@ -698,9 +700,9 @@ def test_error_of_a_command_has_no_password() -> None:
 @needs_fence
 def test_written_file_is_listed_before_the_first_run_with_trouble() -> None:
     options = *SHORT_FORM, "--runs=2", "--only=small-batches", "--jobs=1"
-    search(f"open('audit.log', 'a').write('x'); {SEND}", *options)
+    search(f"open('audit.csv', 'a').write('x'); {SEND}", *options)
     before, after = Path("runs/search.log").read_text().split("seed 1", 1)
-    assert (before.count("audit.log"), after.count("audit.log")) == (1, 0)
+    assert (before.count("audit.csv"), after.count("audit.csv")) == (1, 0)
 
 
 @needs_fence

@@ -30,7 +30,7 @@ SECTIONS = {
     },
     "trouble": {
         COMMON: "input database compose runs strict ignore seed help",
-        "The application": "procfile role no-build instances relay setup allow-path no-fence "
+        "The application": "procfile role no-build instances relay setup allow-* no-fence "
         "*-timeout",
         "Input": "input-* key-separator",
         "Requirements": "once check no-restart",

@@ -1,8 +1,8 @@
 """Keeps the processes that Tidings starts away from some servers and files, on Linux.
 
-A seccomp filter suspends each call that connects or binds a socket, or may change or lock a file,
-until a thread of ours has seen its target; see seccomp_unotify(2). The filter belongs to one
-thread, and to all processes that descend from it, so Tidings itself is not affected.
+A seccomp filter suspends each call that connects or binds a socket, or may create, change or lock
+a file, until a thread of ours has seen its target; see seccomp_unotify(2). The filter belongs to
+one thread, and to all processes that descend from it, so Tidings itself is not affected.
 
 This protects against a wrong setting. It is no sandbox: a program can evade it on purpose.
 """
@@ -105,11 +105,20 @@ class Overwrite(NamedTuple):
     """Whether it only writes a block at one of `HEADER_OFFSETS`. No `Path` target follows then."""
 
 
+class Creation(NamedTuple):
+    """A folder, a symbolic link or an empty file that a process is about to create."""
+
+    path: Path
+
+
 class Binding(NamedTuple):
-    """The port to which a process is about to bind a socket; 0 if the system is to choose."""
+    """A socket that a process is about to bind."""
 
     port: int
+    """0 if the system is to choose, and for a Unix socket."""
     is_tcp: bool
+    socket: Path | str = ""
+    """The path of a Unix socket; for any other, its name in /proc, such as `socket:[17]`."""
 
 
 class OtherPort(NamedTuple):
@@ -118,7 +127,7 @@ class OtherPort(NamedTuple):
     port: int
 
 
-Target = Path | Server | WriteLock | Overwrite | Hidden | Binding
+Target = Path | Server | WriteLock | Overwrite | Creation | Hidden | Binding
 """A path is that of a file or a Unix socket. It is resolved, or begins with @ if abstract."""
 
 Interceptor = Callable[[socket.socket, socket.socket], None]
@@ -137,6 +146,11 @@ KERNEL_MIN = (5, 8)
 
 PATH_BYTES_MAX = 4096
 
+_WRITING = os.O_WRONLY | os.O_RDWR | os.O_TRUNC
+
+_OWN_DESCRIPTORS = re.compile(r"^/(?:dev/(?=fd/|std(?:out|err)$)|proc/(?:thread-)?self/)")
+"""These paths have another meaning in each process."""
+
 HEADER_OFFSETS = (4096, 8192)
 """Where DuckDB commits a checkpoint. Writes at all other offsets pass without a delay."""
 
@@ -150,14 +164,21 @@ class _Call(NamedTuple):
     flags: int | None = None
     command: int | None = None
     offset: int | None = None
+    follows_links: bool = False
+    only_creates: bool = False
 
 
 _CONNECT, _BIND, _FCNTL = _Call(), _Call(), _Call(command=1)
-_OPEN, _OPEN_AT = _Call((0,), flags=1), _Call((1,), has_directories=True, flags=2)
+_OPEN = _Call((0,), flags=1, follows_links=True)
+_OPEN_AT = _Call((1,), has_directories=True, flags=2, follows_links=True)
 _UNLINK, _UNLINK_AT = _Call((0,)), _Call((1,), has_directories=True)
-_TRUNCATE, _FLOCK = _Call((0,)), _Call(flags=1)
+_TRUNCATE, _FLOCK = _Call((0,), follows_links=True), _Call(flags=1)
+_MAKE, _SYMLINK = (_Call((index,), only_creates=True) for index in (0, 1))
+_MAKE_AT, _SYMLINK_AT = (_Call((i,), has_directories=True, only_creates=True) for i in (1, 2))
 _PWRITE = _Call(offset=3)
 _RENAME, _RENAME_AT = _Call((0, 1)), _Call((1, 3), has_directories=True)
+_LINK, _LINK_AT = _RENAME, _RENAME_AT
+"""A hard link gives a file a new name too, under which it could be written."""
 
 
 class _Architecture(NamedTuple):
@@ -172,15 +193,21 @@ _ARCHITECTURES = {
         317,
         {42: _CONNECT, 257: _OPEN_AT, 263: _UNLINK_AT, 264: _RENAME_AT, 316: _RENAME_AT}
         | {72: _FCNTL, 2: _OPEN, 87: _UNLINK, 82: _RENAME, 76: _TRUNCATE, 85: _TRUNCATE}
-        | {49: _BIND, 73: _FLOCK, 84: _UNLINK, 18: _PWRITE},
+        | {49: _BIND, 73: _FLOCK, 84: _UNLINK, 18: _PWRITE}
+        | {83: _MAKE, 133: _MAKE, 258: _MAKE_AT, 259: _MAKE_AT}
+        | {86: _LINK, 88: _SYMLINK, 265: _LINK_AT, 266: _SYMLINK_AT},
     ),
     "aarch64": _Architecture(
         0xC00000B7,
         277,
         {203: _CONNECT, 25: _FCNTL, 56: _OPEN_AT, 35: _UNLINK_AT, 38: _RENAME_AT, 276: _RENAME_AT}
-        | {45: _TRUNCATE, 200: _BIND, 32: _FLOCK, 68: _PWRITE},
+        | {45: _TRUNCATE, 200: _BIND, 32: _FLOCK, 68: _PWRITE}
+        | {33: _MAKE_AT, 34: _MAKE_AT, 36: _SYMLINK_AT, 37: _LINK_AT},
     ),
 }
+
+_UNREADABLE_CALLS = (425, 437)
+"""io_uring_setup and openat2 fail as on an older kernel, so programs use the calls that we see."""
 
 # From linux/fcntl.h, linux/filter.h, linux/seccomp.h and linux/prctl.h.
 _SET_LOCK, _WRITE_LOCK, _LOCK = 6, 1, struct.Struct("=h6xq")
@@ -188,6 +215,7 @@ _NONBLOCKING, _CLOSE_ON_EXEC, _EXCLUSIVE_LOCK = 0o4000, 0o2000000, 2
 _LOAD, _IF_EQUAL, _IF_ANY_BIT, _RETURN = 0x20, 0x15, 0x45, 0x06
 _NUMBER_OFFSET, _ARCHITECTURE_OFFSET, _ARGUMENTS_OFFSET = 0, 4, 16
 _ALLOW, _NOTIFY = (_RETURN, 0, 0, 0x7FFF0000), (_RETURN, 0, 0, 0x7FC00000)
+_NOT_IMPLEMENTED = (_RETURN, 0, 0, 0x00050000 | errno.ENOSYS)
 _SET_NO_NEW_PRIVILEGES, _SET_FILTER, _NEW_LISTENER, _CONTINUE = 38, 1, 8, 1
 _RECEIVE, _SEND, _ADD_FILE = 0xC0502100, 0xC0182101, 0x40182103
 _REPLACE_FILE, _NEW_FILE = 1, struct.Struct("=Q4I")
@@ -195,12 +223,11 @@ _NOTIFICATION, _RESPONSE = struct.Struct("=QI4xi12x6Q"), struct.Struct("=Q8xiI")
 
 
 @contextmanager
-def fence(
-    decide: Callable[[Target], Decision], *, watches_files: bool, watches_ports: bool = False
-) -> Iterator[Executor]:
+def fence(decide: Callable[[Target], Decision], *, watches_files: bool) -> Iterator[Executor]:
     """Provide a thread whose child processes get EACCES for a target that is not allowed.
 
-    They cannot gain privileges, as with sudo. `decide` runs in another thread.
+    They cannot gain privileges, as with sudo. `decide` runs in another thread. Without
+    `watches_files`, it sees only connections.
 
     Raises:
         OSError: The system has no such filters.
@@ -212,7 +239,7 @@ def fence(
     calls = {
         number: call
         for number, call in architecture.calls.items()
-        if call is _CONNECT or (watches_ports if call is _BIND else watches_files)
+        if call is _CONNECT or watches_files
     }
     with ThreadPoolExecutor(1, "tidings fenced") as thread:
         listener = thread.submit(_install, architecture._replace(calls=calls)).result()
@@ -257,7 +284,7 @@ def _install(architecture: _Architecture) -> int:
         branch = [_NOTIFY]
         if call.flags is not None:
             load = _LOAD, 0, 0, _ARGUMENTS_OFFSET + 8 * call.flags
-            bits = _EXCLUSIVE_LOCK if call is _FLOCK else os.O_WRONLY | os.O_RDWR
+            bits = _EXCLUSIVE_LOCK if call is _FLOCK else _WRITING | os.O_CREAT
             branch = [load, (_IF_ANY_BIT, 0, 1, bits), _NOTIFY, _ALLOW]
         if call.command is not None:
             load = _LOAD, 0, 0, _ARGUMENTS_OFFSET + 8 * call.command
@@ -267,6 +294,8 @@ def _install(architecture: _Architecture) -> int:
             first, second = HEADER_OFFSETS
             branch = [load, (_IF_EQUAL, 1, 0, first), (_IF_EQUAL, 0, 1, second), _NOTIFY, _ALLOW]
         program += [(_IF_EQUAL, 0, len(branch), number), *branch]
+    for number in _UNREADABLE_CALLS if _OPEN_AT in architecture.calls.values() else ():
+        program += [(_IF_EQUAL, 0, 1, number), _NOT_IMPLEMENTED]
     program.append(_ALLOW)
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in program))
     header = struct.pack("HP", len(program), ctypes.addressof(code))
@@ -362,10 +391,17 @@ def _targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator[Target
     yield from _socket_targets(pid, call, arguments)
     for index in call.paths:
         directory = ctypes.c_int(arguments[index - 1]).value if call.has_directories else -1
-        path = _resolved(pid, _read(pid, arguments[index], PATH_BYTES_MAX), directory)
-        if (call is _UNLINK or call is _UNLINK_AT) and not os.path.lexists(path):
-            continue  # Even a reader of DuckDB tries to remove the write-ahead log.
-        if call.flags is None or arguments[call.flags] & os.O_TRUNC:
+        name = _read(pid, arguments[index], PATH_BYTES_MAX)
+        path = _resolved(pid, name, directory, follows_links=call.follows_links)
+        flags = os.O_TRUNC if call.flags is None else arguments[call.flags]
+        exists = os.path.lexists(path)
+        if call.only_creates or not flags & _WRITING:
+            yield from () if exists else [Creation(path)]
+            continue
+        is_exclusive = flags & os.O_CREAT and flags & os.O_EXCL
+        if is_exclusive if exists else (call is _UNLINK or call is _UNLINK_AT):
+            continue  # The call fails. Even a reader of DuckDB tries to remove the write-ahead log.
+        if flags & os.O_TRUNC:
             yield Overwrite(path)
         yield path
     if call is _PWRITE:
@@ -386,14 +422,16 @@ def _socket_targets(pid: int, call: _Call, arguments: Sequence[int]) -> Iterator
         address = _read(pid, arguments[1], min(arguments[2], PATH_BYTES_MAX))
         family, port = int.from_bytes(address[:2], sys.byteorder), int.from_bytes(address[2:4])
         if call is _BIND and family in (socket.AF_INET, socket.AF_INET6):
-            yield Binding(port, "TCP" in _protocol(pid, arguments[0]))  # Go uses MPTCP.
+            name = str(Path(f"/proc/{pid}/fd/{arguments[0]}").readlink())
+            yield Binding(port, "TCP" in _protocol(pid, arguments[0]), name)  # Go uses MPTCP.
         elif family == socket.AF_INET:
             yield Server(socket.inet_ntop(family, address[4:8]), port)
         elif family == socket.AF_INET6:
             yield Server(socket.inet_ntop(family, address[8:24]).removeprefix("::ffff:"), port)
         elif sys.platform == "linux" and family == socket.AF_UNIX:
             abstract = Path(f"@{os.fsdecode(address[3:])}".rstrip("\0"))
-            yield _resolved(pid, address[2:], -1) if address[2:3].strip(b"\0") else abstract
+            path = _resolved(pid, address[2:], -1) if address[2:3].strip(b"\0") else abstract
+            yield Binding(0, is_tcp=False, socket=path) if call is _BIND else path
 
 
 def _read(pid: int, address: int, size_bytes: int) -> bytes:
@@ -409,6 +447,10 @@ def _write_port(pid: int, socket_address: int, port: int) -> None:
         memory.write(port.to_bytes(2))
 
 
-def _resolved(pid: int, string: bytes, directory: int) -> Path:
-    start = f"/proc/{pid}/cwd" if directory < 0 else f"/proc/{pid}/fd/{directory}"
-    return Path(os.path.realpath(Path(start, os.fsdecode(string.partition(b"\0")[0]))))
+def _resolved(pid: int, string: bytes, directory: int, *, follows_links: bool = True) -> Path:
+    """Resolve a process's path. Without `follows_links`, a link at its end stays."""
+    name = _OWN_DESCRIPTORS.sub(f"/proc/{pid}/", os.fsdecode(string.partition(b"\0")[0]))
+    path = Path(f"/proc/{pid}/cwd" if directory < 0 else f"/proc/{pid}/fd/{directory}", name)
+    if follows_links or path.name == "..":
+        return Path(os.path.realpath(path))
+    return Path(os.path.realpath(path.parent), path.name)

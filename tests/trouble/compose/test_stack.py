@@ -333,11 +333,11 @@ def test_api_outside_the_file_moves_into_a_second_file() -> None:
         service = *SERVICE[:2], f"{call}\n{SERVICE[2]}"
         words = *UNJUDGED, "env", "STORE=", *service
         output = search({}, *words).output
-    assert f"also connects to 127.0.0.1:{port}" in output, output
-    added = second_file(output, "add such a server", api=python(LISTEN, ports=[f"{port}:80"]))
+    assert f"tried to connect to 127.0.0.1:{port}" in output, output
+    added = second_file(output, "Add that server", api=python(LISTEN, ports=[f"{port}:80"]))
     result = search({}, *added, *words)
     assert "behind relays (dependency): api" in result.output
-    assert (result.exit_code, "also connects" in result.output) == (0, False), result.output
+    assert result.exit_code == 0, result.output
 
 
 def test_set_up_serves_a_service_and_connect_and_a_database_file_is_a_doubt() -> None:

@@ -5,6 +5,7 @@ SQLite takes a lock or creates a journal before it changes a page. DuckDB commit
 write-ahead log, or for a large change, the file's header. The fence sees all of these.
 """
 
+import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,6 +19,9 @@ SQLITE, DUCKDB = "SQLite", "DuckDB"
 
 _MAGIC = {SQLITE: (0, b"SQLite format 3\0"), DUCKDB: (8, b"DUCK")}
 """The offset and the bytes by which each engine's files are recognized."""
+
+COMPANION = re.compile(r"(?<=[^/])(-journal|-wal|-shm|\.wal)$")
+"""The suffix of a database's journal, write-ahead log or index."""
 
 _IS_INITIALIZED_OFFSET = 12
 """The position of the flag `isInit` in the header of a WAL index."""
@@ -56,6 +60,10 @@ class ExistingFiles:
             case _:
                 return None
         return (path, engine) if (engine := self._engine_of(path)) in engines else None
+
+    def is_part_of_database(self, path: Path) -> bool:
+        """Whether only `changed_by` can tell a write of this file from a read."""
+        return bool(self._engine_of(Path(COMPANION.sub("", str(path)))))
 
     def _engine_of(self, path: Path) -> str:
         """Return the engine of a file when it was first seen; empty if it was not a database."""

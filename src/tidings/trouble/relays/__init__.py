@@ -6,5 +6,5 @@ them apart by their `request_shapes`. Trouble acts on the `link` of one connecti
 
 A relay is a `forwarder` with trouble, and has a `channel` to each side. A database's relay also has
 a `gate`, which terminates `tls` and refuses forbidden requests. Requests for `telemetry` get no
-faults. A `protocol_check` is a forwarder that recognizes databases and brokers.
+faults.
 """

@@ -85,11 +85,6 @@ class Channel:
         return data
 
     @property
-    def received(self) -> bytes:
-        """The bytes that have been received, and not yet read."""
-        return bytes(self._buffer)
-
-    @property
     def has_more(self) -> bool:
         """Whether further bytes have been received."""
         return bool(self._buffer)

@@ -165,7 +165,8 @@ class CommandRunner:
                 )
             )
             run_shell = partial(shell.run, variables=variables)
-            _set_up(task, broker, run_shell)
+            with resources.protection.files.setting_up() if task.setup else nullcontext():
+                _set_up(task, broker, run_shell)
             hints = resources.stack.await_connectors() if resources.stack else []
             if promise is not None:
                 _record(promise, task.listings, broker, run_shell, databases)
@@ -258,6 +259,8 @@ def _application_of(
     """Return the application with the variables and databases of one run."""
     application = task.application
     environment |= {**application.environment, RESET_VARIABLE: broker.reset_url()}
+    if application.is_service:  # The fence would stop `npm start` at its weekly look for updates.
+        environment["npm_config_update_notifier"] = "false"
     if task.registry_variables:
         url = f"http://{write_address(broker.host, broker.registry_port())}"
         environment |= dict.fromkeys(task.registry_variables, url)

@@ -1,12 +1,15 @@
-"""A service writes no database and no broker that the command line has not named."""
+"""A service changes no file and reaches no server that the command line has not named."""
 
+import itertools
+import os
+import platform
+import re
 import socket
 import sqlite3
 import sys
-import threading
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -15,11 +18,11 @@ from click.testing import CliRunner
 from tests.support.servers import document_stores
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
-from tests.support.trouble.remedies import printed_option
+from tests.support.trouble.remedies import printed_option, shell_words
 from tidings.cli import main
-from tidings.system.fence import why_unavailable
+from tidings.system.fence import Server, why_unavailable
 from tidings.testing import broker
-from tidings.trouble.relays.protocol_check import store_of
+from tidings.trouble.supervision.guards import protection, servers
 
 needs_fence = pytest.mark.skipif(bool(why_unavailable()), reason="there is no fence")
 
@@ -45,23 +48,22 @@ def search(script: str, *options: str) -> str:
     return " ".join(output.split())
 
 
+def connection_count(server: socket.socket) -> int:
+    server.setblocking(False)
+    for count in itertools.count():
+        try:
+            server.accept()[0].close()
+        except BlockingIOError:
+            return count
+    raise AssertionError
+
+
 @contextmanager
-def listener(greeting: bytes = b"") -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the port of a server whose program says nothing about it, and what it receives."""
-    received = []
-
-    def serve() -> None:
-        connection, _ = server.accept()
-        with connection:
-            connection.sendall(greeting)
-            received.append(connection.recv(1000))
-
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(60)
-        thread = threading.Thread(target=serve)
-        thread.start()
-        yield server.getsockname()[1], received
-        thread.join()
+def unix_server(address: str) -> Iterator[socket.socket]:
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(address)
+        server.listen()
+        yield server
 
 
 @pytest.mark.real
@@ -102,31 +104,16 @@ def test_unnamed_redis_is_written_only_if_the_user_knows(monkeypatch, options, w
             assert bool(client.exists("a")) == is_written
 
 
-@pytest.mark.extended
 @pytest.mark.real
 @needs_fence
-def test_unnamed_mongodb_is_denied_behind_a_proxy() -> None:
-    pytest.importorskip("pymongo")
-    with listener() as (port, received):
-        script = f"import pymongo; pymongo.MongoClient('127.0.0.1', {port}).shop.a.insert_one({{}})"
-        assert f"connect to MongoDB at 127.0.0.1:{port}" in search(script)
-    assert received == [b""]
-
-
-@pytest.mark.real
-@needs_fence
-@pytest.mark.parametrize(
-    ("store", "greeting", "request_bytes"),
-    [("Redis", b"", b"*1\r\n$8\r\nFLUSHALL\r\n"), ("MySQL", b"J\0\0\0\n8.4.0\0", b"")],
-)
-def test_unnamed_store_behind_a_proxy_receives_no_data(
-    store: str, greeting: bytes, request_bytes
-) -> None:
-    with listener(greeting) as (port, received):
-        script = f"""client = socket.create_connection(("localhost", {port}))
-client.sendall({request_bytes!r}); client.recv(100); client.sendall(b"login")"""
-        assert f"connect to {store} at 127.0.0.1:{port}" in search(script)
-    assert received == [b""]
+def test_database_behind_a_proxy_is_recognized_by_its_variable(monkeypatch) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        address = proxy.getsockname()
+        monkeypatch.setenv("SHOP_URL", f"mongodb://localhost:{address[1]}/shop")
+        output = search(f"socket.create_connection({address})", "--allow-server=localhost")
+        assert not connection_count(proxy)
+    assert f"connect to MongoDB at 127.0.0.1:{address[1]}" in output, output
+    assert 'add --database SHOP_URL="$SHOP_URL"' in output
 
 
 @pytest.mark.real
@@ -138,41 +125,173 @@ def test_exit_before_any_request_suggests_the_variable_option() -> None:
 
 @pytest.mark.real
 @needs_fence
-def test_http_api_is_reached_and_listed_once() -> None:
-    paths = []
-
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            paths.append(self.path)
-            self.send_error(404)
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as api:
-        threading.Thread(target=api.serve_forever, args=[0.01], daemon=True).start()
-        script = f"""import http.client
-for path in "/a", "/b":
-    client = http.client.HTTPConnection("localhost", {api.server_port})
-    client.request("GET", path)
-    assert client.getresponse().status == 404"""
+def test_one_message_has_the_options_for_all_that_was_denied() -> None:
+    Path("my balances.json").write_text("real")
+    abstract = f"\0tidings-test-{os.getpid()}"
+    with (
+        socket.create_server(("127.0.0.1", 0)) as api,
+        unix_server("agent.sock") as agent,
+        unix_server(abstract) as bus,
+    ):
+        script = f"""import time
+failures = [socket.socket().connect_ex({api.getsockname()})]
+time.sleep(0.5)
+failures += [socket.socket(socket.AF_UNIX).connect_ex(n) for n in ("agent.sock", {abstract!r})]
+open("my balances.json", "w").write("test")
+assert not any(failures)"""
         output = search(script)
-        api.shutdown()
-    assert ("exit status 7" in output, paths) == (True, ["/a", "/b"]), output
-    assert output.count(f"also connects to 127.0.0.1:{api.server_port}.") == 1
+        assert [*map(connection_count, (api, agent, bus))] == [0, 0, 0]
+        assert Path("my balances.json").read_text() == "real"
+        options = shell_words(" ".join(re.findall(r"add (--allow-.*?) to the options", output)))
+        assert "exit status 7" in search(script, *options), output
+        assert [*map(connection_count, (api, agent, bus))] == [1, 1, 1]
 
 
+@pytest.mark.real
+@needs_fence
+def test_service_that_ignores_a_denial_is_stopped(monkeypatch) -> None:
+    monkeypatch.setattr(protection, "DENIAL_WAIT_S", 0)
+    Path("state").write_text("real")
+    script = """import contextlib, signal
+with contextlib.suppress(OSError):
+    os.remove("state")
+signal.pause()"""
+    assert f"tried to change {Path.cwd()}/state." in search(script, "--time-limit=1h")
+
+
+@pytest.mark.real
+@needs_fence
 @pytest.mark.parametrize(
-    ("request_bytes", "store"),
+    ("option", "count"),
     [
-        (b"\0\0\0\x08\x04\xd2\x16\x2f", "PostgreSQL"),
-        (b"\0\0\0\x13\0\x03\0\0user\0shop\0\0", "PostgreSQL"),
-        (b"\0\0\0\x13\0\x03\0\0\0\0\0\x01\0\x05kafka\0\0\0\0", "Kafka"),
-        (b"POST /orders HTTP/1.1\r\n", ""),
-        (b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", ""),
-        (b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03" + bytes(32), ""),
-        (b"\0\0\0\x2d" + bytes(45), ""),  # ZooKeeper
+        ("localhost", 1),
+        ("localhost:{port}", 1),
+        ("http://user:pw@localhost:{port}/realms/shop", 1),
+        ("localhost:1", 0),
     ],
 )
-def test_first_request_shows_the_store(request_bytes: bytes, store: str) -> None:
-    assert store_of(request_bytes, b"") == store
+def test_allowed_server_is_reached_directly(option: str, count: int) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as issuer:
+        address = issuer.getsockname()
+        allowed = f"--allow-server={option.format(port=address[1])}"
+        output = search(f"socket.create_connection({address})", allowed)
+        assert ("exit status 7" in output, connection_count(issuer)) == (bool(count), count), output
+
+
+def test_allowed_host_follows_its_changing_addresses(monkeypatch) -> None:
+    addresses = ["192.0.2.1"]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", (addresses[0], 0))])
+    monkeypatch.setattr(servers, "is_same_host", lambda *_: False)
+    issuer = servers.read_allowed_server("https://login.example/realms/shop")
+    assert not issuer.covers(Server("192.0.2.2", 443))
+    addresses[0] = "192.0.2.2"
+    assert issuer.covers(Server("192.0.2.2", 443))
+    assert not issuer.covers(Server("192.0.2.2", 80))
+
+
+@pytest.mark.parametrize("value", ["", "a b", "host:port", "https://"])
+def test_invalid_server_is_a_usage_error(value: str) -> None:
+    assert "Give a host, HOST:PORT" in search("", f"--allow-server={value}")
+
+
+OWN_SERVERS = """import signal
+for family, address in (socket.AF_INET, ("127.0.0.1", 0)), (socket.AF_UNIX, "own.sock"):
+    if family == socket.AF_UNIX and os.path.exists(address):
+        os.remove(address)
+    server = socket.socket(family)
+    server.bind(address), server.listen()
+    address = server.getsockname()
+    ready, detached = os.pipe()
+    if not (daemon := os.fork()):
+        os.setsid(), os.write(detached, b"1"), server.accept(), os._exit(0)
+    server.close(), os.read(ready, 1)
+    error = socket.socket(family).connect_ex(address)
+    os.kill(daemon, signal.SIGKILL), os.waitpid(daemon, 0)
+    assert not error
+    assert socket.socket(family).connect_ex(address) == 111  # It is closed now."""
+
+
+@pytest.mark.real
+@needs_fence
+def test_own_daemons_and_closed_ports_need_no_option_in_any_search() -> None:
+    for _ in range(2):
+        output = search(OWN_SERVERS)
+        assert "exit status 7" in output, output
+
+
+@pytest.mark.real
+@needs_fence
+def test_socket_of_a_running_server_cannot_be_taken_over() -> None:
+    script = """server = socket.socket(socket.AF_UNIX)
+try:
+    server.bind("app.sock")
+except OSError:
+    os.remove("app.sock")"""
+    with unix_server("app.sock"):
+        assert "That was denied" in search(script)
+    assert Path("app.sock").is_socket()
+
+
+@pytest.mark.real
+@needs_fence
+@pytest.mark.parametrize(
+    "script",
+    [
+        "open('data/balances', 'w')",
+        "open('data/balances', 'a').write('x')",
+        "open('data/balances', 'r+').write('x')",
+        "os.open('data/balances', os.O_RDONLY | os.O_TRUNC)",
+        "os.truncate('data/balances', 0)",
+        "os.remove('data/balances')",
+        "os.rename('data/balances', 'a.log')",
+        "os.rename('data', 'old')",
+        "open('new', 'w'); os.replace('new', 'data/balances')",
+        "os.symlink('data/balances', 'a.log'); open('a.log', 'w')",
+        "os.link('data/balances', 'new'); open('new', 'w')",
+    ],
+)
+def test_existing_file_is_not_changed(script: str) -> None:
+    Path("data").mkdir()
+    Path("data/balances").write_text("real")
+    output = search(script)
+    assert "That was denied" in output, output
+    assert Path("data/balances").read_text() == "real"
+
+
+ORDINARY = """import logging.handlers, shutil, tempfile
+log = logging.handlers.RotatingFileHandler("billing.log", maxBytes=1, backupCount=2)
+for _ in range(4):
+    log.doRollover()
+open("billing.pid", "w").write("1"), open("/dev/stdout", "w"), open("billing.lock", "w")
+os.close(os.open("orders", os.O_RDONLY | os.O_CREAT))
+open(os.path.join(tempfile.gettempdir(), "healthy"), "w")
+os.makedirs("work/a"), open("work/a/b", "w"), os.symlink("../orders", "work/link")
+os.rename("work", "done"), open("done/a/b", "w"), shutil.rmtree("done")"""
+
+
+@pytest.mark.real
+@needs_fence
+def test_ordinary_service_starts_in_a_second_search_too(monkeypatch, tmp_path_factory) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path_factory.mktemp("tmp")))
+    monkeypatch.setattr(tempfile, "tempdir", None)
+    for _ in range(2):
+        output = search(ORDINARY)
+        assert ("exit status 7" in output, "billing." in output) == (True, False), output
+
+
+@pytest.mark.real
+@needs_fence
+def test_file_that_the_setup_writes_is_part_of_the_test() -> None:
+    Path("state").write_text("old")
+    assert "That was denied" in search("open('state', 'a')", "--setup=touch other")
+    assert "exit status 7" in search("open('state', 'a')", "--setup=echo > state")
+
+
+@pytest.mark.real
+def test_other_system_says_before_the_first_run_what_is_not_protected(monkeypatch) -> None:
+    monkeypatch.setattr(platform, "system", lambda: "Darwin")
+    notice, _, rest = search("").partition("seed 0")
+    assert re.search("Not protected: .* existing files and use any server", notice), notice + rest
 
 
 def own_file(journal_mode: str) -> bytes:
@@ -234,6 +353,16 @@ def test_every_search_of_a_service_protects_an_existing_database(options: str) -
 
 @pytest.mark.real
 @needs_fence
+def test_database_in_a_temporary_folder_stays_protected() -> None:
+    before = own_file("delete")
+    Path("tmp").mkdir()
+    Path("own.db").rename("tmp/own.db")
+    assert "That was denied" in search("sqlite3.connect('tmp/own.db').execute('drop table t')")
+    assert Path("tmp/own.db").read_bytes() == before
+
+
+@pytest.mark.real
+@needs_fence
 @pytest.mark.parametrize("journal_mode", ["delete", "wal"])
 def test_service_may_read_an_existing_file_and_write_new_ones(journal_mode: str) -> None:
     before = own_file(journal_mode)
@@ -245,7 +374,7 @@ for path in ("new.db", os.environ["TROUBLE_FOLDER"] + "/state.db") * 2:
     db.executescript("create table if not exists t (id); insert into t values (1)")"""
     output = search(script)
     assert "exit status 7" in output
-    assert f"also writes {Path.cwd()}/new.db, {Path.cwd()}/service.log. " in output
+    assert f"also writes {Path.cwd()}/new.db. " in output
     assert Path("own.db").read_bytes() == before
 
 

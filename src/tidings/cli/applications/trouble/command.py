@@ -35,7 +35,7 @@ from tidings.cli.applications.trouble.short_form import (
 from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
-from tidings.cli.output import say
+from tidings.cli.output import say, say_text
 from tidings.cli.promise_options import promise_options
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
@@ -45,6 +45,7 @@ from tidings.trouble.passwords import masked
 from tidings.trouble.planning.plan import Plan, read_plan
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.trouble.supervision.commands import CommandRunner
+from tidings.trouble.supervision.guards.protection import Denied
 from tidings.trouble.supervision.services import SetUpFailed, engine_arguments
 from tidings.trouble.supervision.task import (
     INSTANCES_MAX,
@@ -267,6 +268,9 @@ def trouble(
     except KeyboardInterrupt:
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
+    except Denied as error:
+        say_text(masked(f"Error: {error}"), err=True)
+        sys.exit(click.UsageError.exit_code)
     except SetUpFailed as error:
         raise _SetUpError(masked(str(error))) from error
     except InvalidRequest as error:

@@ -12,10 +12,11 @@ from tidings.cli.applications.trouble.fault_options import repeatable
 from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
-from tidings.cli.settings.values import FilePath
+from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.trouble.databases import Database, read_databases
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.promise import Commits
+from tidings.trouble.supervision.guards.servers import AllowedServer, read_allowed_server
 
 
 class ResultOptions(NamedTuple):
@@ -24,6 +25,7 @@ class ResultOptions(NamedTuple):
     database: tuple[str, ...]
     ignore: tuple[str, ...]
     allow_path: tuple[Path, ...]
+    allow_server: tuple[AllowedServer, ...]
     no_fence: bool
 
     def databases(self, relayed: Sequence[str], setup: str | None) -> list[Database]:
@@ -79,10 +81,17 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "cache. All runs share it. Can be repeated.",
         ),
         click.option(
+            "--allow-server",
+            multiple=True,
+            type=ParsedValue("address", read_allowed_server),
+            help="Let the application connect to this host, HOST:PORT, URL or Unix socket, such as "
+            "an OAuth issuer. Its requests are real, and get no faults. Can be repeated.",
+        ),
+        click.option(
             "--no-fence",
             is_flag=True,
-            help="Let the application reach any database or broker, including the original of "
-            "--database. It can then write your own data.",
+            help="Let the application change any file and reach any server, including the original "
+            "of --database. It can then write your own data.",
         ),
     ]
     for option in reversed(options):

@@ -133,7 +133,8 @@ def task_of(options: TaskOptions) -> tuple[Task, Resources]:
     _check_input(options)
     relayed = [server.variable for server in _read_dependencies(options.relay)]
     databases = options.results.databases(relayed, options.setup)
-    resources = Resources(Protection(partial(say, err=True), options.results.allow_path), databases)
+    allowed = options.results.allow_path, options.results.allow_server
+    resources = Resources(Protection(partial(say, err=True), *allowed), databases)
     if _is_short_form(options):
         return _short_form_task(options), resources
     if promise := _stated_promise(options, options.stated):
@@ -154,6 +155,8 @@ def _suite_task(options: TaskOptions) -> Task:
         raise click.UsageError("--ignore needs --input or --source.")
     if options.results.allow_path:
         raise click.UsageError("--allow-path needs --input or --source.")
+    if options.results.allow_server:
+        raise click.UsageError("--allow-server needs --input or --source.")
     if options.results.no_fence and not has_compose_file():
         raise click.UsageError("--no-fence needs --input, --source or --compose.")
     if options.idle_timeout:

@@ -18,6 +18,7 @@ from tidings.errors import InvalidRequest
 from tidings.system.fence import (
     HIDDEN_PROCESS,
     Binding,
+    Creation,
     Decision,
     Hidden,
     Overwrite,
@@ -29,6 +30,7 @@ from tidings.trouble.databases import RunDatabase
 from tidings.trouble.planning.plan import BASELINE
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
+from tidings.trouble.supervision.guards.protection import Denied
 from tidings.trouble.supervision.guards.unnamed_stores import UnnamedStoreGuard
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.neighbors import CONNECTIONS_USED_UP
@@ -107,8 +109,7 @@ class DatabaseGuard:
             stack.callback(self._protection.list_files)
         if application.is_service:
             self._unnamed = UnnamedStoreGuard(self._run, self._is_own_port)
-            taken, has_stack = application.shell_variables(""), bool(self._run.resources.stack)
-            stack.callback(self._protection.list_destinations, taken, has_stack=has_stack)
+            stack.callback(self._raise_denials)
             stack.callback(self._unnamed.close)
         if self._run.resources.stack is not None:
             # A process can have only one fence, and the published ports need theirs.
@@ -147,7 +148,7 @@ class DatabaseGuard:
         has_files = bool(self._unnamed) or any(db.dependency is None for db in self._databases)
         try:
             self._fenced_thread = stack.enter_context(
-                fence(self._decide, watches_files=has_files or is_watched, watches_ports=is_watched)
+                fence(self._decide, watches_files=has_files or is_watched)
             )
         except OSError as error:
             return str(error.strerror)
@@ -162,10 +163,12 @@ class DatabaseGuard:
             return False
         footprint = self._run.footprint
         decision = footprint is None or footprint.decide(target, self._is_own_port)
-        return self._unnamed.decide(target) if self._unnamed and decision is True else decision
+        if self._unnamed and (decision is True or isinstance(target, Binding)):
+            return self._unnamed.decide(target) and decision
+        return decision
 
     def _is_allowed(self, target: Target) -> bool:
-        if isinstance(target, Binding | Overwrite):
+        if isinstance(target, Binding | Creation | Overwrite):
             return True
         if isinstance(target, Hidden):
             self.hint = f"A connection was denied: {HIDDEN_PROCESS}, or add --no-fence."
@@ -182,7 +185,21 @@ class DatabaseGuard:
         return True
 
     def check(self) -> None:
-        """Raise InvalidRequest if the application or a command has tried to reach an original."""
+        """Raise InvalidRequest if the application or a command has tried to reach real data."""
+        if self._protection.has_settled_denials:
+            self._raise_denials()
+        self._check_databases()
+
+    def _raise_denials(self) -> None:
+        """This also ends each run, to include what the application tried while it stopped."""
+        if denials := self._protection.describe_denials():
+            try:
+                self._check_databases()
+            except InvalidRequest as error:
+                raise Denied(f"{error}\n{denials}") from error
+            raise Denied(denials)
+
+    def _check_databases(self) -> None:
         if (database := self._denied) is not None:
             is_file = database.dependency is None
             raise InvalidRequest(
@@ -195,8 +212,6 @@ class DatabaseGuard:
                     else " Name any other database on that server with --database too."
                 )
             )
-        if self._protection.denial:
-            raise InvalidRequest(self._protection.denial)
         self._run.shell.check()
         for database, gate in self._gates:
             if gate.server_wide and self._run.footprint is not None:

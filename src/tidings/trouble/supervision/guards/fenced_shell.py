@@ -18,6 +18,7 @@ from typing import IO
 from tidings.errors import InvalidRequest
 from tidings.system.fence import (
     Binding,
+    Creation,
     Decision,
     Hidden,
     Overwrite,
@@ -164,7 +165,7 @@ class _FencedShell(Shell):
         return lines
 
     def _decide(self, command: str, target: Target, *, is_remote: bool) -> Decision:
-        if isinstance(target, WriteLock | Overwrite | Binding):
+        if isinstance(target, WriteLock | Overwrite | Binding | Creation):
             return True
         if isinstance(target, Hidden):
             self._hidden.add(command)

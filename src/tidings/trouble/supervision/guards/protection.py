@@ -1,21 +1,23 @@
-"""How far a search can protect the user's own databases.
+"""How far a search can protect the user's own data.
 
 A search begins with every protective measure. If a harmless program cannot work with a measure, the
 search gives up only that measure, says what is no longer protected, and begins its run again on new
 copies.
 """
 
-from collections.abc import Callable, Collection, Sequence
+import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.escaping import visible
 from tidings.system.fence import Decision, Target
 from tidings.trouble.databases import RunDatabase
 from tidings.trouble.databases.existing_files import ExistingFiles
 from tidings.trouble.relays.gate import Gate
-from tidings.trouble.supervision.guards.remedies import destination_remedy
+from tidings.trouble.supervision.guards.servers import AllowedServer, OwnServers
 from tidings.trouble.supervision.guards.written_files import (
     FILES_SHOWN_MAX,
     WrittenFiles,
@@ -25,8 +27,15 @@ from tidings.trouble.supervision.task import FOLDER_VARIABLE
 
 T = TypeVar("T")
 
-DESTINATIONS_MAX = 50
-"""The most destinations outside the test that a search lists."""
+DENIALS_MAX = 20
+"""The most denied files and servers that a search lists."""
+
+DENIAL_WAIT_S = 5.0
+"""How long a service runs on after a new denial, so that one message has all that it needs."""
+
+
+class Denied(InvalidRequest):
+    """The service has tried to use real files or servers. The message has a line for each."""
 
 
 class _Outdated(Exception):
@@ -37,21 +46,25 @@ class Protection:
     """The protective measures that all runs of a search share."""
 
     def __init__(
-        self, say: Callable[[str], None] = lambda _: None, allowed_paths: Sequence[Path] = ()
+        self,
+        say: Callable[[str], None] = lambda _: None,
+        allowed_paths: Sequence[Path] = (),
+        allowed_servers: Sequence[AllowedServer] = (),
     ) -> None:
-        """`say` shows a line to the user. `allowed_paths` are the values of `--allow-path`."""
+        """`say` shows a line to the user. The rest is from `--allow-path` and `--allow-server`."""
         self.say = say
         self.save: Callable[[str], None] = lambda _: None
         """Keeps details that are too long for the terminal."""
         self._said: set[str] = set()
-        self._destinations: dict[str, bool] = {}
+        self._denials: dict[str, str] = {}
+        self._denied_s = 0.0
         self._distrusting: set[tuple[str, str]] = set()
         self._unrestricted: set[tuple[str, str]] = set()
         self.unfenced_commands: set[str] = set()
         self.remote_commands: set[str] = set()
         """The shell commands that run a client in a container, or on another machine."""
-        self.denial = ""
-        """Why the search has to stop, after a service has tried to reach an unnamed store."""
+        self.allowed_servers = allowed_servers
+        self.own_servers = OwnServers()
         self.existing_files = ExistingFiles()
         self.files = WrittenFiles(allowed_paths)
         self.is_fence_dropped = False
@@ -67,38 +80,46 @@ class Protection:
             self._said.add(gap)
             self.say(f"Not protected: {gap}. {remedy}".strip())
 
-    def note_destination(self, address: str) -> None:
-        """Note that the application has connected to a server that is not a known store."""
-        if len(self._destinations) < DESTINATIONS_MAX:
-            self._destinations.setdefault(address, False)
+    def deny(self, action: str, remedy: str) -> bool:
+        """Note a denial, which stops the search. Return False. `action` completes "tried to"."""
+        if action not in self._denials and len(self._denials) < DENIALS_MAX:
+            self._denied_s = time.perf_counter()
+            self._denials[action] = visible(f"- It tried to {action}. {remedy}")
+        return False
 
-    def list_destinations(self, taken: Collection[str], *, has_stack: bool) -> None:
-        """Name the destinations that have not been named yet; see `destination_remedy`."""
-        if new := [address for address, is_said in [*self._destinations.items()] if not is_said]:
-            self._destinations |= dict.fromkeys(new, True)
-            self.say(
-                f"The application also connects to {', '.join(new)}. What it sends there is real, "
-                "and is repeated in every run. "
-                + destination_remedy(new, taken, has_stack=has_stack)
-            )
+    @property
+    def has_settled_denials(self) -> bool:
+        """Whether the service has been denied something, and has since tried nothing new."""
+        return bool(self._denials) and time.perf_counter() > self._denied_s + DENIAL_WAIT_S
+
+    def describe_denials(self) -> str:
+        """List everything that was denied, with the options that allow it; empty if nothing was."""
+        lines = list(self._denials.values())
+        if len(lines) >= DENIALS_MAX:
+            lines.append("There may be more. One --allow-path can name a whole folder.")
+        cause = (
+            "The application tried to use files or servers that are not part of the test. That "
+            "was denied, and the search was stopped."
+        )
+        return "\n".join((cause, *lines, "To allow everything, add --no-fence.")) if lines else ""
 
     def list_files(self) -> None:
         """Name the written files that have not been named yet."""
-        new = [] if self.denial else self.files.take_new()
+        new = [] if self._denials else self.files.take_new()
         if new:
             self.say(
                 f"The application also writes {describe_files(new)}. Each run finds what the "
-                f"last one left there, so keep state in ${FOLDER_VARIABLE}. For a log or a cache, "
-                "add --allow-path PATH."
+                f"last one left there, so keep state in ${FOLDER_VARIABLE}. A later search may "
+                "deny these files. For a cache, add --allow-path PATH."
             )
         if len(new) > FILES_SHOWN_MAX:
             self.save("\n  ".join(("All of these files:", *map(str, new))))
 
     def warn_of_no_fence(self, reason: str) -> None:
-        """Say once that a direct connection cannot be stopped."""
+        """Say once that no write and no connection can be stopped."""
         self.warn(
-            f"there is no fence ({reason}), so a program that ignores its variables can change "
-            "your own database"
+            f"there is no fence ({reason}), so a program can change your existing files and use "
+            "any server that no option names, including your own database"
         )
 
     def settle(self, run: Callable[[], T]) -> T:

@@ -1,34 +1,31 @@
-"""Keeps a service from writing the stores that the command line has not named.
+"""Keeps a service from the existing files and the servers that the command line has not named."""
 
-A *store* is a database server, a Kafka broker, or an SQLite or DuckDB file that existed before the
-search. A server is recognized by its usual port or by its program, and on loopback also by the
-protocol of each connection. Any other destination, such as an HTTP API or a log, is only listed.
-"""
-
-import re
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
-from ipaddress import ip_address
 from pathlib import Path
 
 from tidings.inputs.addresses import reachable_host, write_address
-from tidings.system.fence import HIDDEN_PROCESS, Decision, Hidden, OtherPort, Server, Target
-from tidings.system.local_ports import is_local, is_taken, serving_programs
+from tidings.system.fence import (
+    HIDDEN_PROCESS,
+    Binding,
+    Creation,
+    Hidden,
+    Overwrite,
+    Server,
+    Target,
+    WriteLock,
+)
+from tidings.system.local_ports import is_local
 from tidings.trouble.databases.existing_files import SQLITE
-from tidings.trouble.relays.protocol_check import ProtocolCheck
-from tidings.trouble.server_types import FENCED
-from tidings.trouble.supervision.guards.remedies import file_remedy, server_remedy
+from tidings.trouble.supervision.guards.remedies import (
+    database_file_remedy,
+    file_remedy,
+    server_remedy,
+)
+from tidings.trouble.supervision.guards.servers import AllowedServer, store_at
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.footprint import is_stateless
 from tidings.trouble.supervision.task import FOLDER_VARIABLE
-
-CHECKED_SERVERS_MAX = 100
-"""The most servers of a run whose protocol is checked. Further ones are known only by port."""
-
-_PORTS = {port: server.name for server in FENCED for port in server.ports}
-_PROGRAMS = {name: server.name for server in FENCED for name in (*server.programs, *server.proxies)}
-_SOCKETS = {server.socket: server.name for server in FENCED if server.socket}
 
 _DNS_PORT = 53
 
@@ -40,86 +37,80 @@ class UnnamedStoreGuard:
         """`is_own_port` tells whether a local port belongs to one of the run's own servers."""
         self._run = run
         self._protection = run.resources.protection
+        self._files = self._protection.files
         self._is_own_port = is_own_port
         self._folder = Path(run.application.environment[FOLDER_VARIABLE]).resolve()
-        self._checks: list[ProtocolCheck] = []
-        self._stand_ins: dict[Server, int] = {}
         self._is_closed = False
 
     def close(self) -> None:
         """End the run. A daemon that it leaves behind is no longer judged by this guard."""
         self._is_closed = True
-        for check in self._checks:
-            self._run.broker.call(check.close)
 
-    def decide(self, target: Target) -> Decision:
-        """Return whether a call may proceed, possibly through a `ProtocolCheck`."""
+    def decide(self, target: Target) -> bool:
+        """Return whether a call may proceed. A denial is noted, and stops the search."""
         if self._is_closed:
             return True
-        if isinstance(target, Server):
-            return self._decide_on_server(target)
-        if isinstance(target, Hidden):
-            self._protection.warn(HIDDEN_PROCESS)
-            return True
-        if isinstance(target, Path):
-            if target.is_relative_to(self._folder) or is_stateless(target):
+        match target:
+            case Hidden():
+                self._protection.warn(HIDDEN_PROCESS)
+            case Binding():
+                self._protection.own_servers.note(target)
+            case Creation(path):
+                self._files.note(path)
+            case Server(address, port):
+                return self._allows_server(Server(reachable_host(address), port))
+            case (Path() as path) | Overwrite(path) | WriteLock(path):
+                if path.is_relative_to(self._folder) or is_stateless(path):
+                    return True
+                return self._allows_socket(path) if _is_socket(path) else self._allows_file(target)
+        return True
+
+    def _allows_file(self, target: Path | Overwrite | WriteLock) -> bool:
+        path = target if isinstance(target, Path) else target.path
+        databases = self._protection.existing_files
+        self._files.note(path)
+        if database := databases.changed_by(target):
+            path, engine = database
+            if self._files.is_new(path) or self._files.is_allowed(path):
                 return True
-            if _is_socket(target):
-                stores = (
-                    store for name, store in _SOCKETS.items() if re.fullmatch(name, target.name)
-                )
-                return self._allows_server(str(target), next(stores, ""))
-            self._protection.files.note(target)
-        if (database := self._protection.existing_files.changed_by(target)) is None:
+            can_copy = engine == SQLITE and self._run.resources.stack is None
+            remedy = database_file_remedy(path, can_copy=can_copy)
+            return self._protection.deny(f"write the {engine} database {path}", remedy)
+        is_removal = isinstance(target, Overwrite) and not target.is_header
+        if not (is_removal or isinstance(target, Path)) or databases.is_part_of_database(path):
             return True
-        path, engine = database
-        if path.is_relative_to(self._folder) or self._protection.files.is_allowed(path):
+        if self._files.may_change(path, is_removal=is_removal):
             return True
-        remedy = file_remedy(path, can_copy=engine == SQLITE and self._run.resources.stack is None)
-        return self._allows(f"write the {engine} database {path}", remedy)
+        return self._protection.deny(f"change {path}", file_remedy(path))
 
-    def _decide_on_server(self, server: Server) -> Decision:
-        host, port = reachable_host(server.ip_address), server.port
-        address, store = write_address(host, port), _PORTS.get(port, "")
+    def _allows_socket(self, path: Path) -> bool:
+        is_allowed = AllowedServer(str(path)) in self._protection.allowed_servers
+        if is_allowed or not self._protection.own_servers.is_foreign(path):
+            return True
+        return self._deny_server(str(path), store_at(path))
+
+    def _allows_server(self, server: Server) -> bool:
         dependencies = self._run.application.dependencies
-        if port == _DNS_PORT or any(server.is_at(entry.host, entry.port) for entry in dependencies):
+        if (
+            server.port == _DNS_PORT
+            or any(server.is_at(entry.host, entry.port) for entry in dependencies)
+            or (is_local(server.ip_address) and self._is_own_port(server.port))
+        ):
             return True
-        if not is_local(host):
-            return self._allows_server(address, store)
-        if port in self._stand_ins.values() or self._is_own_port(port) or not is_taken(port, host):
+        ports = {entry.port for entry in self._protection.allowed_servers if entry.covers(server)}
+        if server.port in ports or not self._protection.own_servers.is_foreign(server):
             return True
-        if server not in self._stand_ins:
-            programs = serving_programs(port, _PROGRAMS)
-            store = next((_PROGRAMS[name] for name in sorted(programs)), store)
-            if (
-                store
-                or not ip_address(host).is_loopback
-                or len(self._checks) >= CHECKED_SERVERS_MAX
-            ):
-                return self._allows_server(address, store)
-            check = ProtocolCheck(host, port, partial(self._allows_server, address))
-            self._checks.append(check)
-            self._stand_ins[server] = self._run.broker.with_log(lambda _: check.listen(host=host))
-        return OtherPort(self._stand_ins[server])
+        store = store_at(server)
+        return (bool(ports) and not store) or self._deny_server(write_address(*server), store)
 
-    def _allows_server(self, address: str, store: str) -> bool:
-        if not store:
-            self._protection.note_destination(address)
-            return True
-        application, has_stack = self._run.application, self._run.resources.stack is not None
-        remedy = server_remedy(address, store, application.shell_variables(""), has_stack=has_stack)
-        return self._allows(f"connect to {store} at {address}", remedy)
-
-    def _allows(self, action: str, remedy: str) -> bool:
-        """Stop the search at an action. `action` completes "tried to"."""
-        self._protection.denial = self._protection.denial or (
-            f"The application tried to {action}, which is not part of the test. That was denied, "
-            f"and the search was stopped. {remedy} To allow everything, add --no-fence."
-        )
-        return False
+    def _deny_server(self, address: str, store: str) -> bool:
+        taken, has_stack = self._run.application.shell_variables(""), self._run.resources.stack
+        remedy = server_remedy(address, store, taken, has_stack=has_stack is not None)
+        server = f"{store} at {address}" if store else address
+        return self._protection.deny(f"connect to {server}", remedy)
 
 
 def _is_socket(path: Path) -> bool:
     with suppress(OSError):
-        return path.is_socket()
+        return not path.is_absolute() or path.is_socket()  # An abstract name begins with @.
     return False

@@ -8,7 +8,6 @@ neighbors gets a port of its own instead.
 
 import re
 import secrets
-import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -17,6 +16,7 @@ from pathlib import Path
 from tidings.inputs.addresses import write_address
 from tidings.system.fence import (
     Binding,
+    Creation,
     Decision,
     Hidden,
     OtherPort,
@@ -26,6 +26,7 @@ from tidings.system.fence import (
     WriteLock,
 )
 from tidings.system.local_ports import is_local, is_taken
+from tidings.trouble.supervision.guards.disposable_files import temporary_folders
 
 OWN_PORTS = range(10_000, 20_000)
 """The ports that stand in for fixed ports. The system never picks them for a connection."""
@@ -36,7 +37,8 @@ TEMPORARY_NAMES_MAX = 100_000
 
 _STATELESS = re.compile(
     r"^/dev/(null|zero|u?random|tty|pts/\d+|log)$|^/proc/|\.pyc(\.\d+)?$|/hsperfdata_[^/]+/\d+$"
-    r"|^(/var)?/run/(nscd|systemd/(journal|resolve|userdb))/"
+    r"|^(/var)?/run/(nscd|nslcd|avahi-daemon|samba/winbindd|systemd/(journal|resolve|userdb))/"
+    r"|^/var/lib/sss/pipes/nss$"
 )
 
 _GENERATED_NAME = re.compile(r"\d{4}|[0-9a-f]{8}|^\w{8}$|^tmp\w{6}|^etilqs_")
@@ -58,7 +60,7 @@ class Footprints:
         self.on_obstacle = on_obstacle
         self._lock = threading.Lock()
         self._ports: set[int] = set()
-        self._temporary_folders = {Path(name).resolve() for name in (tempfile.gettempdir(), "/tmp")}  # noqa: S108 -- the JVM ignores TMPDIR
+        self._temporary_folders = temporary_folders()
         # The run that has each entry of a temporary folder; None for those older than the search.
         self._owners: dict[Path, Path | None] = {}
         for folder in self._temporary_folders:
@@ -132,7 +134,7 @@ class Footprint:
         belongs to one of the run's own servers.
         """
         match target:
-            case Binding(0, _) | Overwrite():
+            case Binding(0, _) | Creation() | Overwrite():
                 pass
             case Binding(port, is_tcp=True):
                 self._listened.add(port)

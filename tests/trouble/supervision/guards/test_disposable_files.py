@@ -1,0 +1,47 @@
+"""Which existing files a service may change without an option."""
+
+from pathlib import Path
+
+import pytest
+
+from tidings.trouble.supervision.guards.written_files import WrittenFiles
+
+LOGS = """app.log app.log.1 app.log.2027-01-05.0.gz app-2027-01-05.log log20270105.txt nohup.out
+access_log logs/app.json state/LOG state/LOG.old.17 app.pid RUNNING_PID app.log.lck .app.lock"""
+
+TOOLS = """__pycache__/a.nbi node_modules/.cache/a target/classes/A.class ../home/.m2/repository/a
+../home/.cache/go-build/ab/c ../home/.config/go/telemetry/local/a.count tagged/a tmp/cache/a
+../home/.cache/pip/a app.tsbuildinfo"""
+
+DATA = """balances.json catalog.json blog changelog.md audit_log.csv login.txt state/000003.log
+build/a dist/a bin/run data/a.csv .cache/a ../balances.json ../home/balances.json uv.lock"""
+
+
+@pytest.mark.parametrize(
+    ("name", "may_change"),
+    [
+        *((name, True) for name in f"{LOGS} {TOOLS}".split()),
+        *((name, False) for name in DATA.split()),
+    ],
+)
+def test_only_listed_files_may_change(monkeypatch, tmp_path, name: str, may_change: bool) -> None:
+    # The folders above a project say nothing about its files.
+    project = tmp_path.resolve() / "tmp/logs/node_modules/shop"
+    path = (project / name).resolve()
+    for file in (path, project / "pom.xml", project / "tagged/CACHEDIR.TAG"):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text("content" * (100 if name == "uv.lock" else 1))
+    monkeypatch.chdir(project)
+    monkeypatch.setenv("HOME", str(project.parent / "home"))
+    monkeypatch.delenv("XDG_CACHE_HOME", raising=False)
+    assert WrittenFiles().may_change(path, is_removal=True) == may_change
+
+
+def test_file_is_new_only_if_the_service_has_created_it(monkeypatch, tmp_path: Path) -> None:
+    monkeypatch.chdir(tmp_path)
+    files, own, other = WrittenFiles(), Path.cwd() / "own", Path.cwd() / "other"
+    files.note(own)
+    own.touch()
+    other.touch()  # by one of the user's programs, during the search
+    files.note(other)
+    assert [files.may_change(path, is_removal=False) for path in (own, other)] == [True, False]
