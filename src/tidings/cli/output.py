@@ -4,7 +4,8 @@ import io
 import os
 import stat
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import click
@@ -16,7 +17,26 @@ from tidings.types import Json
 
 _BAR_WIDTH = 30
 
-_echo = click.echo  # noqa: TID251 -- everything passes here
+_masks: list[Callable[[str], str]] = []
+
+
+@contextmanager
+def masking(mask: Callable[[str], str]) -> Iterator[None]:
+    """Pass all text that a block prints through `mask`, and the message of its error too."""
+    _masks.append(mask)
+    try:
+        yield
+    except click.ClickException as error:
+        error.message = mask(error.message)  # type: ignore[misc] # click never does
+        raise
+    finally:
+        _masks.remove(mask)
+
+
+def _echo(text: str, *, err: bool = False, nl: bool = True) -> None:
+    for mask in _masks:
+        text = mask(text)
+    click.echo(text, err=err, nl=nl)  # noqa: TID251 -- everything passes here
 
 
 def is_terminal() -> bool:

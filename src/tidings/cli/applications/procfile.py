@@ -17,6 +17,7 @@ from tidings.kafka_config.files import read_text
 from tidings.system.foreground import LEFTOVER_TIMEOUT_S
 from tidings.system.process import Process
 from tidings.testing.real_broker import TroubleThread
+from tidings.trouble.passwords import remember
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.services import Service, labelled
 from tidings.trouble.supervision.shell import SHELL, Shell
@@ -91,6 +92,7 @@ class Procfile:
     ) -> tuple[Task, Resources]:
         """See `System`."""
         del thread
+        remember([*self._commands.values(), self._release])
         services = list(self._services(task.application.instance_count))
         if self._release:
             lines = filter(None, (self._release, task.setup))

@@ -35,6 +35,7 @@ from tidings.trouble.databases.variables import require_driver
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.hosted_broker import HostedBroker
 from tidings.trouble.http_input.listeners import LOCALHOST, Endpoint, Forwarding
+from tidings.trouble.passwords import remember
 from tidings.trouble.server_types import MYSQL, POSTGRESQL
 from tidings.trouble.supervision.guards.fenced_shell import fenced_shell
 from tidings.trouble.supervision.guards.protection import Protection
@@ -62,6 +63,8 @@ class ComposeSystem:
         check_sizes(files)
         compose = Compose()
         model = read_model(compose, files)
+        for service in model.services.values():
+            remember([service.command], service.environment)
         self._roles = declared_roles(model, roles)
         for name, problem in dispensable(model, self._roles).items():
             self._roles[name] = Role.OFF

@@ -33,6 +33,7 @@ from tidings.trouble.http_input.syntax import (
     parse_file,
     read_text,
 )
+from tidings.trouble.passwords import remember
 
 EXPANSIONS_MAX = 100_000
 DEPTH_MAX = 16
@@ -158,6 +159,7 @@ def _environments(folder: Path) -> dict[str, dict[str, object]]:
             document = parse_json(re.sub(r"(?m)^\s*//.*|,(?=\s*\n\s*[}\]])", "", text))
             for name, values in (document.get(setting, {}) if is_settings else document).items():
                 environments.setdefault(name, {}).update(values)
+                remember(variables=environments[name])
         except (ValueError, AttributeError, TypeError) as error:
             raise InvalidRequest(f"{path} must map environments to variables: {error}") from error
     shared = environments.pop(_SHARED, {})

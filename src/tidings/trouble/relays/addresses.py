@@ -43,6 +43,7 @@ _URL = re.compile(
     (?P<address>[^/?\#@;]+) (?P<rest>(?:/(?P<database>[^/?\#;]*))?(?:[/?\#;].*)?)""",
     re.DOTALL | re.VERBOSE,
 )
+_UNESCAPED_LOGIN = re.compile(r"(?!https?:)[\w:+]+://[^/:@]*:[^/]*/[^?;]*@")
 _GO_DSN = re.compile(
     r"(?:(?P<login>.*)@)?tcp[46]?\((?P<address>[^()]+)\)(?P<rest>/(?P<database>[^/?]*)(?:\?.*)?)",
     re.DOTALL,
@@ -149,6 +150,8 @@ def read_dependency(variable: str, target: str) -> Dependency:
     """
     if not variable.isidentifier():
         raise InvalidRequest("a relay needs the name of a variable, as in DATABASE=localhost:5432")
+    if _UNESCAPED_LOGIN.match(target):  # Errors would quote its parts as a host and a database.
+        raise InvalidRequest(f"the password in {variable} has an unescaped /. Use %2F instead.")
     readers: Sequence[Callable[[str, str], Dependency | None]] = (
         _read_port,
         _read_go_dsn,

@@ -8,6 +8,7 @@ import msgspec
 
 from tidings.trouble.history.events import Event, is_empty_fetch
 from tidings.trouble.history.outputs import Medium, medium_of, output_of
+from tidings.trouble.passwords import masker
 from tidings.trouble.report.sentences import action_of, actor_of, label_of
 
 EVENTS_MAX = 200_000
@@ -42,7 +43,7 @@ def pack(events: Sequence[Event], needed: Iterable[int]) -> tuple[str, int]:
     """
     required = dict.fromkeys(needed)
     kinds, lanes = _Names(), _Names()
-    rows = []
+    rows, mask = [], masker()
     room = EVENTS_MAX
     for index, event in enumerate(events):
         if index not in required:
@@ -59,8 +60,8 @@ def pack(events: Sequence[Event], needed: Iterable[int]) -> tuple[str, int]:
                 lanes.index(actor_of(event)),
                 lanes.index(partition) if partition else -1,
                 label_of(event),
-                action_of(event),
+                mask(action_of(event)),
             )
         )
-    packed = msgspec.json.encode(Packed(list(kinds.indexes), list(lanes.indexes), rows))
+    packed = msgspec.json.encode(Packed(list(kinds.indexes), [*map(mask, lanes.indexes)], rows))
     return b64encode(gzip.compress(packed, _COMPRESSION, mtime=0)).decode(), len(rows)

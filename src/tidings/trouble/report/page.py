@@ -120,7 +120,7 @@ def _head(events: Sequence[Event], verdicts: Sequence[Verdict]) -> Markup:
         ),
         *([_verdict(verdicts)] if verdicts else []),
         *(
-            tag("p", f"Not judged: {note}.", class_="note")
+            tag("p", masked(f"Not judged: {note}."), class_="note")
             for verdict in verdicts
             for note in verdict.notes
         ),
@@ -176,15 +176,15 @@ def _story(
             "li",
             tag("time", f"{event.at:.3f} s"),
             " ",
-            tag("b", actor_of(event)),
-            f" {action_of(event)}",
+            tag("b", masked(actor_of(event))),
+            f" {masked(action_of(event))}",
             class_="proof" if index in highlights else None,
         )
         for index, event in shown.items()
     ]
     return tag(
         "details",
-        tag("summary", violation.sentence),
+        tag("summary", masked(violation.sentence)),
         tag(
             "div",
             class_="lanes story-lanes",

@@ -45,7 +45,7 @@ def write_junit(path: Path, cases: Sequence[Case]) -> None:
         time=f"{sum(case.seconds for case in cases):.3f}",
     )
     for case in cases:
-        element = SubElement(suite, "testcase", classname=_SUITE, name=case.name)
+        element = SubElement(suite, "testcase", classname=_SUITE, name=_publishable(case.name))
         element.set("time", f"{case.seconds:.3f}")
         if case.failure:
             failure = SubElement(element, "failure", message=_publishable(case.failure))

@@ -35,13 +35,13 @@ from tidings.cli.applications.trouble.short_form import (
 from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.client_options import INTERRUPTED
 from tidings.cli.options import POSITIVE, SECONDS_ABOVE_ZERO
-from tidings.cli.output import say, say_text
+from tidings.cli.output import masking, say, say_text
 from tidings.cli.promise_options import promise_options
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.system.headroom import cpu_count
 from tidings.system.process import STOP_TIMEOUT_S
-from tidings.trouble.passwords import masked
+from tidings.trouble.passwords import masked, remember
 from tidings.trouble.planning.plan import Plan, read_plan
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S, WORK_TIMEOUT_S
 from tidings.trouble.supervision.commands import CommandRunner
@@ -75,11 +75,17 @@ class _SetUpError(click.ClickException):
 
 
 class _Replayable(TakesBrokerSettings):
-    """A command that saves its raw arguments, so that it can print a replay command line."""
+    """A command that saves its raw arguments, for a replay command line, and prints no secret."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta[_ARGUMENTS] = list(args)
-        return super().parse_args(ctx, args)
+        remember(args)
+        with masking(masked):
+            return super().parse_args(ctx, args)
+
+    def invoke(self, ctx: click.Context) -> object:
+        with masking(masked):
+            return super().invoke(ctx)
 
 
 @click.command(
@@ -269,16 +275,16 @@ def trouble(
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)
     except Denied as error:
-        say_text(masked(f"Error: {error}"), err=True)
+        say_text(f"Error: {error}", err=True)
         sys.exit(click.UsageError.exit_code)
     except SetUpFailed as error:
-        raise _SetUpError(masked(str(error))) from error
+        raise _SetUpError(str(error)) from error
     except InvalidRequest as error:
-        raise click.UsageError(masked(str(error))) from error
+        raise click.UsageError(str(error)) from error
     except BrokenPipeError:
         raise  # Click exits quietly on a broken pipe.
     except (TidingsError, OSError) as error:
-        raise click.ClickException(masked(str(error))) from error
+        raise click.ClickException(str(error)) from error
 
 
 def _automatic_count(task: Task, port: int) -> int:

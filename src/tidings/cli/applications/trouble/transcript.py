@@ -24,7 +24,7 @@ _OPTIONS = re.compile(r"^ *tidings trouble |^(?! |In doubt|Warning).* --[a-z]|ad
 
 
 class Transcript:
-    """Writes the file `search.log` in a folder, and masks passwords. Any thread may use it."""
+    """Prints text, and saves it in a folder's `search.log` without secrets. It is thread-safe."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "search.log"
@@ -45,14 +45,14 @@ class Transcript:
     def _print(self, text: str) -> None:
         with self._terminal:
             show_progress("")
-            say_text(masked(text))
+            say_text(text)
             self._said_s = time.perf_counter()
 
     def warn(self, line: str) -> None:
         """Print a line to standard error, and save it."""
         with self._terminal:
             show_progress("")
-            say(masked(line), err=True)
+            say(line, err=True)
         self.save(line)
 
     def progress(self, line: str) -> None:
