@@ -559,7 +559,7 @@ def test_setup_creates_the_inputs_of_an_outbox() -> None:
     relay = f"test -s outbox && {WRITE_ORDER} invoices; : > outbox"
     words = ["--source-command=cat outbox", "--sink=invoices", "--key=id", "--runs=1"]
     Path("outbox").touch()
-    first = trouble(*words, "sh", "-c", relay)
+    first = trouble(*words, "--allow-path=outbox", "sh", "-c", relay)
     added = completed_option(first.output, "create the inputs with --setup", "'echo 7 > outbox'")
     second = trouble(*words, *added, "sh", "-c", relay)
     assert second.exit_code == 0, second.output

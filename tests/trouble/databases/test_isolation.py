@@ -617,7 +617,7 @@ def test_second_server_beside_the_named_one_is_denied(server: OwnServer) -> None
         for host in ("127.0.0.1", "::1", "::ffff:127.0.0.1"):
             line = piped("delete from t", second.client(host), "shop")
             output = " ".join(trouble(*options, "sh", "-c", line).split())
-            assert f":{second.port}, which is not part of the test" in output, output
+            assert f":{second.port}. To give each run a copy" in output, output
             # The brackets of an IPv6 address need quotes.
             quote = "'" if host == "::1" else ""
             assert f"--database {quote}NAME={server.engine}://" in output

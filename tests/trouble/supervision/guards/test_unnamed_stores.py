@@ -149,6 +149,16 @@ assert not any(failures)"""
 
 @pytest.mark.real
 @needs_fence
+def test_local_server_is_listed_once_for_all_of_its_addresses() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as api:
+        port = api.getsockname()[1]
+        with socket.create_server(("127.0.0.2", port)):
+            script = f"[socket.socket().connect_ex((f'127.0.0.{{n}}', {port})) for n in (1, 2)]"
+            assert search(script).count("It tried to connect") == 1
+
+
+@pytest.mark.real
+@needs_fence
 def test_service_that_ignores_a_denial_is_stopped(monkeypatch) -> None:
     monkeypatch.setattr(protection, "DENIAL_WAIT_S", 0)
     Path("state").write_text("real")
@@ -258,7 +268,18 @@ def test_existing_file_is_not_changed(script: str) -> None:
     assert Path("data/balances").read_text() == "real"
 
 
+@pytest.mark.real
+@needs_fence
+def test_calls_that_the_fence_cannot_read_seem_unavailable() -> None:
+    script = """import ctypes, errno
+libc = ctypes.CDLL(None, use_errno=True)
+for number in 425, 437:  # io_uring_setup, openat2
+    assert (libc.syscall(number, 0, 0, 0, 0), ctypes.get_errno()) == (-1, errno.ENOSYS)"""
+    assert "exit status 7" in search(script)
+
+
 ORDINARY = """import logging.handlers, shutil, tempfile
+assert os.environ["npm_config_update_notifier"] == "false"
 log = logging.handlers.RotatingFileHandler("billing.log", maxBytes=1, backupCount=2)
 for _ in range(4):
     log.doRollover()

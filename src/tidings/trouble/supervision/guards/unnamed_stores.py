@@ -40,6 +40,7 @@ class UnnamedStoreGuard:
         self._files = self._protection.files
         self._is_own_port = is_own_port
         self._folder = Path(run.application.environment[FOLDER_VARIABLE]).resolve()
+        self._denied_locally: dict[int, Server] = {}
         self._is_closed = False
 
     def close(self) -> None:
@@ -101,7 +102,11 @@ class UnnamedStoreGuard:
         if server.port in ports or not self._protection.own_servers.is_foreign(server):
             return True
         store = store_at(server)
-        return (bool(ports) and not store) or self._deny_server(write_address(*server), store)
+        if ports and not store:
+            return True
+        if is_local(server.ip_address):  # A client tries each address of localhost.
+            server = self._denied_locally.setdefault(server.port, server)
+        return self._deny_server(write_address(*server), store)
 
     def _deny_server(self, address: str, store: str) -> bool:
         taken, has_stack = self._run.application.shell_variables(""), self._run.resources.stack
