@@ -216,8 +216,8 @@ REVIEWED = {
         --junit --database --ignore --no-fence --allow-path --allow-server
         --any-sink --sink-command --source-command --setup
         --check --relay --instances --input --input-* --key-separator --idle-timeout --stop-timeout
-        --no-restart --exempt-* --exclude --only --all-faults --bad-records --known-bugs
-        --failed-deliveries --outage --topic --partitions --port --output
+        --no-restart --exempt-* --exclude --only --bad-records --known-bugs
+        --outage --topic --partitions --port --output
     """,
     "users add": "--password-file",
     "users password": "--password-file",

@@ -407,7 +407,7 @@ def test_trouble_around_a_service_keeps_its_options(tidings, options, lines, sta
         "trouble --runs 1 --output runs --source orders --input orders.txt --key id --once "
         "--setup 'touch $TROUBLE_FOLDER/rows' --sink-command 'cat $TROUBLE_FOLDER/rows' "
         f"--relay DATABASE={free_port()} --junit results.xml --jobs 2 --instances 1 --outage 1s "
-        f"--failed-deliveries --keep-going --stop-timeout 10s --idle-timeout 2m {options} "
+        f"--keep-going --stop-timeout 10s --idle-timeout 2m {options} "
         f"-- {shlex.quote(sys.executable)} service.py",
         status=status,
     )

@@ -72,7 +72,6 @@ SINKS = "--source=orders --sink=a --sink=b"
     [
         ("--jobs=2", "--port=1", ""),
         ("--bad-records", "", INPUT),
-        (f"{INPUT} --only=outage", "--all-faults", ""),
         (f"{INPUT} --only=outage", "--bad-records", "--only=malformed-input"),
         ("--input=a.http", INPUT, "--setup=true"),
         (f"{INPUT} {INPUT} --source=a", "", "--source=b"),

@@ -66,7 +66,7 @@ def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def trouble(*words: str) -> Result:
-    return CliRunner().invoke(main, ["trouble", "--strict", "--no-shrink", "--output=runs", *words])
+    return CliRunner().invoke(main, ["trouble", "--no-shrink", "--output=runs", *words])
 
 
 def search(step: str, *options: str) -> Result:
@@ -464,8 +464,6 @@ def test_survivor_that_closes_some_connections_stops_the_search(monkeypatch) -> 
 
 def test_options_for_untried_faults_make_them_apply() -> None:
     omissions = {
-        "No write failed permanently": ("Add --failed-deliveries", ""),
-        "No split redeliveries": ("because --all-faults", ""),
         "No malformed or null records": ("because --bad-records", ""),
         "No record was sent twice": ("because --duplicate-inputs", ""),
         "No zombies": ("because --instances", "2"),

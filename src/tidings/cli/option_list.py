@@ -29,15 +29,15 @@ SECTIONS = {
         "Services": "procfile role no-build",
     },
     "trouble": {
-        COMMON: "input database compose runs strict ignore seed help",
+        COMMON: "input database compose runs ignore seed help",
         "The application": "procfile role no-build instances relay setup allow-* no-fence "
         "*-timeout",
         "Input": "input-* key-separator",
         "Requirements": "once check no-restart",
         "A stated promise": "source* *sink* key group any-* duplicate-inputs listed-in-order",
-        "Faults": "only exclude exempt-* all-faults bad-records known-bugs failed-* outage",
+        "Faults": "only exclude exempt-* bad-records known-bugs outage",
         "The broker": "topic partitions port *variable",
-        "The search": "jobs time-limit keep-going no-shrink junit output",
+        "The search": "jobs time-limit keep-going no-shrink strict junit output",
     },
     "produce": {
         COMMON: "file key-field header schema broker help",

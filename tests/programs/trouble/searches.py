@@ -97,7 +97,6 @@ def _search_once(
         "tidings",
         "trouble",
         "--output=runs",
-        "--strict",
         "--no-shrink",
         *arguments,
     ]

@@ -225,7 +225,7 @@ def test_killed_request_needs_all_of_its_results_or_none(design, moment, positio
         re.search(r"(?s)```text\n(.*?)```", PAGE)[1].replace("8080", port)
     )
     options = re.search(r"tidings trouble (.*) -- ./shop", PAGE)[1].split()
-    options += ["--seed=1", "--strict", "--no-shrink", "--idle-timeout=1", "--output=runs"]
+    options += ["--seed=1", "--no-shrink", "--idle-timeout=1", "--output=runs"]
     kill = kind_named("killed application", *["before"] * (moment is At.PRODUCE), at=moment)
     with forced(kill, position=position):
         command = [sys.executable, http_service.__file__, port, design]
@@ -242,7 +242,7 @@ def test_request_may_name_an_id_that_the_database_generates() -> None:
     orders = [f'\n\n{{"item": "{item}"}}' for item in ("apples", "pears", "plums")]
     requests = (f"POST http://localhost:{port}/orders{end}\n" for end in (*orders, "/2/payments"))
     Path("orders.http").write_text("###\n".join(requests))
-    words = ["--input=orders.http", "--database=DATABASE_FILE=shop.db", "--seed=1", "--strict"]
+    words = ["--input=orders.http", "--database=DATABASE_FILE=shop.db", "--seed=1"]
     words += ["--no-shrink", "--idle-timeout=1", "--output=runs"]
     words += [sys.executable, http_service.__file__, port, "dual-write", "serial"]
     with forced(kind_named("killed application", at=At.SQLITE), position=2):
@@ -258,7 +258,7 @@ def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypa
     monkeypatch.setenv("STORE", "")
     monkeypatch.setattr(phases, "SETTLE_S", 1)
     Path("orders.http").write_text(f"POST http://localhost:{port}/\n\napples")
-    words = ["--input=orders.http", "--runs=1", "--strict", "--output=runs", "--topic=orders"]
+    words = ["--input=orders.http", "--runs=1", "--output=runs", "--topic=orders"]
     words += [sys.executable, str(ROOT / "tests/support/trouble/stack_service.py")]
     result = CliRunner().invoke(main, ["trouble", *words])
     assert (result.exit_code, "add: --sink orders" in result.output) == (3, True), result.output
@@ -311,7 +311,7 @@ def test_printed_option_lets_a_search_with_requests_pass(
     monkeypatch.setattr(phases, "SETTLE_S", 1)
     monkeypatch.setattr(phases, "WORK_TIMEOUT_S", 0.1 if "late" in arguments else 60)
     Path("orders.http").write_text(f"POST http://localhost:{(port := free_port())}/")
-    words = ["trouble", "--input=orders.http", "--runs=1", "--strict", "--output=runs", option]
+    words = ["trouble", "--input=orders.http", "--runs=1", "--output=runs", option]
     words += ["--topic=orders", "--database=SHOP=shop.db"]
     command = [sys.executable, "-c", SLOW_API, str(port), *arguments]
     added = completed_option(CliRunner().invoke(main, [*words, *command]).output, advice, value)

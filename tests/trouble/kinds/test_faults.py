@@ -158,29 +158,32 @@ def test_subscription_creates_its_topic_in_the_short_form(kafka, protocol: str) 
         consumer.close()
 
 
-NEW_FAULTS = {"deadlock", "hung dependency", "registry outage", "server error"}
-NEW_FAULTS |= {"split redelivery", "empty rebalance", "late backlog"}
 BAD_RECORDS = {"malformed input", "null input"}
 
 
 @pytest.mark.parametrize(
     ("options", "excluded"),
     [
-        (["--source=orders", "--relay=A=1"], NEW_FAULTS | BAD_RECORDS),
-        (["--source=orders"], NEW_FAULTS | BAD_RECORDS | {"failed delivery"}),
-        (["--source=orders", "--all-faults"], BAD_RECORDS),
-        (["--source=orders", "--relay=A=1", "--bad-records"], NEW_FAULTS),
+        ([], BAD_RECORDS),
+        (["--source=orders"], BAD_RECORDS),
+        (["--source=orders", "--sink=invoices", "--key=id"], BAD_RECORDS),
+        (["--source=orders", "--bad-records"], set()),
         (["--source=orders", "--only=deadlock"], set(KIND_NAMES) - {"deadlock"}),
         (["--exclude=deadlock"], BAD_RECORDS | {"deadlock"}),
         (["--exclude=late-input"], BAD_RECORDS | {"late input", "late backlog"}),
     ],
 )
-def test_new_faults_need_an_option_except_in_the_short_form(options, excluded, tmp_path) -> None:
+def test_only_bad_records_need_an_option(options, excluded, tmp_path) -> None:
     (tmp_path / "orders").write_text("1\n")
     task, _ = task_of_arguments(
         [f"--input={tmp_path}/orders", f"--output={tmp_path}", *options, "a"]
     )
     assert task.scope.excluded_kinds == excluded
+
+
+def test_suite_gets_the_same_kinds_as_a_service(tmp_path) -> None:
+    task, _ = task_of_arguments([f"--output={tmp_path}", "a"])
+    assert task.scope.excluded_kinds == BAD_RECORDS
 
 
 @pytest.mark.extended

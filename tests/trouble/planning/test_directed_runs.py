@@ -42,7 +42,6 @@ def test_directed_run_finds_only_its_bug(monkeypatch, tmp_path, design, options,
         "--input=orders=orders",
         "--output=runs",
         "--no-shrink",
-        "--strict",
         "--idle-timeout=3",
     ]
     command = [sys.executable, holding_service.__file__, design]

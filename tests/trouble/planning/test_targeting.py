@@ -22,8 +22,8 @@ from tidings.trouble.planning.targeting import RUNS_PER_SEQUENCE, plan_runs
 
 RECORD_COUNT = 12
 
-OPTIONAL_KINDS = ("split redelivery", "empty rebalance", "late backlog")
-"""Those that are on."""
+EXCLUDED = {"malformed input", "null input", "rejected request", "server error"}
+EXCLUDED |= {"deadlock", "hung dependency", "registry outage"}
 
 
 def moments(migration_count: int = 0, steps: Sequence[str] = ("select", "insert")) -> list[Moment]:
@@ -55,8 +55,7 @@ def consumer_moments() -> list[Moment]:
 def fitting(moment: Moment):
     def fits(kind: Kind) -> bool:
         is_other_layout = kind in INPUT_KINDS and kind.name != moment.subject
-        is_on = not kind.is_optional or kind.name in OPTIONAL_KINDS
-        return not is_other_layout and is_on and kind.name != "rejected request"
+        return not is_other_layout and kind.name not in EXCLUDED
 
     return fits
 
@@ -219,11 +218,13 @@ def names(events: Sequence[tuple[Moment, Kind]]) -> set[str]:
     return {f"{kind.name} {kind.aspect}".strip() for _, kind in events}
 
 
-@pytest.mark.parametrize("optional_kinds", [(), OPTIONAL_KINDS])
+@pytest.mark.parametrize(
+    "excluded", [set(), {"split redelivery", "empty rebalance", "late backlog"}]
+)
 def test_requests_fail_early_with_several_partitions_and_nothing_repeats_the_records(
-    monkeypatch, optional_kinds
+    monkeypatch, excluded
 ) -> None:
-    monkeypatch.setitem(globals(), "OPTIONAL_KINDS", optional_kinds)
+    monkeypatch.setitem(globals(), "EXCLUDED", EXCLUDED | excluded)
     positions = [
         moment.first
         for events in runs_of_consumer()
@@ -277,7 +278,7 @@ def test_hung_connection_is_tried_at_one_step_only() -> None:
 
 
 def test_search_does_not_end_with_a_hung_connection(monkeypatch) -> None:
-    monkeypatch.setitem(globals(), "OPTIONAL_KINDS", (*OPTIONAL_KINDS, "hung dependency"))
+    monkeypatch.setitem(globals(), "EXCLUDED", EXCLUDED - {"hung dependency"})
     run = consumer_moments()
     plans = plan_runs(*baseline(run), 19)
     hangs = ["hung dependency" in names(events_of(plan, run)) for plan in plans]
@@ -285,14 +286,11 @@ def test_search_does_not_end_with_a_hung_connection(monkeypatch) -> None:
     assert not any(hangs[len(plans) // 2 + sum(hangs) :])
 
 
-def test_random_seeds_keep_the_events_that_they_had_without_the_newer_kinds() -> None:
-    def events(kinds: Sequence[Kind]) -> list:
-        schedules = [Schedule(seed, kinds) for seed in range(1, 40)]
-        run = [*consumer_moments(), Moment(At.REGISTRY, "registry", 1, 1)]
-        return [s.draw(m, lambda kind: not kind.is_optional) for s in schedules for m in run]
-
-    newer = ("503", "429")
-    assert events(KINDS) == events([kind for kind in KINDS if kind.variant not in newer])
+def test_random_seeds_draw_every_kind_that_fits_a_request() -> None:
+    request = Moment(At.DEPENDENCY, "API", 1, 99)
+    events = (Schedule(seed, KINDS).draw(request, lambda _: True) for seed in range(1, 200))
+    drawn = {event.kind.name for event in events if event}
+    assert drawn == {kind.name for kind in KINDS if kind.at is At.DEPENDENCY}
 
 
 def test_single_batch_write_is_tried_before_the_queries_of_a_driver() -> None:

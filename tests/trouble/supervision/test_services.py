@@ -120,11 +120,9 @@ def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
     monkeypatch.setattr(produce, "DENIAL_S", 0.1)
     options, step = ("--sink=invoices", "--seed=1"), "send(order); commit(order)"
     with forced(kind_named("failed delivery")):
-        plain = run_trouble("--sink=invoices", "--runs=2", step=step)
-        result = run_trouble(*options, "--failed-deliveries", step=step)
-    assert result.exit_code == 1
-    assert "No trouble could happen" in plain.output
-    assert "Add --failed-deliveries" in plain.output
+        excluded = run_trouble(*options, "--exclude=failed-delivery", step=step)
+        result = run_trouble(*options, step=step)
+    assert (excluded.exit_code, result.exit_code) == (0, 1)
     assert "lost: id 0" in result.output
     assert "never sent those records again" in result.output
     assert "retries" not in result.output
@@ -270,7 +268,6 @@ def test_producer_that_is_stuck_at_a_sequence_gap_is_not_called_slow(monkeypatch
         "--topic=invoices",
     ]
     options += [
-        "--failed-deliveries",
         "--seed=1",
         "--no-shrink",
         "--time-limit=10",

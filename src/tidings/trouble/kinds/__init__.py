@@ -152,9 +152,6 @@ KINDS: tuple[Kind, ...] = (
 
 KIND_NAMES = tuple(dict.fromkeys(kind.name for kind in KINDS))
 
-OPTIONAL_KINDS = frozenset(kind.name for kind in KINDS if kind.is_optional)
-"""The names of the kinds that happen only on request."""
-
 _SPECIAL_CASES = {
     restarts.KilledApplication.name: inputs.IdleRestart.name,
     restarts.StoppedApplication.name: inputs.ReturningPartition.name,
@@ -166,16 +163,17 @@ _SPECIAL_CASES = {
 
 
 def excluded_kinds(
-    exclude: Iterable[str] = (), only: Iterable[str] = (), include: Iterable[str] = ()
+    exclude: Iterable[str] = (), only: Iterable[str] = (), *, has_bad_records: bool = False
 ) -> frozenset[str]:
     """Return the names of the kinds that two options rule out. Hyphens may replace spaces.
 
-    Optional kinds are ruled out too, unless they are in `only` or `include`.
+    Bad records are ruled out too, unless they are in `only` or `has_bad_records` is set.
 
     Raises:
         InvalidRequest: A name is unknown, or no kind is left.
     """
-    allowed = set(map(_kind_name, only)) or (set(KIND_NAMES) - OPTIONAL_KINDS).union(include)
+    defaults = set(KIND_NAMES).difference(() if has_bad_records else inputs.BAD_RECORD_KINDS)
+    allowed = set(map(_kind_name, only)) or defaults
     for name in map(_kind_name, exclude):
         allowed -= {name, _SPECIAL_CASES.get(name, name)}
     if not allowed:
@@ -192,4 +190,4 @@ def _kind_name(text: str) -> str:
     raise InvalidRequest(f"unknown kind of trouble {text!r}: {hint}")
 
 
-__all__ = ["INPUT_KINDS", "KINDS", "KIND_NAMES", "OPTIONAL_KINDS", "Kind", "excluded_kinds"]
+__all__ = ["INPUT_KINDS", "KINDS", "KIND_NAMES", "Kind", "excluded_kinds"]

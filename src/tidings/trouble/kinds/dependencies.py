@@ -128,7 +128,7 @@ class HungDependency(FailedRequest):
     """A connection delivers nothing, as when a firewall has forgotten it, and is then reset."""
 
     name = "hung dependency"
-    is_optional = is_tried_once = True
+    is_tried_once = True
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""
@@ -149,7 +149,6 @@ class RejectedRequest(FailedRequest):
     """A load balancer or rate limiter answers one HTTP request, which the server never sees."""
 
     name = "rejected request"
-    is_drawn_last = True
     weight = CutDependency.weight
 
     def __init__(self, status: HTTPStatus) -> None:
@@ -173,7 +172,6 @@ class ServerError(RejectedRequest):
     """The server fails one HTTP request, as when it has lost its own database connection."""
 
     name = "server error"
-    is_optional, is_drawn_last = True, False
 
     def __init__(self, status: HTTPStatus = HTTPStatus.INTERNAL_SERVER_ERROR) -> None:
         super().__init__(status)
@@ -209,7 +207,6 @@ class Deadlock(FailedRequest):
     """
 
     name = "deadlock"
-    is_optional = True
     weight = CutDependency.weight
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
@@ -231,7 +228,6 @@ class RegistryOutage(Kind):
     name = "registry outage"
     at = At.REGISTRY
     role = KindRole.MAY_LOSE
-    is_optional = True
     weight = CutDependency.weight
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:

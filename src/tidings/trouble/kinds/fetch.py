@@ -66,7 +66,6 @@ class SplitRedelivery(SmallBatches):
     """Redelivered records are divided into polls differently than before; see `redeliveries`."""
 
     name = "split redelivery"
-    is_optional = is_drawn_last = True
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""

@@ -65,7 +65,6 @@ class MalformedInput(_Layout):
 
     name = "malformed input"
     role, combines = KindRole.ALONE, False
-    is_optional = True
     description = "contained malformed records"
 
 
@@ -102,7 +101,6 @@ class LateBacklog(_Layout):
     name = "late backlog"
     at = At.BACKLOG
     combines = False
-    is_optional = is_drawn_last = True
     description = "got one record per partition, and the others at once after a restart or a pause"
 
 

@@ -51,14 +51,6 @@ class Kind(ABC):
     """For a layout of the input: whether any run may have the layout, as it hides no loss."""
     weight: ClassVar[float] = 1.0
     """How often the kind is drawn, relative to the other kinds that fit a moment."""
-    is_optional: ClassVar[bool] = False
-    """Whether the user has to ask for the kind, since it may fail a search that used to pass."""
-    is_drawn_last: ClassVar[bool] = False
-    """Whether a random seed draws the kind only if no other kind fits.
-
-    Every new kind that is not optional needs this, so that existing seeds keep their events.
-    Targets are not affected.
-    """
     needs_backlog: ClassVar[bool] = False
     """Whether the kind matters only while the application holds many unprocessed records.
 

@@ -112,7 +112,6 @@ class EmptyRebalance(SecondMemberJoinsIdleGroup):
 
     name = "empty rebalance"
     at = At.RECOVERED
-    is_optional = is_drawn_last = True
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""
@@ -133,7 +132,7 @@ class EmptyRebalanceAmidRecords(RequestKind):
 
     name = EmptyRebalance.name
     role = KindRole.MAY_LOSE
-    is_optional = is_drawn_last = needs_backlog = True
+    needs_backlog = True
 
     def __init__(self, at: At) -> None:
         self.at = at
@@ -175,7 +174,7 @@ class EmptyRebalanceAtCommit(RequestKind):
     at = At.COMMIT
     role = KindRole.MAY_LOSE
     variant = aspect = "fails a commit"
-    is_optional = is_drawn_last = needs_backlog = True
+    needs_backlog = True
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`. Only members of the classic protocol get this error."""

@@ -106,11 +106,7 @@ class Schedule:
         # Each kind has a rank of its own, so that excluding one does not reorder the others.
         ranked = sorted(
             (kind for kind in self._kinds if kind.at is moment.at),
-            key=lambda kind: (
-                kind.is_drawn_last,
-                _rank(label, kind.name) / kind.weight,
-                _rank(label, kind.variant),
-            ),
+            key=lambda kind: (_rank(label, kind.name) / kind.weight, _rank(label, kind.variant)),
         )
         kind = next(filter(fits, ranked), None)
         name = f"{zlib.crc32(label.encode()) & 0xFFFF:04x}"

@@ -45,7 +45,7 @@ def test_baseline_without_a_failed_request_is_repeated(monkeypatch, tmp_path, br
     port = free_port()
     lines = (f"""curl localhost:{port}/orders -d '{{"item": "{item}"}}'\n""" for item in ITEMS)
     Path("a.http").write_text("".join(lines))
-    words = ["--input=a.http", "--database=DATABASE_FILE=shop.db", "--seed=1", "--strict"]
+    words = ["--input=a.http", "--database=DATABASE_FILE=shop.db", "--seed=1"]
     words += ["--no-shrink", "--idle-timeout=2", "--output=runs"]
     command = [sys.executable, http_service.__file__, str(port), "outbox", "serial"]
     with forced(kind_named("killed application", at=At.SQLITE), position=1):

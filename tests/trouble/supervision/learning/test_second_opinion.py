@@ -47,7 +47,7 @@ def search(statement: str):
         f"shop.execute('{statement}', json.loads(order.value())); commit(order)"
     )
     words = ["--input=orders=input", "--database=SHOP=shop.db", "--partitions=1", "--runs=3"]
-    words += ["--jobs=1", "--strict", "--output=runs"]
+    words += ["--jobs=1", "--output=runs"]
     with forced(KILL_BEFORE_COMMIT):
         return CliRunner().invoke(main, ["trouble", *words, *service(step)])
 

@@ -220,14 +220,16 @@ def test_order_that_the_baselines_break_is_inconclusive() -> None:
     options = ["--input=orders=input", "--input-key=shop", "--partitions=1", "--runs=1"]
     result = CliRunner().invoke(main, ["trouble", "--output=runs", *options, *service(step)])
     assert "If that is intended, add: --any-order" in result.output
-    assert (result.exit_code, "passed" in result.output) == (0, False)
+    assert (result.exit_code, "passed" in result.output) == (3, False)
+    accepted = CliRunner().invoke(main, ["trouble", "--no-strict", *options, *service(step)])
+    assert (accepted.exit_code, "is inconclusive" in accepted.output) == (0, True)
 
 
 @pytest.mark.extended
 def test_inconclusive_search_is_skipped_in_junit_and_settled_by_its_option() -> None:
     step = updating("70") + "shop.execute('create table if not exists notes (note)'); "
     step += "os.environ['TROUBLE_RUN'] == '1' and shop.execute('insert into notes values (0)'); "
-    options = DATABASE, "--seed=1:", "--strict", "--junit=junit.xml"
+    options = DATABASE, "--seed=1:", "--junit=junit.xml"
     result = short_form(*options, step=step + "commit(order)", source="orders=")
     assert "table notes has {note: 0}; only runs with trouble" in result.output
     assert (result.exit_code, "passed" in result.output) == (3, False)
@@ -280,7 +282,7 @@ def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bo
     factor = "10" if is_explained else "' + {'1': '100'}.get(os.environ['TROUBLE_RUN'], '10') + '"
     step = updating(f"{factor} * balance + :id") + "commit(order)"
     with forced(kind_named("more partitions")):
-        result = short_form(DATABASE, "--seed=1", "--strict", step=step, source="orders=")
+        result = short_form(DATABASE, "--seed=1", step=step, source="orders=")
     assert "another order of records" in Path("runs/search.log").read_text()
     outcome = result.exit_code, "add: --partitions 1" in result.output
     assert outcome == ((0, False) if is_explained else (3, True))
@@ -290,7 +292,7 @@ def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bo
 def test_printed_partition_count_removes_the_doubt_about_the_order() -> None:
     # The balance depends on each record's partition, which no baseline in another order shows.
     step = updating("10 * balance + :id + ' + str(order.partition()) + '") + "commit(order)"
-    options = DATABASE, "--seed=1", "--strict"
+    options = DATABASE, "--seed=1"
     with forced(kind_named("more partitions")):
         first = short_form(*options, step=step, source="orders=")
         added = printed_option(first.output, "--partitions")
@@ -363,9 +365,7 @@ def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool
     step += (
         "; (order.offset(), order.value()[-2:]) == (2, b'4}') and sys.exit(1)" * does_baseline_fail
     )
-    result = short_form(
-        DATABASE, "--seed=1:", "--partitions=1", "--strict", step=step, source="orders="
-    )
+    result = short_form(DATABASE, "--seed=1:", "--partitions=1", step=step, source="orders=")
     assert result.exit_code == (3 if does_baseline_fail else 0), result.output
     finding = (
         "failed repeatedly" if does_baseline_fail else "Trouble sent valid records to orders.dlq"

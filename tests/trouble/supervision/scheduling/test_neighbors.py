@@ -68,7 +68,7 @@ def turns(monkeypatch: pytest.MonkeyPatch) -> dict:
 
 def search(step: str, *options: str):
     Path("input").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(1, 5)))
-    words = ["--input=orders=input", "--output=runs", "--no-shrink", "--strict", "--runs=3"]
+    words = ["--input=orders=input", "--output=runs", "--no-shrink", "--runs=3"]
     words += ["--only=slow-answer", "--only=lost-acknowledgement", *options]
     return CliRunner().invoke(main, ["trouble", *words, "--", *service(step)])
 
@@ -91,7 +91,7 @@ def test_runs_of_a_service_with_a_fixed_port_overlap(monkeypatch, turns) -> None
     port = free_port()
     lines = (f'curl localhost:{port}/orders -d \'{{"item": "{item}"}}\'\n' for item in ("ab", "cd"))
     Path("a.http").write_text("".join(lines))
-    words = ["--input=a.http", "--database=DATABASE_FILE=shop.db", "--runs=3", "--strict"]
+    words = ["--input=a.http", "--database=DATABASE_FILE=shop.db", "--runs=3"]
     words += ["--only=killed-application", "--output=runs"]
     command = [sys.executable, http_service.__file__, str(port), "outbox"]
     result = CliRunner().invoke(main, ["trouble", *words, *command])
@@ -210,7 +210,7 @@ def test_runs_of_a_procfile_overlap(turns) -> None:
     Path("input").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(1, 5)))
     Path("Procfile").write_text(f"billing: {shlex.join(service(SOUND))}\n")
     words = ["--input=orders=input", "--procfile=Procfile", "--runs=3", "--only=killed-application"]
-    result = CliRunner().invoke(main, ["trouble", "--strict", "--output=runs", *words])
+    result = CliRunner().invoke(main, ["trouble", "--output=runs", *words])
     assert (result.exit_code, "wait for each other" in result.output) == (0, False), result.output
     assert sum(turn.has_overlapped for turn in turns.values() if "seed" in turn.ticket.name) >= 2
 

@@ -127,7 +127,9 @@ class _Replayable(TakesBrokerSettings):
     help="Report a failure with all of its events, without repeating it to find a minimal set.",
 )
 @click.option(
-    "--strict", is_flag=True, help="Exit with status 3 instead of 0 if the search is inconclusive."
+    "--strict/--no-strict",
+    default=True,
+    help="Exit with status 3 if the search is inconclusive, or accept its doubts and exit with 0.",
 )
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
 @result_options
@@ -241,7 +243,7 @@ def trouble(
     failing run is repeated with fewer events, until a minimal set remains.
 
     The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested. A search with
-    a difference that only you can judge is inconclusive: it exits with 0, or with --strict, with 3.
+    a difference that only you can judge is inconclusive: it exits with 3.
     """  # noqa: D301 -- click's \b keeps the lines of a paragraph
     if port and max(jobs or 1, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")

@@ -8,8 +8,7 @@ from tidings.trouble.cluster.moments import At
 from tidings.trouble.cluster.scope import OUTAGE_S
 from tidings.trouble.history import What
 from tidings.trouble.injection.injector import TroubleEvent
-from tidings.trouble.kinds import OPTIONAL_KINDS
-from tidings.trouble.kinds.dependencies import CutDependency, Deadlock, HungDependency
+from tidings.trouble.kinds.dependencies import CutDependency, Deadlock
 from tidings.trouble.kinds.inputs import (
     BAD_RECORD_KINDS,
     AbortedInput,
@@ -17,8 +16,8 @@ from tidings.trouble.kinds.inputs import (
     MalformedInput,
     TransactionalInput,
 )
-from tidings.trouble.kinds.produce import FailedDelivery, Outage
-from tidings.trouble.kinds.rebalances import EmptyRebalance, SecondMemberJoins
+from tidings.trouble.kinds.produce import Outage
+from tidings.trouble.kinds.rebalances import SecondMemberJoins
 from tidings.trouble.kinds.restarts import KilledApplication, PausedInstance
 from tidings.trouble.planning.moment_classes import describe_step
 from tidings.trouble.planning.pairs import Pair, pairs_of
@@ -46,8 +45,6 @@ def describe_coverage(
     options: Sequence[str],
 ) -> Iterator[str]:
     """Yield the lines that end a search with some `options`, which has had these events."""
-    has_only = any(option.startswith("--only") for option in options)
-    has_selected_kinds = has_only or any(option.startswith("--exclude") for option in options)
     pairs = pairs_of(baseline.classes, baseline.opportunities)
     applicable = dict.fromkeys(pair.kind.name for pair in pairs)
     if task.promise is not None and pairs:
@@ -60,9 +57,10 @@ def describe_coverage(
         )
     for kind, omission, reason in _reasons(task, resources, baseline):
         if kind not in applicable and kind not in occurred:
-            is_excluded = has_selected_kinds and kind in task.scope.excluded_kinds - OPTIONAL_KINDS
-            # --only refuses the options that add kinds.
-            is_excluded |= has_only and kind in task.scope.excluded_kinds
+            # Bad records are excluded by default, but --only refuses the option that adds them.
+            is_excluded = kind in task.scope.excluded_kinds and (
+                kind not in BAD_RECORD_KINDS or any(word.startswith("--only") for word in options)
+            )
             yield f"{omission}, because {'that is excluded' if is_excluded else reason}."
     avoided = (kind for entry in baseline.opportunities if entry.is_avoided for kind in entry.kinds)
     if any(isinstance(kind, TransactionalInput | AbortedInput) for kind in avoided):
@@ -119,28 +117,16 @@ def _reasons(
         yield Outage.name, "No outages", reason
     if not result.is_restarted:
         return
-    if has_written:
-        reason = "not every service checks its writes. Add --failed-deliveries"
-        yield FailedDelivery.name, "No write failed permanently", reason
     servers = [*application.dependencies, *(db.server for db in resources.databases if db.server)]
     if servers:
         yield CutDependency.name, "No dependency failed", "no relay saw a request for a record"
-        if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
-            yield (
-                HungDependency.name,
-                "No deadlocks, server errors or hangs",
-                "--all-faults is not set",
-            )
         is_database = any(server.protocol in (POSTGRESQL, MYSQL) for server in servers)
-        if is_database and Deadlock.name not in task.scope.excluded_kinds:
+        if is_database:
             yield Deadlock.name, "No deadlocks", "no relay could read a write, as with TLS"
     elif (task.listings or task.check) and not (resources.databases or resources.stack):
         yield CutDependency.name, "No dependency failed", "there is no --relay"
     if any(event.what is What.FETCHED for event in result.history):
         yield SecondMemberJoins.name, "No rebalances", "no consumer group reads its input"
-        if task.scope.excluded_kinds >= OPTIONAL_KINDS - BAD_RECORD_KINDS:
-            omission = "No split redeliveries or empty rebalances"
-            yield EmptyRebalance.name, omission, "--all-faults is not set"
     if application.instance_count == 1:
         yield PausedInstance.name, "No zombies or moving partitions", "--instances is 1"
     if task.input.topics and task.scope.excluded_kinds >= BAD_RECORD_KINDS:

@@ -9,9 +9,8 @@ from click.decorators import FC
 
 from tidings.cli.options import SECONDS_ABOVE_ZERO
 from tidings.trouble.cluster.scope import OUTAGE_S, Scope
-from tidings.trouble.kinds import OPTIONAL_KINDS, excluded_kinds
-from tidings.trouble.kinds.inputs import BAD_RECORD_KINDS
-from tidings.trouble.kinds.produce import FailedDelivery, Outage
+from tidings.trouble.kinds import excluded_kinds
+from tidings.trouble.kinds.produce import Outage
 
 
 class FaultOptions(NamedTuple):
@@ -22,22 +21,16 @@ class FaultOptions(NamedTuple):
     exempt_group: tuple[str, ...]
     exclude: tuple[str, ...]
     only: tuple[str, ...]
-    all_faults: bool
     bad_records: bool
     known_bugs: bool
-    failed_deliveries: bool
     outage: float | None
 
-    def scope(
-        self, *, has_input: bool, has_promise: bool, is_service: bool, implies_all: bool
-    ) -> Scope:
+    def scope(self, *, has_input: bool, has_promise: bool) -> Scope:
         """Return the limits of trouble for a command line.
 
         Args:
             has_input: Whether it has `--input`.
             has_promise: Whether it names sources or sinks.
-            is_service: Whether it has several sinks or instances, a relay, or a shell command.
-            implies_all: Whether it implies `--all-faults`.
 
         Raises:
             InvalidRequest: A kind is unknown, or none is left.
@@ -45,19 +38,11 @@ class FaultOptions(NamedTuple):
         """
         if self.bad_records and not has_input:
             raise click.UsageError("--bad-records needs --input.")
-        if self.only and (self.all_faults or self.bad_records):
+        if self.only and self.bad_records:
             raise click.UsageError(
-                "--only cannot be combined with --all-faults or --bad-records. Name each kind "
-                "with --only instead."
+                "--only cannot be combined with --bad-records. Name each kind with --only instead."
             )
-        has_all = self.all_faults or implies_all
-        included = set(OPTIONAL_KINDS - BAD_RECORD_KINDS if has_all else ())
-        included.update(BAD_RECORD_KINDS if self.bad_records else ())
-        exclude = self.exclude
-        if not (has_all or self.failed_deliveries or is_service or self.only):
-            # A plain command line must keep passing for an application that ignores failed writes.
-            exclude += (FailedDelivery.name,)
-        excluded = excluded_kinds(exclude, self.only, included)
+        excluded = excluded_kinds(self.exclude, self.only, has_bad_records=self.bad_records)
         outage_s = self.outage
         if outage_s is None:
             # A test suite may rightly give up sooner than an outage ends.
@@ -95,13 +80,6 @@ def fault_options(command: Callable[..., Any]) -> Callable[..., Any]:
         ),
         repeatable("--only", "KIND", "Inject only this kind of trouble."),
         click.option(
-            "--all-faults",
-            is_flag=True,
-            help="Also inject deadlocks, HTTP server errors, hung connections, registry outages, "
-            "split redeliveries, empty rebalances and failed deliveries. This is the default if "
-            "the source is learned, or with --database.",
-        ),
-        click.option(
             "--bad-records",
             is_flag=True,
             help="Also add malformed records and null values to --input. The application must go "
@@ -113,16 +91,10 @@ def fault_options(command: Callable[..., Any]) -> Callable[..., Any]:
             help="Also inject faults that trigger known bugs of client libraries.",
         ),
         click.option(
-            "--failed-deliveries",
-            is_flag=True,
-            help="Also fail writes with an error that clients do not retry. This is the default "
-            "for a service with several sinks or instances, a relay, or any shell command.",
-        ),
-        click.option(
             "--outage",
             type=SECONDS_ABOVE_ZERO,
-            help=f"Let a partition reject all writes for this long. Default: {OUTAGE_S:g}s with a "
-            "promise, otherwise no outages.",
+            help=f"Let a partition reject all writes for this long. Default: {OUTAGE_S:g}s, but "
+            "no outages in a test suite without a promise.",
         ),
     ]
     for option in reversed(options):

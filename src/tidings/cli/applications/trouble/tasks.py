@@ -84,11 +84,6 @@ class TaskOptions(NamedTuple):
         )
 
     @property
-    def has_store_commands(self) -> bool:
-        """Whether the user's shell commands reset or list a store."""
-        return bool(self.setup or self.source_command or self.sink_command)
-
-    @property
     def listed_sources(self) -> dict[str, str]:
         """The values of `--source-command`, by the names of their sources."""
         return _named("source", self.source_command)
@@ -193,7 +188,7 @@ def _short_form_task(options: TaskOptions) -> ShortFormTask:
         promise=promise,
         rules=replace(_rules(options, promise), only_sinks=False, fails_any_column=True),
         unknown_sources=unknown_sources,
-        **_shared_fields(options, promise, implies_all_faults=True),
+        **_shared_fields(options, promise),
     )
     return task.with_application(allows_duplicates=False, is_service=True)
 
@@ -252,13 +247,11 @@ class _SharedFields(TypedDict):
     restarts_if_set_up: bool
 
 
-def _shared_fields(
-    options: TaskOptions, promise: Promise | None, *, implies_all_faults: bool = False
-) -> _SharedFields:
+def _shared_fields(options: TaskOptions, promise: Promise | None) -> _SharedFields:
     """Read the input, create the output directory, and return the fields that every task has."""
     contents = options.files.read(options.input_topics(promise) if promise else [])
     inputs = [_topic_input(options, name, records) for name, records in contents.records.items()]
-    scope = _scope(options, has_promise=promise is not None, implies_all=implies_all_faults)
+    scope = options.faults.scope(has_input=bool(inputs), has_promise=promise is not None)
     folder = options.output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(0o700, parents=True, exist_ok=True)  # Logs and reports contain records.
     has_several_sinks = promise is not None and len(promise.destinations) > 1
@@ -292,17 +285,6 @@ def _application(options: TaskOptions) -> Application:
         idle_timeout_s=options.idle_timeout,
         stop_timeout_s=options.stop_timeout,
         is_fenced=not options.results.no_fence,
-    )
-
-
-def _scope(options: TaskOptions, *, has_promise: bool, implies_all: bool) -> Scope:
-    has_commands = options.has_store_commands or options.check or options.input_command
-    has_several_parts = max(len(options.stated.sink), options.instances) > 1
-    return options.faults.scope(
-        has_input=bool(options.files.input_paths),
-        has_promise=has_promise,
-        is_service=bool(has_commands or options.relay or has_several_parts),
-        implies_all=implies_all,
     )
 
 
