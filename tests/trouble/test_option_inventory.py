@@ -64,7 +64,6 @@ def test_inventory_names_existing_tests() -> None:
 
 INPUT = "--input=orders"
 DATABASE = "--database=SHOP=shop.db"
-SINKS = "--source=orders --sink=a --sink=b"
 
 
 @pytest.mark.parametrize(
@@ -91,7 +90,6 @@ SINKS = "--source=orders --sink=a --sink=b"
         ("--idle-timeout=1", "", "--source=a --sink=b"),
         ("--input=a.http", "--key=id", ""),
         (DATABASE, "", "--input-command=true"),
-        (f"{SINKS} --any-sink", "--each-sink", ""),
         ("--instances=2", "", INPUT),
     ],
 )

@@ -41,7 +41,7 @@ from tidings.trouble.supervision.learning import sources
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
 
-SHORT_FORM = "--input=orders=orders", "--runs=1"
+ONE_RUN = "--input=orders=orders", "--runs=1"
 PROMISE = "--source=orders", "--input=orders", "--key=id", "--runs=1"
 DATABASE = "--database=SHOP=shop.db"
 
@@ -96,18 +96,18 @@ def looking_up(reaction: str) -> str:
     ids=["logged", "stored", "silent"],
 )
 def test_producer_without_its_topic_is_reported_first(reaction: str, status: int) -> None:
-    first = search(step := looking_up(reaction), *SHORT_FORM, DATABASE)
+    first = search(step := looking_up(reaction), *ONE_RUN, DATABASE)
     assert first.exit_code == status, first.output
     lines = [line for line in first.stdout.splitlines() if not line.startswith("Running")]
     assert re.match(r"Without trouble, .* stored no record.*--topic", lines[0])
     assert "--ignore" not in first.output
-    output = passes_with("--topic", first, step, *SHORT_FORM, DATABASE, NAME="invoices")
+    output = passes_with("--topic", first, step, *ONE_RUN, DATABASE, NAME="invoices")
     assert ("invoices: 4 records" in output, "--topic" in output) == (True, False)
 
 
 def test_missing_topic_beside_a_working_one_is_inconclusive() -> None:
     step = f"Producer(common).list_topics(); print('Unknown Topic Or Partition'); {SEND}"
-    assert search(step, *SHORT_FORM, "--topic=invoices").exit_code == 3
+    assert search(step, *ONE_RUN, "--topic=invoices").exit_code == 3
 
 
 def test_topic_that_a_request_names_is_printed() -> None:
@@ -139,7 +139,7 @@ if db.execute(claim + " returning status", row).fetchall() == [("claimed",)]:
 commit(order)"""
     monkeypatch.setattr(idle_detection, "COMMIT_TIMEOUT_S", 1)
     monkeypatch.setattr(diagnosis, "LONGER_WAIT_FACTOR", 8)
-    options = *SHORT_FORM, DATABASE, "--seed=1", "--partitions=1"
+    options = *ONE_RUN, DATABASE, "--seed=1", "--partitions=1"
     with forced(KILL):
         first = search(step, *options, "--idle-timeout=2")
         assert first.exit_code == 1, first.output
@@ -152,7 +152,7 @@ commit(order)"""
 @pytest.mark.parametrize(("options", "limit_s"), [((), 2400), (("--time-limit=30",), 30)])
 def test_default_time_limit_leaves_room_for_the_idle_timeout(monkeypatch, options, limit_s) -> None:
     monkeypatch.setattr(command, "task_of", lambda given: sys.exit(int(given.time_limit)))
-    assert search(SEND, *SHORT_FORM, "--idle-timeout=600", *options).exit_code == limit_s
+    assert search(SEND, *ONE_RUN, "--idle-timeout=600", *options).exit_code == limit_s
 
 
 def test_event_that_sticks_after_the_last_record_is_found() -> None:
@@ -163,7 +163,7 @@ for (id_,) in db.execute("select id from orders where status = 'new'").fetchall(
     producer.flush()
     db.execute("update orders set status = 'sent' where id = ?", [id_])"""
     options = "--runs=4", "--only=killed-application", "--idle-timeout=4", "--keep-going"
-    result = search(step, *SHORT_FORM, DATABASE, "--partitions=1", "--jobs=1", *options)
+    result = search(step, *ONE_RUN, DATABASE, "--partitions=1", "--jobs=1", *options)
     assert result.exit_code == 1, result.output
     assert re.search(r"seed 4:\w{6}04, 1 event.*broke", Path("runs/search.log").read_text())
 
@@ -182,12 +182,12 @@ if len(held) == 4:
 @pytest.mark.parametrize(
     ("option", "step", "options"),
     [
-        ("--ignore", RETRIED + "commit(order)", (*SHORT_FORM, DATABASE, "--seed=1")),
-        ("--any-offsets", "send(order)", SHORT_FORM),
+        ("--ignore", RETRIED + "commit(order)", (*ONE_RUN, DATABASE, "--seed=1")),
+        ("--any-offsets", "send(order)", ONE_RUN),
         ("--any-offsets", "commit(order); send(order)", (*PROMISE, "--sink=invoices")),
         ("--any-order", REVERSED, (*PROMISE, "--sink=invoices", "--key-separator=|")),
-        ("--any-order", REVERSED, (*SHORT_FORM, "--key-separator=|")),
-        ("--sink", PUBLISH.format("'orders-dlq'"), SHORT_FORM),
+        ("--any-order", REVERSED, (*ONE_RUN, "--key-separator=|")),
+        ("--sink", PUBLISH.format("'orders-dlq'"), ONE_RUN),
         ("--sink", SEND, (*PROMISE, "--sink=receipts")),
     ],
     ids=[
@@ -217,16 +217,10 @@ def test_option_describes_the_service(monkeypatch, option: str, step: str, optio
         (
             "--jobs",
             SEND,
-            (*SHORT_FORM, "--setup=true", "--runs=2", "--only=late-input"),
+            (*ONE_RUN, "--setup=true", "--runs=2", "--only=late-input"),
             "wait for",
         ),
         ("--any-order", CORRECT_STEP, (*PROMISE, *TABLE_OPTIONS), "Not judged: order"),
-        (
-            "--any-sink",
-            f"insert(order); {SEND}",
-            (*PROMISE, *TABLE_OPTIONS, "--sink=invoices"),
-            "each of these is required",
-        ),
     ],
 )
 def test_option_removes_its_remark(option: str, step: str, options, obstacle: str) -> None:
@@ -307,7 +301,7 @@ EMPTY_TABLE = "--setup=touch $TROUBLE_FOLDER/invoices"
             (*INVOICES, EMPTY_TABLE),
         ),
         ("Add --sink, --sink-command", TABLE, CORRECT_STEP, (*PROMISE, EMPTY_TABLE)),
-        ("--database, --relay, --sink-command", TABLE, CORRECT_STEP, (*SHORT_FORM, EMPTY_TABLE)),
+        ("--database, --relay, --sink-command", TABLE, CORRECT_STEP, (*ONE_RUN, EMPTY_TABLE)),
         ("add --input-header", "a=b", "order.headers() and send(order); commit(order)", INVOICES),
         (
             "with prices, fill that topic with --setup",
@@ -373,7 +367,7 @@ if len(held) == 4:
     for record in held[:: -1 if os.environ["TROUBLE_RUN"] == "1" else 1]:
         send(record)
     commit(order)"""
-    options = *SHORT_FORM, "--input-key=id", "--jobs=1", "--idle-timeout=2"
+    options = *ONE_RUN, "--input-key=id", "--jobs=1", "--idle-timeout=2"
     first = search(step, *options)
     assert (first.exit_code, "ends with" in first.output) == (3, True), first.output
     passes_with("--any-order", first, step, *options)
@@ -404,11 +398,11 @@ def test_aggregate_passes_with_a_check_instead_of_a_sink(monkeypatch) -> None:
 @pytest.mark.parametrize(
     ("advice", "step", "options"),
     [
-        ("which --once", SEND, SHORT_FORM),
+        ("which --once", SEND, ONE_RUN),
         ("which --once", SEND, PROMISE),
         ("Use --no-restart", f"{SEND}; order.offset() == 1 and os._exit(1)", INVOICES),
     ],
-    ids=["short form", "stated source", "exit"],
+    ids=["learned", "stated source", "exit"],
 )
 def test_stricter_option_turns_its_remark_into_a_failure(monkeypatch, advice, step, options):
     expect_no_delayed_outputs(monkeypatch)
@@ -569,9 +563,9 @@ def test_setup_gets_the_copy_as_the_message_shows() -> None:
     )
     step = f"{STORE}db.execute('insert into t values (:id)', row); commit(order)"
     migrate = f"{sys.executable} migrate"
-    first = search(step, *SHORT_FORM, DATABASE, f"--setup={migrate} shop.db")
+    first = search(step, *ONE_RUN, DATABASE, f"--setup={migrate} shop.db")
     assert first.exit_code == 2, first.output
-    passes_with("--setup", first, step, *SHORT_FORM, DATABASE, COMMAND=migrate)
+    passes_with("--setup", first, step, *ONE_RUN, DATABASE, COMMAND=migrate)
     assert not Path("shop.db").exists()
 
 
@@ -588,9 +582,9 @@ def test_service_that_does_not_open_its_copy_gets_an_option(
     monkeypatch.setattr(platform, "system", lambda: system)
     monkeypatch.setattr(database_guard, "CONNECT_WAIT_S", 0.3)
     step = STORE.replace('environ["SHOP"]', 'getenv("SHOP", "shop.db")') + SEND
-    first = search(step, *SHORT_FORM, "--database=WRONG=shop.db" if value else DATABASE)
+    first = search(step, *ONE_RUN, "--database=WRONG=shop.db" if value else DATABASE)
     added = completed_option(first.output, advice, value)
-    second = search(step, *SHORT_FORM, *added, *([] if value else [DATABASE]))
+    second = search(step, *ONE_RUN, *added, *([] if value else [DATABASE]))
     assert second.exit_code == 0, second.output
 
 
@@ -598,9 +592,9 @@ def test_table_that_is_too_large_can_be_ignored(monkeypatch) -> None:
     monkeypatch.setattr(engine, "ROWS_MAX", 5)
     step = f"""{STORE}db.execute('create table if not exists "audit log" (id)')
 db.execute('insert into "audit log" values (:id), (:id + 1)', row); commit(order)"""
-    first = search(step, *SHORT_FORM, DATABASE)
+    first = search(step, *ONE_RUN, DATABASE)
     assert "too many rows" in first.output
-    passes_with("--ignore", first, step, *SHORT_FORM, DATABASE)
+    passes_with("--ignore", first, step, *ONE_RUN, DATABASE)
 
 
 def test_junit_file_is_written_at_another_path() -> None:
@@ -655,17 +649,17 @@ def reading_redis(url: str) -> str:
 def test_options_for_an_unnamed_server_work(redis_address, monkeypatch, url, variables) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(f"CACHE_{name}", value.format(*redis_address.split(":")))
-    first = search(step := reading_redis(url) + SEND, *SHORT_FORM)
+    first = search(step := reading_redis(url) + SEND, *ONE_RUN)
     assert (first.exit_code, "plum" in first.output) == (2, False), first.output
     for option in ("--database", "--relay", *["--no-fence"] * ("URL" in variables)):
-        passes_with(option, first, step, *SHORT_FORM)
+        passes_with(option, first, step, *ONE_RUN)
 
 
 def test_repeat_line_works_and_no_file_has_the_password(redis_address, monkeypatch) -> None:
     monkeypatch.setenv("CACHE_URL", url := f"redis://:plum-4711@{redis_address}/2")
     options = f"--database=CACHE_URL={url}", "--seed=1", "--once", "--junit=runs/junit.xml"
     with forced(KILL):
-        first = search(reading_redis("$CACHE_URL") + SEND, *SHORT_FORM, *options)
+        first = search(reading_redis("$CACHE_URL") + SEND, *ONE_RUN, *options)
         texts = [first.output, *(path.read_text() for path in Path("runs").glob("*.*"))]
         assert not any("plum" in text for text in texts)
         (line,) = re.findall(r"(?m)^  tidings trouble (.*)", first.output)
@@ -680,7 +674,7 @@ def test_report_of_a_failure_has_no_password_and_only_its_files_have_long_lines(
     Path("orders").write_text("".join(json.dumps({"id": n, **row}) + "\n" for n in (11, 23)))
     step = "print(os.environ['DSN'], order.value(), flush=True); commit(order); send(order)"
     with forced(kind_named("killed application", "before", At.PRODUCE)):
-        result = search(step, *SHORT_FORM, "--seed=1", "--idle-timeout=2", "--junit=runs/ci.xml")
+        result = search(step, *ONE_RUN, "--seed=1", "--idle-timeout=2", "--junit=runs/ci.xml")
     saved = [Path("runs", name).read_text() for name in ("search.log", "report.html", "ci.xml")]
     for text in (result.output, *saved):
         assert ("host=db password=" in text, "plum" in text) == (True, False), text
@@ -697,7 +691,7 @@ def test_error_of_a_command_has_no_password() -> None:
 
 @needs_fence
 def test_written_file_is_listed_before_the_first_run_with_trouble() -> None:
-    options = *SHORT_FORM, "--runs=2", "--only=small-batches", "--jobs=1"
+    options = *ONE_RUN, "--runs=2", "--only=small-batches", "--jobs=1"
     search(f"open('audit.csv', 'a').write('x'); {SEND}", *options)
     before, after = Path("runs/search.log").read_text().split("seed 1", 1)
     assert (before.count("audit.csv"), after.count("audit.csv")) == (1, 0)
@@ -706,15 +700,15 @@ def test_written_file_is_listed_before_the_first_run_with_trouble() -> None:
 @needs_fence
 def test_options_for_a_cache_from_an_earlier_search_work(monkeypatch) -> None:
     monkeypatch.setenv("SHOP", "my cache.db")
-    first = search(STORE + SEND, *SHORT_FORM, "--jobs=1")
+    first = search(STORE + SEND, *ONE_RUN, "--jobs=1")
     assert first.exit_code == 0, first.output
     assert first.output.count(f"also writes {Path('my cache.db').resolve()}. ") == 1
     step = RETRIED + SEND
-    assert "writes" not in passes_with("--allow-path", first, step, *SHORT_FORM, PATH=".")
-    second = search(step, *SHORT_FORM)
+    assert "writes" not in passes_with("--allow-path", first, step, *ONE_RUN, PATH=".")
+    second = search(step, *ONE_RUN)
     assert second.exit_code == 2, second.output
-    passes_with("--database", second, step, *SHORT_FORM)
-    assert "cache.db" not in passes_with("--allow-path", second, step, *SHORT_FORM)
+    passes_with("--database", second, step, *ONE_RUN)
+    assert "cache.db" not in passes_with("--allow-path", second, step, *ONE_RUN)
 
 
 @needs_fence
@@ -723,7 +717,7 @@ def test_baselines_that_disagree_name_the_file_between_them() -> None:
     seen.seek(0)
     order.value() in seen.read() or (send(order), seen.write(order.value()))
 commit(order)"""
-    result = search(step, *SHORT_FORM, "--jobs=1")
+    result = search(step, *ONE_RUN, "--jobs=1")
     assert f"one run left for the next, in {Path('seen').resolve()}." in result.output
     assert Path("seen").read_text().count("id") == 4
 
@@ -732,11 +726,11 @@ commit(order)"""
 def test_database_option_separates_the_baselines_that_shared_a_new_file(monkeypatch) -> None:
     monkeypatch.setenv("SHOP", "seen.db")
     step = f"{STORE}db.total_changes and send(order); commit(order)"
-    first = search(step, *SHORT_FORM, "--jobs=1")
+    first = search(step, *ONE_RUN, "--jobs=1")
     assert f"for the next, in {Path('seen.db').resolve()}." in first.output
     Path("seen.db").unlink()
     added = completed_option(first.output, "an SQLite file with --database", 'SHOP="$SHOP"')
-    assert search(step, *SHORT_FORM, "--jobs=1", *added).exit_code == 0
+    assert search(step, *ONE_RUN, "--jobs=1", *added).exit_code == 0
 
 
 def test_procfile_and_topic_options_of_the_guide_work() -> None:
@@ -744,5 +738,5 @@ def test_procfile_and_topic_options_of_the_guide_work() -> None:
     options = re.findall(r"`(--(?:topic|procfile) \w+)`", page)
     words = service(looking_up("None").replace("\n", "\n        "))
     Path("Procfile").write_text(f"billing: {' '.join(words)}\n")
-    result = trouble(*SHORT_FORM, DATABASE, *shell_words(" ".join(options)))
+    result = trouble(*ONE_RUN, DATABASE, *shell_words(" ".join(options)))
     assert (result.exit_code, "invoices: 4 records" in result.output) == (0, True), result.output

@@ -34,7 +34,7 @@ SECTIONS = {
         "*-timeout",
         "Input": "input-* key-separator",
         "Requirements": "once check no-restart",
-        "A stated promise": "source* *sink* key group any-* duplicate-inputs listed-in-order",
+        "Sources and sinks": "source* *sink* key group any-* duplicate-inputs listed-in-order",
         "Faults": "only exclude exempt-* bad-records known-bugs outage",
         "The broker": "topic partitions port *variable",
         "The search": "jobs time-limit keep-going no-shrink strict junit output",

@@ -18,9 +18,9 @@ from tests.programs.trouble.applications import run_collection
 from tests.programs.trouble.bugs import run_bugs
 from tests.programs.trouble.first_verdicts import run_first_verdicts
 from tests.programs.trouble.frameworks import run_frameworks
+from tests.programs.trouble.learned import run_learned
 from tests.programs.trouble.selection import Part, read_part
 from tests.programs.trouble.services import run_services
-from tests.programs.trouble.short_form import run_short_form
 from tests.programs.trouble.verdicts import Result, Verdict, is_expected
 
 
@@ -39,7 +39,7 @@ COLLECTIONS = {
     "applications": Collection(run_collection.run, runs=200, jobs=4),
     "bugs": Collection(run_bugs.run, runs=50, jobs=4),
     "frameworks": Collection(run_frameworks.run),
-    "short-form": Collection(run_short_form.run),
+    "learned": Collection(run_learned.run),
     "spring-example": Collection(run_spring_example.run, runs=3),
 }
 

@@ -13,8 +13,8 @@ from tests.programs.trouble import run, verdicts
 from tests.programs.trouble.bugs import run_bugs
 from tests.programs.trouble.first_verdicts import run_first_verdicts
 from tests.programs.trouble.frameworks.catalog import SERVICES
+from tests.programs.trouble.learned import run_learned
 from tests.programs.trouble.selection import read_part
-from tests.programs.trouble.short_form import run_short_form
 from tests.programs.trouble.verdicts import Result, Verdict, is_expected
 
 
@@ -29,7 +29,7 @@ from tests.programs.trouble.verdicts import Result, Verdict, is_expected
 )
 def test_only_the_right_verdict_or_a_listed_one_is_accepted(name, accepted):
     results = [Result(name, name.endswith("faulty"), verdict) for verdict in Verdict]
-    assert {result.verdict for result in results if is_expected("short-form", result)} == accepted
+    assert {result.verdict for result in results if is_expected("learned", result)} == accepted
 
 
 def test_known_alarm_excuses_only_its_symptoms():
@@ -42,8 +42,8 @@ def test_every_exception_names_a_program():
     programs = {("bugs", series.name) for series in run_bugs.all_series()}
     programs |= {("first-verdicts", f"{bug.service} faulty") for bug in run_first_verdicts.BUGS}
     programs |= {("frameworks", f"{service.name} sound") for service in SERVICES}
-    for case in run_short_form.cases():
-        programs |= {("short-form", f"{case.name} {variant}") for variant in case.variants}
+    for case in run_learned.cases():
+        programs |= {("learned", f"{case.name} {variant}") for variant in case.variants}
     listed = {*verdicts.KNOWN_MISSES, *verdicts.NEED_SUGGESTED_OPTIONS, *verdicts.KNOWN_ALARMS}
     assert listed - programs == set()
 
@@ -51,7 +51,7 @@ def test_every_exception_names_a_program():
 def test_weekly_parts_cover_every_program_once():
     workflow = (ROOT / ".github/workflows/checks.yml").read_text()
     (count,) = re.findall(r"make trouble OPTIONS='--part \$\(WEEK\)/(\d+)'", workflow)
-    names = [case.name for case in run_short_form.cases()]
+    names = [case.name for case in run_learned.cases()]
     weeks = range(2974, 2974 + int(count))
     parts = [list(filter(read_part(f"{week}/{count}").has, names)) for week in weeks]
     assert all(parts)

@@ -32,21 +32,21 @@ KNOWN_MISSES = {
     # The bug only processes records again, and the writes of this service are idempotent.
     ("first-verdicts", "stale-local-offsets faulty"): Verdict.PASSED,
     # No baseline shows whether these differences are intended. The last three reorder records.
-    ("short-form", "refunds faulty"): Verdict.INCONCLUSIVE,
-    ("short-form", "latest-status faulty"): Verdict.INCONCLUSIVE,
-    ("short-form", "shared-stock faulty"): Verdict.INCONCLUSIVE,
-    ("short-form", "kafka-python.retries_after_the_others faulty"): Verdict.INCONCLUSIVE,
-    ("short-form", "kafkajs.retriesAfterTheOthers faulty"): Verdict.INCONCLUSIVE,
-    ("short-form", "kafka-go-686 faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "refunds faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "latest-status faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "shared-stock faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "kafka-python.retries_after_the_others faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "kafkajs.retriesAfterTheOthers faulty"): Verdict.INCONCLUSIVE,
+    ("learned", "kafka-go-686 faulty"): Verdict.INCONCLUSIVE,
 }
 
 NEED_SUGGESTED_OPTIONS = {
     ("frameworks", "spring-retry sound"),
-    ("short-form", "soft-deletes sound"),
-    ("short-form", "heartbeats sound"),
-    ("short-form", "shared-stock sound"),
-    ("short-form", "quix sound"),
-    ("short-form", "spring-retry sound"),
+    ("learned", "soft-deletes sound"),
+    ("learned", "heartbeats sound"),
+    ("learned", "shared-stock sound"),
+    ("learned", "quix sound"),
+    ("learned", "spring-retry sound"),
 }
 """Sound programs that are inconclusive, and pass with the options that their search prints."""
 

@@ -3,7 +3,7 @@
 from tidings.cli.applications.trouble.command import trouble
 from tidings.cli.applications.trouble.fault_options import FaultOptions
 from tidings.cli.applications.trouble.input_files import InputOptions
-from tidings.cli.applications.trouble.short_form import ResultOptions
+from tidings.cli.applications.trouble.result_options import ResultOptions
 from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.promise_options import PromiseOptions
 from tidings.trouble.supervision.resources import Resources

@@ -10,7 +10,7 @@ SOURCE, SINK = "orders", "invoices"
 
 SAVED_BASELINES = Path(__file__).with_name("baselines")
 
-SHORT_FORM = Promise(
+LEARNED = Promise(
     source=SOURCE,
     sink="",
     commits=Commits.AWAITED,

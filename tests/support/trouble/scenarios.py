@@ -40,7 +40,7 @@ from tidings.trouble.promises import promise
 from tidings.trouble.supervision.commands import CommandRunner
 from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.task import Application, PromiseTask
+from tidings.trouble.supervision.task import Application, Task
 
 SERVICE = """
 import os, signal
@@ -321,9 +321,7 @@ def _restart_with_tidings(name: str) -> Callable[[RunningBroker], object]:
                 time_limit_s=TIMEOUT_S,
             )
             orders = RecordInput(topics=[Input("orders", [NewRecord(o, o) for o in ORDERS])])
-            task = PromiseTask(
-                application, Path(folder), promise("orders", "invoices"), input=orders
-            )
+            task = Task(application, Path(folder), promise("orders", "invoices"), input=orders)
             assert len(CommandRunner(task, Resources(), kafka.thread).run(Plan(1)).events) == 1
         return _invoices(kafka)
 

@@ -153,10 +153,7 @@ def test_commit_past_missing_output_breaks_promise_immediately(offsets, progress
     )
 
 
-@pytest.mark.parametrize(
-    ("allows_duplicates", "progress"), [(True, Progress.DONE), (False, Progress.SETTLING)]
-)
-def test_rejected_commit_is_awaited_unless_duplicates_are_allowed(allows_duplicates, progress):
+def test_rejected_commit_is_awaited() -> None:
     history = (
         History()
         .write_input(1, 2)
@@ -165,7 +162,7 @@ def test_rejected_commit_is_awaited_unless_duplicates_are_allowed(allows_duplica
         .add(What.REFUSED, topic="orders", first=2)
     )
     expectation = promise("orders", "invoices", "order_id")
-    assert progress_of(expectation, history.events, allows_duplicates=allows_duplicates) is progress
+    assert progress_of(expectation, history.events) is Progress.SETTLING
 
 
 def _sqlite_row() -> sqlite3.Row:

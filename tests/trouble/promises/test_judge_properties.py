@@ -1,6 +1,6 @@
 """No change to a real service's results passes, whatever its columns and outputs are called.
 
-`python -m tests.programs.trouble.short_form.save_baselines` renews the saved runs.
+`python -m tests.programs.trouble.learned.save_baselines` renews the saved runs.
 """
 
 import gzip
@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from tests.support.trouble.histories import SAVED_BASELINES, SHORT_FORM, SOURCE
+from tests.support.trouble.histories import LEARNED, SAVED_BASELINES, SOURCE
 from tidings.trouble.history import Event
 from tidings.trouble.promises import judge
 from tidings.trouble.promises.baseline import Rules
@@ -85,7 +85,7 @@ def renamed(text: str, output_name: str, column_name: str) -> str:
 def test_changed_removed_or_added_value_never_passes(service: str, names: tuple[str, str]) -> None:
     text = gzip.decompress((SAVED_BASELINES / f"{service}.json.gz").read_bytes()).decode()
     evidence = msgspec.json.decode(renamed(text, *names), type=Evidence)
-    lesson = learn(SHORT_FORM, Rules(), evidence)
+    lesson = learn(LEARNED, Rules(), evidence)
 
     def passes(history: Sequence[Event]) -> bool:
         verdict = judge(lesson.promise, history)

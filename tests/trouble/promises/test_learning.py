@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from tests.support.trouble.histories import SHORT_FORM, History
+from tests.support.trouble.histories import LEARNED, History
 from tidings.errors import InvalidRequest
 from tidings.trouble.history import Content, Event, What
 from tidings.trouble.history.events import BAD_RECORD_HEADER
@@ -27,7 +27,6 @@ from tidings.trouble.supervision.inputs.direct import direct_traits
 
 IDS = range(6)
 ORDERS = [{"order_id": n, "customer": f"c{n % 2}", "amount": 10 + n} for n in IDS]
-LENIENT = Rules(only_sinks=True, fails_any_column=False)
 TABLE = "table invoices"
 
 
@@ -47,7 +46,7 @@ def learn(stated: Promise, histories, rules: Rules, **evidence) -> Lesson:
     return learning.learn(stated, rules, learning.Evidence(histories, **evidence))
 
 
-def lesson_of(name: str, *samples, stated=SHORT_FORM, rules=None, half=None) -> Lesson:
+def lesson_of(name: str, *samples, stated=LEARNED, rules=None, half=None) -> Lesson:
     """`half` has the rows of a baseline with the second half of the input."""
     partial = run({name: half}, ORDERS[3:]) if half else ()
     return learn(stated, [run({name: rows}) for rows in samples], rules or Rules(), partial=partial)
@@ -112,15 +111,13 @@ def test_input_with_generated_ids_is_recognized_by_its_other_fields() -> None:
         return run({TABLE: events[1:row_count], "dead": events[:1]}, events)
 
     rules = Rules(has_fixed_input=False)
-    learned = learn(SHORT_FORM, [posted("a"), posted("b")], rules).promise
+    learned = learn(LEARNED, [posted("a"), posted("b")], rules).promise
     assert learned.baseline.generated_fields == ("id",)
     verdict = verdict_of(learned, posted("c"))
     assert (verdict.is_kept, verdict.warnings) == (True, {})
     assert "lacks {order_id: 5" in str(verdict_of(learned, posted("c", row_count=5)))
     for first, second in ((ORDERS, ORDERS[:5]), (ORDERS[:1] * 6, ORDERS[:1] * 6)):
-        assert not learn(
-            SHORT_FORM, [posted("a", first), posted("b", second)], rules
-        ).promise.baseline
+        assert not learn(LEARNED, [posted("a", first), posted("b", second)], rules).promise.baseline
 
 
 def test_partial_input_expects_only_its_own_output_rows() -> None:
@@ -144,7 +141,7 @@ def test_id_that_cannot_be_shifted_is_generated_unless_it_follows_the_input(is_s
     orders = [{"id": n + 1, "item": f"i{n}"} for n in IDS]
     half = [{**order, "id": order["id"] - 3 * is_serial} for order in orders[3:]]
     evidence = {"partial": run({TABLE: half}, orders[3:]), "unshifted": [(TABLE, "id")]}
-    learned = learn(SHORT_FORM, [run({TABLE: orders}, orders)] * 2, Rules(), **evidence).promise
+    learned = learn(LEARNED, [run({TABLE: orders}, orders)] * 2, Rules(), **evidence).promise
     moved = [*orders[:5], {"id": 7, "item": "i5"}]
     assert verdict_of(learned, run({TABLE: moved}, orders)).is_kept == is_serial
 
@@ -155,7 +152,7 @@ def test_generated_id_must_lead_to_the_same_row(wrong_id: int | None) -> None:
         rows = invoices(salt=salt)
         return {TABLE: rows, "sent": [{"order_id": r["order_id"], "to": r["id"]} for r in rows]}
 
-    lesson, results = learn(SHORT_FORM, [run(outputs(s)) for s in "ab"], Rules()), outputs("c")
+    lesson, results = learn(LEARNED, [run(outputs(s)) for s in "ab"], Rules()), outputs("c")
     results[TABLE].append(invoices(salt="d")[3])  # A repeated row needs no event of its own.
     results["sent"].append({"order_id": 3, "to": wrong_id or 99_004})
     sentences = [line[:54] for line in violations(lesson, results)]
@@ -176,12 +173,12 @@ def test_repeated_row_is_a_warning_unless_once_is_promised() -> None:
     verdict = verdict_of(lesson_of(TABLE, *samples).promise, run(repeated))
     assert verdict.is_kept
     assert "2 times instead of once" in verdict.warnings["repeats"]
-    once = lesson_of(TABLE, *samples, stated=msgspec.structs.replace(SHORT_FORM, once=True))
+    once = lesson_of(TABLE, *samples, stated=msgspec.structs.replace(LEARNED, once=True))
     assert [line[:9] for line in violations(once, repeated)] == ["repeated:"]
 
 
 def test_baseline_with_equal_rows_breaks_once() -> None:
-    stated = msgspec.structs.replace(SHORT_FORM, once=True)
+    stated = msgspec.structs.replace(LEARNED, once=True)
     lesson = lesson_of(TABLE, invoices([*IDS, 5]), invoices([*IDS, 5], "b"), stated=stated)
     assert "has {order_id: 5, total: 25} 2 times" in lesson.conflicts[0].sentence
 
@@ -245,7 +242,7 @@ def test_extra_event_with_another_status_is_not_a_duplicate() -> None:
 
 @pytest.mark.parametrize(("name", "outcome"), [("failed", "--ignore"), ("declined", "different")])
 def test_regular_output_is_not_treated_as_dead_letters(name: str, outcome: str) -> None:
-    lesson = learn(SHORT_FORM, [run({TABLE: invoices(range(5)), name: ORDERS[5:]})] * 2, Rules())
+    lesson = learn(LEARNED, [run({TABLE: invoices(range(5)), name: ORDERS[5:]})] * 2, Rules())
     assert violations(lesson, {TABLE: invoices(range(5)), name: ORDERS[4:]})[0].startswith(outcome)
 
 
@@ -281,7 +278,7 @@ def test_baselines_that_disagree_about_the_latest_record_of_a_key_do_not_pass() 
         for update in updates:
             history.write_input(update, key=update["parcel"])
         history.fetch(0, 5).write_output(*written).commit(6)
-    lesson = learn(SHORT_FORM, [history.events for history in histories], Rules())
+    lesson = learn(LEARNED, [history.events for history in histories], Rules())
     assert list(lesson.doubts) == [("--any-order",)]
 
 
@@ -290,7 +287,7 @@ def test_requests_that_never_reach_kafka_are_a_doubt(is_published: bool) -> None
     history = run({"the requests": ORDERS, TABLE: invoices()}, orders=[])
     history += [Event(at=9, what=What.PRODUCED, client="api", topic="sent")] * is_published
     promise = msgspec.structs.replace(
-        SHORT_FORM, source="the requests", source_traits=direct_traits("request")
+        LEARNED, source="the requests", source_traits=direct_traits("request")
     )
     lesson = learn(promise, [history] * 2, Rules())
     assert bool(lesson.doubts) != is_published
@@ -298,8 +295,8 @@ def test_requests_that_never_reach_kafka_are_a_doubt(is_published: bool) -> None
 
 def test_group_that_never_commits_is_a_doubt() -> None:
     history = [Event(at=0, what=What.JOINED, group="billing"), *run({TABLE: invoices()})[:-1]]
-    assert list(learn(SHORT_FORM, [history] * 2, Rules()).doubts) == [("--any-offsets",)]
-    stated = msgspec.structs.replace(SHORT_FORM, offsets=False)
+    assert list(learn(LEARNED, [history] * 2, Rules()).doubts) == [("--any-offsets",)]
+    stated = msgspec.structs.replace(LEARNED, offsets=False)
     assert not learn(stated, [history] * 2, Rules()).doubts
 
 
@@ -317,7 +314,7 @@ def test_column_with_the_offsets_of_the_input_moves_with_them(shift: int) -> Non
 
 def test_field_of_the_input_is_compared_whatever_its_name() -> None:
     orders = [{"order_id": n % 2, "version": n} for n in IDS]
-    lesson = learn(SHORT_FORM, [run({TABLE: orders[-2:]}, orders)] * 2, Rules())
+    lesson = learn(LEARNED, [run({TABLE: orders[-2:]}, orders)] * 2, Rules())
     assert not verdict_of(lesson.promise, run({TABLE: orders[-3:-1]}, orders)).is_kept
 
 
@@ -326,7 +323,7 @@ def test_results_of_another_order_are_right_only_for_that_order() -> None:
         return {TABLE: [{"order_id": n, "number": number} for n, number in enumerate(numbers)]}
 
     usual, other = numbered(1, 2, 3, 4, 5, 6), numbered(4, 5, 6, 1, 2, 3)
-    lesson = learn(SHORT_FORM, [run(usual)] * 2, Rules())
+    lesson = learn(LEARNED, [run(usual)] * 2, Rules())
     reordered = Lesson(learning.expecting(lesson.promise, run(other)))
     assert violations(lesson, other)
     assert not violations(reordered, other)
@@ -417,7 +414,7 @@ def test_missing_row_or_wrong_sum_in_a_baseline_is_not_learned(samples, sentence
 
 def test_baseline_that_is_stuck_is_not_learned() -> None:
     history = History().write_input(*ORDERS).fetch(0, 5).write_output(*ORDERS[:4]).commit(4)
-    (conflict,) = learn(SHORT_FORM, [history.events] * 2, Rules()).conflicts
+    (conflict,) = learn(LEARNED, [history.events] * 2, Rules()).conflicts
     assert "order_id 4 (orders/0 offset 4) and 1 more got no output" in conflict.sentence
 
 
@@ -431,14 +428,14 @@ def test_table_of_migrations_is_compared_only_if_it_changes_after_the_start() ->
     def started(duration: int) -> list[Event]:
         return [migration(duration), Event(at=0, what=What.READY), *run({TABLE: invoices()})]
 
-    lesson = learn(SHORT_FORM, [started(5)] * 2, Rules())
+    lesson = learn(LEARNED, [started(5)] * 2, Rules())
     assert not verdict_of(lesson.promise, started(7)).doubts
     assert verdict_of(lesson.promise, [*started(7), migration(8)]).doubts
 
 
 def test_difference_in_a_topic_that_the_application_consumes_is_a_doubt() -> None:
     commit = Event(at=9, what=What.COMMITTED, group="next", topic="invoices", first=6)
-    lesson = learn(SHORT_FORM, [[*run({"invoices": ORDERS, TABLE: ORDERS}), commit]] * 2, Rules())
+    lesson = learn(LEARNED, [[*run({"invoices": ORDERS, TABLE: ORDERS}), commit]] * 2, Rules())
     assert violations(lesson, {"invoices": ORDERS[1:], TABLE: ORDERS}) == ["--ignore invoices"]
     assert "lost" in violations(lesson, {"invoices": ORDERS, TABLE: ORDERS[1:]})[0]
 
@@ -460,7 +457,7 @@ def requests(*batches: Sequence[int], key: bytes = b"") -> list[Event]:
 
 
 def test_requests_are_compared_by_their_items_whatever_the_batches() -> None:
-    stated = msgspec.structs.replace(SHORT_FORM, once=True)
+    stated = msgspec.structs.replace(LEARNED, once=True)
     learned = learn(stated, [requests(IDS), requests(*([n] for n in IDS))], Rules()).promise
     assert verdict_of(learned, requests([0, 1, 2], [3, 4, 5])).is_kept
     assert "POST /charges to API lacks {items[].orderId: 3}" in str(
@@ -490,7 +487,7 @@ def test_record_in_a_retry_topic_is_not_a_dead_letter() -> None:
 @pytest.mark.parametrize("has_row", [True, False])
 @pytest.mark.parametrize("has_event", [True, False])
 def test_dead_letter_has_all_of_its_results_or_none(has_row: bool, has_event: bool) -> None:
-    learned = learn(SHORT_FORM, [run({TABLE: ORDERS, "sent": ORDERS})] * 2, Rules()).promise
+    learned = learn(LEARNED, [run({TABLE: ORDERS, "sent": ORDERS})] * 2, Rules()).promise
     history = run({TABLE: ORDERS[: 5 + has_row], "sent": ORDERS[: 5 + has_event], "x": ORDERS[5:]})
     verdict = verdict_of(learned, [Event(at=0, what=What.TROUBLE), *history])
     assert (verdict.is_kept, verdict.doubts) == (has_row == has_event, {})
@@ -498,7 +495,7 @@ def test_dead_letter_has_all_of_its_results_or_none(has_row: bool, has_event: bo
 
 def test_dead_letter_without_its_row_must_not_be_in_the_totals() -> None:
     full = {TABLE: invoices(), "table totals": balances(36, 39)}
-    lesson = learn(SHORT_FORM, [run(full)] * 2, Rules())
+    lesson = learn(LEARNED, [run(full)] * 2, Rules())
     assert "lost" in violations(lesson, {**full, TABLE: invoices(range(5)), "x": ORDERS[5:]})[0]
 
 
@@ -513,9 +510,9 @@ def test_early_commit_is_allowed_if_a_baseline_commits_early() -> None:
     early = History().write_input(*ORDERS).fetch(0, 5).commit(6).write_output(*ORDERS).events
     careful = run({"invoices": ORDERS})
     assert "committed early" in str(
-        verdict_of(learn(SHORT_FORM, [careful] * 2, Rules()).promise, early)
+        verdict_of(learn(LEARNED, [careful] * 2, Rules()).promise, early)
     )
-    assert verdict_of(learn(SHORT_FORM, [careful, early], Rules()).promise, early).is_kept
+    assert verdict_of(learn(LEARNED, [careful, early], Rules()).promise, early).is_kept
 
 
 def test_record_that_is_parked_elsewhere_may_be_committed() -> None:
@@ -547,41 +544,69 @@ class TestStatedPromise:
 
     def test_baseline_decides_how_many_outputs_a_record_has(self) -> None:
         samples = lines(), lines(salt="b")
-        lesson = lesson_of("invoices", *samples, stated=self.TO_TOPIC, rules=LENIENT)
+        lesson = lesson_of("invoices", *samples, stated=self.TO_TOPIC)
         assert not violations(lesson, {"invoices": lines(salt="c") + lines(1)})
         assert violations(lesson, {"invoices": lines(salt="c")[:-1] + lines(1)}) == [
             "lost: invoices lacks {order_id: 5, line: 2} (input: orders/0 offset 5)"
         ]
 
     def test_record_without_any_output_is_reported_once(self) -> None:
-        lesson = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC, rules=LENIENT)
+        lesson = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC)
         assert len(violations(lesson, {"invoices": lines()[3:]})) == 1
 
-    def test_other_value_fails_only_if_its_column_follows_the_input(self) -> None:
+    def test_other_value_fails_as_it_does_without_a_promise(self) -> None:
         rows = invoices(seen=1)
-        lesson = lesson_of(
-            "invoices", rows, rows, stated=self.TO_TOPIC, rules=LENIENT, half=rows[3:]
-        )
+        lesson = lesson_of("invoices", rows, rows, stated=self.TO_TOPIC, half=rows[3:])
         assert not violations(lesson, {"invoices": rows + invoices([77])})
-        assert violations(lesson, {"invoices": invoices(seen=2)}) == ["--ignore invoices.seen"]
+        assert "different" in violations(lesson, {"invoices": invoices(seen=2)})[0]
         assert "different" in violations(lesson, {"invoices": invoices(seen=1, total=0)})[0]
+
+    @pytest.mark.parametrize("other", ["audit", TABLE])
+    @pytest.mark.parametrize("is_stated", [True, False])
+    def test_outputs_besides_the_sinks_are_compared(self, other: str, is_stated: bool) -> None:
+        stated = self.TO_TOPIC if is_stated else LEARNED
+        rules = Rules(topics=() if is_stated else ("invoices",))
+        lesson = learn(stated, [run({"invoices": ORDERS, other: ORDERS})] * 2, rules)
+        (loss,) = violations(lesson, {"invoices": ORDERS, other: ORDERS[1:]})
+        assert loss.startswith(f"lost: {other} lacks {{order_id: 0")
+
+    def test_group_that_never_commits_is_a_doubt(self) -> None:
+        history = [Event(at=0, what=What.JOINED, group="g"), *run({"invoices": ORDERS})[:-1]]
+        assert list(learn(self.TO_TOPIC, [history] * 2, Rules()).doubts) == [("--any-offsets",)]
+
+    @pytest.mark.parametrize("ignored", [(), ("*",)])
+    def test_unrelated_inputs_are_a_doubt_unless_the_comparison_is_skipped(self, ignored) -> None:
+        histories = [run({"invoices": orders}, orders) for orders in (ORDERS[:3], ORDERS[3:])]
+        lesson = learn(self.TO_TOPIC, histories, Rules(has_fixed_input=False, ignored=ignored))
+        assert list(lesson.doubts) == ([] if ignored else [("--ignore", "*")])
+        assert not verdict_of(lesson.promise, run({"invoices": ORDERS[1:]})).is_kept
+
+    def test_input_with_timestamps_is_still_compared(self) -> None:
+        def stamped(salt: str, rows: Sequence[dict]) -> list[Event]:
+            orders = [order | {"at": f"{salt}{order['order_id']}"} for order in ORDERS]
+            return run({"invoices": rows}, orders)
+
+        histories = [stamped(salt, lines()) for salt in "ab"]
+        learned = learn(self.TO_TOPIC, histories, Rules(has_fixed_input=False)).promise
+        assert verdict_of(learned, stamped("c", lines())).is_kept
+        assert not verdict_of(learned, stamped("c", lines()[1:])).is_kept
 
     def test_once_allows_the_distinct_outputs_of_the_baselines(self) -> None:
         stated = promise("orders", "invoices", "order_id", once=True)
-        lesson = lesson_of("invoices", lines(), lines(salt="b"), stated=stated, rules=LENIENT)
+        lesson = lesson_of("invoices", lines(), lines(salt="b"), stated=stated)
         assert not violations(lesson, {"invoices": lines()})
         assert violations(lesson, {"invoices": lines() + lines()[:1]})[0].startswith("repeated")
 
     def test_once_does_not_learn_copies_that_differ_only_in_noise(self) -> None:
         stated = promise("orders", "invoices", "order_id", once=True)
         samples = lines(1) + lines(1, "b"), lines(1, "c") + lines(1, "d")
-        lesson = lesson_of("invoices", *samples, stated=stated, rules=LENIENT)
+        lesson = lesson_of("invoices", *samples, stated=stated)
         assert violations(lesson, {"invoices": samples[0]})[0].startswith("repeated")
 
     def test_updated_rows_pass_and_the_baseline_decides_how_they_end(self) -> None:
         stated = promise("orders", self.LISTING, "customer")
         assert judge(stated, run({self.LISTING: ORDERS[4:]})).is_kept
-        lesson = lesson_of(self.LISTING, ORDERS[4:], ORDERS[4:], stated=stated, rules=LENIENT)
+        lesson = lesson_of(self.LISTING, ORDERS[4:], ORDERS[4:], stated=stated)
         assert violations(lesson, {self.LISTING: ORDERS[3:5]})[0].startswith("different")
 
     def test_lost_update_is_detected_in_a_history_table(self) -> None:
@@ -589,11 +614,11 @@ class TestStatedPromise:
         assert "lost: customer c1" in str(judge(stated, run({self.LISTING: ORDERS[:5]})))
 
     def test_results_of_another_input_are_not_compared(self) -> None:
-        rules = msgspec.structs.replace(LENIENT, has_fixed_input=False)
+        rules = Rules(has_fixed_input=False)
         learned = lesson_of("invoices", lines(), lines(), stated=self.TO_TOPIC, rules=rules).promise
         verdict = verdict_of(learned, run({"invoices": lines()[:6]}, ORDERS[:2]))
         assert verdict.is_kept
-        assert "only the promise was judged" in verdict.warnings["input"]
+        assert "only the promise judged" in verdict.warnings["input"]
 
     @pytest.mark.parametrize("original", [ORDERS[5], json.dumps(ORDERS[5])])
     def test_wrapped_dead_letter_is_an_output(self, original: object) -> None:
@@ -605,7 +630,7 @@ class TestStatedPromise:
 
 def test_lost_record_is_one_finding_whatever_its_items_and_outputs() -> None:
     tagged = [{"order_id": n, "tags": ["gift", "fragile", f"lot {n}"]} for n in IDS]
-    lesson = learn(SHORT_FORM, [run({"invoices": tagged, TABLE: ORDERS})] * 2, Rules())
+    lesson = learn(LEARNED, [run({"invoices": tagged, TABLE: ORDERS})] * 2, Rules())
     verdict = verdict_of(lesson.promise, run({"invoices": tagged[1:], TABLE: ORDERS[1:]}))
     verdict.note_timeout(60, "--idle-timeout")
     heading, loss = str(verdict).splitlines()
@@ -615,8 +640,8 @@ def test_lost_record_is_one_finding_whatever_its_items_and_outputs() -> None:
 
 def test_small_numbers_count_as_generated_only_where_the_schema_says_so() -> None:
     histories = [run({TABLE: [{**order, "writer": pid} for order in ORDERS]}) for pid in (81, 94)]
-    assert learn(SHORT_FORM, histories, Rules()).doubts
-    assert not learn(SHORT_FORM, histories, Rules(), unshifted=[(TABLE, "writer")]).doubts
+    assert learn(LEARNED, histories, Rules()).doubts
+    assert not learn(LEARNED, histories, Rules(), unshifted=[(TABLE, "writer")]).doubts
 
 
 @pytest.mark.parametrize(

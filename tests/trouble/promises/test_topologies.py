@@ -76,11 +76,10 @@ def test_order_is_not_judged_across_sink_partitions() -> None:
     assert violations(history) == []
 
 
-def test_copy_in_transit_is_awaited_unless_duplicates_are_allowed() -> None:
+def test_copy_in_transit_is_awaited() -> None:
     history = delivered(1).write("own", 1, 1).commit(1).write_output(1)
     commit(history, "own", 1)
     assert progress_of(PLAIN, history.events) is Progress.SETTLING
-    assert progress_of(PLAIN, history.events, allows_duplicates=True) is Progress.DONE
 
 
 def test_each_required_sink_needs_its_own_output() -> None:

@@ -116,7 +116,7 @@ def take_survey(
             notes += _unprompted_records(roles, behaviors, growing_inputs)
         compared: list[Compared] = []
         for name, container in {entry.definition.name: entry for entry in containers}.items():
-            if task.compares_databases and roles[name] is Role.DEPENDENCY:
+            if task.is_service and roles[name] is Role.DEPENDENCY:
                 compared += _compared(project, container, behaviors[name].ports, notes)
             elif roles[name] is Role.SERVICE:
                 notes += _remarks_on(container.definition, behaviors[name])

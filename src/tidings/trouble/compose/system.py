@@ -171,12 +171,12 @@ class ComposeSystem:
         commands = [*application.command, *task.shell_commands]
         self._connect(thread)
         self._refuse_foreign_ports(commands, thread)
-        for entry in project.started if task.compares_databases else ():
+        for entry in project.started if task.is_service else ():
             if (protocol := served_protocol(entry)) in (POSTGRESQL, MYSQL):
                 require_driver(protocol)  # before the survey
         resources.protection.guard_ports = self._ports.decide_for_shell
         # A suite uses the published ports to prepare and check, and gets no faults there.
-        self._ports.has_service = bool(application.command) and task.rules is not None
+        self._ports.has_service = bool(application.command) and task.is_service
         if self._ports.has_service and application.is_fenced:
             self._ports.protection = resources.protection
         services: list[Service] = []
@@ -208,7 +208,7 @@ class ComposeSystem:
         databases = list(_databases(survey))
         for note in filter(None, (database.note for database in databases)):
             self._say(note)
-        if task.rules is not None and (topics := connect_topics(project.started)):
+        if task.is_service and (topics := connect_topics(project.started)):
             self._say(f"Kafka Connect's own topics are not compared: {', '.join(topics)}.")
             task = task.ignoring(topics)
         task = task.with_application(dependencies=stack.relayed, environment=environment)

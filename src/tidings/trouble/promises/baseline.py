@@ -8,6 +8,9 @@ import msgspec
 from tidings.trouble.history.outputs import TABLE_PREFIX, medium_of
 from tidings.trouble.promises.rows import Row
 
+EVERYTHING = "*"
+"""The `--ignore` pattern that skips the comparison."""
+
 Column = tuple[str, str]
 """The name of an output, and one of its columns."""
 
@@ -20,16 +23,17 @@ def subject_of(output: str, column: str) -> str:
 class Rules(msgspec.Struct, frozen=True, kw_only=True):
     """The command-line options for the comparison."""
 
-    only_sinks: bool = False
-    """Whether only the promise's sinks are outputs."""
-    fails_any_column: bool = True
-    """Whether a difference can fail a run although its column does not follow the input."""
     topics: tuple[str, ...] = ()
-    """The sinks that the user has named without a key. No other topics are outputs then."""
+    """The sinks that the user has named without a key. They hold results, whatever their names."""
     ignored: tuple[str, ...] = ()
     """The `--ignore` patterns, which match names of outputs and columns."""
     has_fixed_input: bool = True
     """Whether every run gets the same records, so that baselines can use subsets of them."""
+
+    @property
+    def ignores_all(self) -> bool:
+        """Whether the user has turned the comparison off."""
+        return EVERYTHING in self.ignored
 
     def ignores(self, output: str, column: str = "") -> bool:
         """Whether the user has excluded an output, or one of its columns."""

@@ -30,7 +30,6 @@ from tidings.trouble.promises.verdict import (
 _ONLY_WITH_TROUBLE = "only runs with trouble leave anything there"
 _NO_INPUT = "but its record never reached the source topic"
 _NO_LETTER = "that may be a dead letter, or a wrong result"
-_NOT_PROMISED = "the stated promise does not cover that"
 
 _CAUSES = (What.TROUBLE, What.RESTARTED, What.JOINED)
 
@@ -74,8 +73,7 @@ class Differences:
         """The dead letters to which no result can be traced."""
         digest = baseline.input_digest and digest_of(results.inputs, baseline.generated_fields)
         self.has_other_input = digest != baseline.input_digest
-        is_skipped = not baseline.outputs or (self.has_other_input and bool(flow.promise.sinks))
-        self.all = [] if is_skipped else list(self._find())
+        self.all = list(self._find()) if baseline.outputs else []
 
     def _in_layout(self, output: Output) -> Output:
         """Exclude the partition and offset columns of an output, if this run has moved records.
@@ -109,6 +107,8 @@ class Differences:
         for name, output in self._outputs.items():
             if output.precedes_input and self.results.precedes_input(name):
                 continue
+            if self.has_other_input and name in self._flow.promise.sinks:
+                continue  # The promise says what this input must lead to.
             mismatches = compare(output, output.rows, self._actual(name))
             for mismatch in (*mismatches, *self._wrong_references(output)):
                 if not self._is_excused(output, mismatch):
@@ -195,13 +195,12 @@ class Differences:
         if mismatch.kind is Breach.DIFFERENT and names.is_for_dead_letters(output.name):
             return "its name suggests a log of errors"
         if column in output.following if column else output.following or output.link:
-            return _NOT_PROMISED if mismatch.is_additional and self._rules.only_sinks else ""
+            return ""
         is_further = mismatch.is_additional and column and medium_of(output.name).is_stream
         reasons = (
             (column and column not in output.columns, "without trouble, that is always null"),
             (names.describes_delivery(column), "its name suggests that it describes the delivery"),
             (is_further and not self._baseline.once, "that may only mark a repeat"),
-            (not self._rules.fails_any_column, _NOT_PROMISED),
         )
         return next((reason for applies, reason in reasons if applies), "")
 
@@ -250,7 +249,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
         verdict.outputs = sum(counts.values())
         verdict.output_counts = counts if len(counts) > 1 else {}
     elif differences.has_other_input:
-        verdict.warnings["input"] = "Some runs had other input, so only the promise was judged."
+        verdict.warnings["input"] = "In runs with other input, only the promise judged the sinks."
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
     troubles = [index for index, event in enumerate(flow.events) if event.what is What.TROUBLE]
@@ -278,7 +277,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
                 events=tuple([entry.event for entry in shown] or troubles[-1:] or [0]),
             )
             verdict.add(violation, is_difference=True)
-    for entry in () if promise.baseline.rules.only_sinks else differences.letters:
+    for entry in differences.letters:
         name = entry.letter.topic
         if differences.is_doubtful(entry):
             sentence = f"{name} got the valid record at {location_of(entry.input)}; {_NO_LETTER}"

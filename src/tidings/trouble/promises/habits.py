@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import chain
+from itertools import chain, starmap
 from typing import NamedTuple
 
 import msgspec
@@ -52,6 +52,10 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
     may_relay = not (promise.offsets and baseline.rules.has_fixed_input) or baseline.rules.ignored
     has_stages = bool(may_relay) or any(_has_stages(flow, baseline) for flow in flows)
     lesson.promise = promise = promise.with_baseline(has_stages=has_stages)
+    groups = [event.group for event in flows[0].events if event.what is What.JOINED]
+    records = [(flow, r) for flow in flows for r in flow.inputs if not r.is_listed]
+    if groups and records and promise.offsets and not any(starmap(Flow.has_passed, records)):
+        lesson.doubts[("--any-offsets",)] = f"the group {groups[0]} never committed an offset"
     if promise.sinks:
         # A record may have several outputs by design, if they are not copies of each other.
         is_distinct = all(o.counts_repeats and _most_equal(o)[0] == 1 for o in baseline.outputs)
@@ -59,8 +63,6 @@ def learn_habits(lesson: Lesson, histories: Sequence[Sequence[Event]]) -> None:
         is_plural = len(flows) > 1 and any(Breach.REPEATED in v.counts for v in verdicts)
         if is_plural and is_distinct:
             lesson.promise = replace(promise, once=False)
-        elif baseline.rules.only_sinks:
-            lesson.promise = promise.with_baseline(once=False)
         return
     stopped = [Flow(promise, _before_stop(history)) for history in histories]
     ends_at_stop = any(_differ(baseline, *pair) for pair in zip(flows, stopped, strict=True))
@@ -129,9 +131,6 @@ def _learn_commits(lesson: Lesson, baseline: Baseline, flows: Sequence[Flow]) ->
     passed = [flow.has_passed(r) for flow in flows for r in flow.inputs if not r.is_withdrawn]
     commits = Commits.AWAITED if all(passed) else Commits.OPTIONAL
     promise = lesson.promise = replace(lesson.promise, commits=commits)
-    groups = [event.group for event in flows[0].events if event.what is What.JOINED]
-    if groups and promise.offsets and not any(passed):
-        lesson.doubts[("--any-offsets",)] = f"the group {groups[0]} never committed an offset"
     for field in (o.link.field for o in baseline.outputs if o.link and o.is_per_record):
         key = (RECORD_KEY if field == KEY else field,)
         if all(None not in key_of(record.content, key) for record in flows[0].inputs):

@@ -10,7 +10,14 @@ from tidings.trouble.history.events import Event
 from tidings.trouble.history.keys import FIELD, RECORD_KEY
 from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.promises import columns, generated, habits, names
-from tidings.trouble.promises.baseline import Baseline, Column, Output, Rules, subject_of
+from tidings.trouble.promises.baseline import (
+    EVERYTHING,
+    Baseline,
+    Column,
+    Output,
+    Rules,
+    subject_of,
+)
 from tidings.trouble.promises.comparison import compare, reduced, total_of
 from tidings.trouble.promises.dead_letters import find_dead_letters
 from tidings.trouble.promises.flow import Flow
@@ -44,6 +51,9 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
     fields = () if rules.has_fixed_input else _generated_fields(samples)
     lesson, full = Lesson(stated), samples[-1]
     if fields is None:
+        if not rules.ignores_all:
+            doubt = "results were not compared, because the input differs between runs"
+            lesson.doubts[ignoring(EVERYTHING)] = doubt
         return lesson
     outputs, uncertain = {}, {}
     for name in dict.fromkeys(chain(*(sample.rows for sample in samples))):
@@ -59,7 +69,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
         if name in evidence.restless and not output.link:  # Heartbeats come in any number.
             output.is_counted = output.counts_repeats = False
         if not output.precedes_input:
-            is_certain = rules.fails_any_column and name not in uncertain
+            is_certain = name not in uncertain
             _note_disorder(output, samples, lesson)
             _note_disagreement(output, samples, lesson, is_certain=is_certain)
         if ignoring(name) in lesson.doubts:
@@ -111,8 +121,7 @@ def _generated_fields(samples: Sequence[Results]) -> tuple[str, ...] | None:
     identities = {record.content: digest_of([record], fields) for record in samples[0].inputs}
     is_identified = len(fields) < len(first) and len(set(identities.values())) == len(identities)
     is_same = len({digest_of(sample.inputs, fields) for sample in samples}) == 1
-    may_differ = is_identified and not samples[0].flow.promise.sinks
-    return fields if is_same and (may_differ or not fields) else None
+    return fields if is_same and (is_identified or not fields) else None
 
 
 def _had_no_input(sample: Results, name: str) -> bool:

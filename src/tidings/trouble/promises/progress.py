@@ -25,13 +25,7 @@ class Progress(IntEnum):
     DONE = 3
 
 
-def progress_of(
-    promise: Promise,
-    events: Sequence[Event],
-    *,
-    is_running: bool = False,
-    allows_duplicates: bool = False,
-) -> Progress:
+def progress_of(promise: Promise, events: Sequence[Event], *, is_running: bool = False) -> Progress:
     """Return the progress that a history shows.
 
     Args:
@@ -39,15 +33,11 @@ def progress_of(
         events: Its history.
         is_running: Whether a supervisor runs the application. Otherwise no more commits are
             expected once all members have left their groups.
-        allows_duplicates: Whether to ignore a rejected last commit, which only causes duplicates.
     """
-    return min(
-        _progress(Flow(part, events), is_running=is_running, allows_duplicates=allows_duplicates)
-        for part in promise.parts
-    )
+    return min(_progress(Flow(part, events), is_running=is_running) for part in promise.parts)
 
 
-def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progress:
+def _progress(flow: Flow, *, is_running: bool) -> Progress:
     promise, events = flow.promise, flow.events
     pairs = [pair for matched in flow.matches for pair in matched.pairs()]
     if promise.once and promise.sinks and any(len(outputs) > 1 for _, outputs in pairs):
@@ -81,13 +71,11 @@ def _progress(flow: Flow, *, is_running: bool, allows_duplicates: bool) -> Progr
     if promise.source_traits.has_late_results and not all(map(flow.is_settled, flow.inputs)):
         return Progress.SETTLING
     is_removed = [record.removed is not None for record in flow.inputs if record.is_listed]
-    if not allows_duplicates and any(is_removed) and not all(is_removed):
+    if any(is_removed) and not all(is_removed):
         return Progress.SETTLING  # An outbox relay may send the remaining rows again.
-    in_transit = [] if allows_duplicates else chain(*flow.transit.copies.values())
-    for record in (*flow.inputs, *in_transit):
+    for record in chain(flow.inputs, *flow.transit.copies.values()):
         positions = flow.positions[record.topic]
-        is_committed = positions.has_tried_to_pass if allows_duplicates else positions.has_passed
-        if record.is_withdrawn or record.is_listed or is_committed(record):
+        if record.is_withdrawn or record.is_listed or positions.has_passed(record):
             continue
         # Without sinks, only commits show that the application has processed what it received.
         if positions.has_groups or not promise.sinks:

@@ -50,12 +50,10 @@ class Results:
     def _names(self, rules: Rules) -> Iterator[str]:
         promise = self.flow.promise
         named = (*promise.destinations, *rules.topics)
-        has_topics = Medium.TOPIC in map(medium_of, (*named, *promise.parallel_sinks))
         failures = promise.source_traits.failures
         others = (*promise.sources, *promise.parallel_sinks, SCHEMAS_TOPIC, failures)
         for name in self.flow.topics.names:
-            is_implied = not (rules.only_sinks or (has_topics and medium_of(name) is Medium.TOPIC))
-            if (name in named or (is_implied and name not in others)) and not rules.ignores(name):
+            if (name in named or name not in others) and not rules.ignores(name):
                 yield name
 
     def _final_rows(self, name: str) -> Iterator[tuple[Row, LoggedRecord]]:

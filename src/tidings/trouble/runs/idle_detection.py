@@ -127,7 +127,6 @@ class Waiter:
         idle_timeout_s: float | None = None,
         quiet_s: float = 0.0,
         is_running: bool = False,
-        allows_duplicates: bool = False,
         pause_s: float = 0.0,
         work_timeout_s: float | None = None,
         start_timeout_s: Callable[[], float] = float,
@@ -142,7 +141,6 @@ class Waiter:
             idle_timeout_s: Replaces all default timeouts.
             quiet_s: How long the application must be idle before it counts as done.
             is_running: See `progress_of`.
-            allows_duplicates: See `progress_of`.
             pause_s: The application's longest pause in an earlier run.
             work_timeout_s: Replaces `WORK_TIMEOUT_S`.
             start_timeout_s: While the application is starting, how long it may be idle; else 0.
@@ -156,7 +154,7 @@ class Waiter:
         self._pause_s = pause_s
         self._work_timeout_s = work_timeout_s or WORK_TIMEOUT_S
         self._start_timeout_s = start_timeout_s
-        self._options = {"is_running": is_running, "allows_duplicates": allows_duplicates}
+        self._is_running = is_running
         self._steps = recorder.steps
         self._now_s = now_s or recorder.now
         self._idle_since_s = self._now_s()
@@ -183,7 +181,9 @@ class Waiter:
         if self.progress is None:
             events = self._recorder.events
             self._next_check_s = now_s + _CHECK_COST_S * len(events)
-            self.progress = min(progress_of(p, events, **self._options) for p in self._promises)
+            self.progress = min(
+                progress_of(p, events, is_running=self._is_running) for p in self._promises
+            )
             self._pause_s = max(self._pause_s, longest_pause_s(self._promises, events))
         if self.progress is Progress.DONE:
             return True

@@ -40,8 +40,8 @@ from tidings.trouble.supervision.guards.fenced_shell import LACKED_PRIVILEGES, f
 from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.learning.baselines import Baselines
 from tidings.trouble.supervision.learning.examiner import Examiner
+from tidings.trouble.supervision.learning.first_baselines import ServiceBaselines
 from tidings.trouble.supervision.learning.learned import Learned
-from tidings.trouble.supervision.learning.short_form import ShortFormBaselines
 from tidings.trouble.supervision.learning.variations import Role
 from tidings.trouble.supervision.missing_topics import with_missing_topics
 from tidings.trouble.supervision.resources import Resources
@@ -58,7 +58,7 @@ from tidings.trouble.supervision.task import (
     FOLDER_VARIABLE,
     RUN_VARIABLE,
     Application,
-    ShortFormTask,
+    ServiceTask,
     Task,
 )
 from tidings.trouble.supervision.work import has_records
@@ -85,7 +85,7 @@ class CommandRunner:
             brokers, task.application.instance_count, is_automatic=is_automatic
         )
         self.scheduler = Scheduler(self.neighbors, self._attempt)
-        learner = ShortFormBaselines if isinstance(task, ShortFormTask) else Baselines
+        learner = ServiceBaselines if isinstance(task, ServiceTask) else Baselines
         self.baselines = learner(task, resources, self.scheduler.run_baselines)
         self.examiner = Examiner(self.baselines, self.scheduler)
         self.queue = PlanQueue(self.examiner, self.scheduler, self.neighbors)
@@ -152,7 +152,7 @@ class CommandRunner:
                     for database in resources.databases
                 ]
             environment = {RUN_VARIABLE: str(number), FOLDER_VARIABLE: str(folder)}
-            application = _application_of(task, learned, broker, databases, environment)
+            application = _application_of(task, broker, databases, environment)
             work_timeout_s, timeout_s = None, application.idle_timeout_s or inf
             if turn.ticket.has_short_waits and timeout_s > COMMIT_TIMEOUT_S and not is_extra:
                 application = application._replace(idle_timeout_s=None)
@@ -177,7 +177,7 @@ class CommandRunner:
                 self._position_groups(broker, task, learned, role)
             elif role.until is not None:
                 broker.record()
-            if task.imitates_deployment:
+            if task.is_service:
                 broker.trouble.create_requested_topics()
             context = RunContext(
                 broker,
@@ -222,7 +222,7 @@ class CommandRunner:
         is_paced = role.variation is not None and role.variation.is_paced
         if learned.starts_at_end or task.input.shell_command or is_paced:
             broker.trouble.position_groups(learned.promise.sources)
-        elif task.imitates_deployment or self.resources.services:
+        elif task.is_service or self.resources.services:
             broker.trouble.position_groups(learned.promise.sources, in_sources=False)
 
     def _watching(self, folder: Path, turn: Turn) -> AbstractContextManager[Footprint | None]:
@@ -251,7 +251,6 @@ def _opportunities(broker: HostedBroker, result: Result) -> list[Opportunity]:
 
 def _application_of(
     task: Task,
-    learned: Learned,
     broker: HostedBroker,
     databases: Sequence[RunDatabase],
     environment: dict[str, str],
@@ -270,13 +269,12 @@ def _application_of(
     return application._replace(
         environment=environment,
         dependencies=(*application.dependencies, *servers),
-        allows_duplicates=application.allows_duplicates and not learned.has_listed_values,
     )
 
 
 def _input_of(task: Task, broker: HostedBroker) -> InputSource:
     """Return the input with the timestamps of one run."""
-    if task.rules is None or task.rules.only_sinks:
+    if not task.is_service:
         return task.input
     # Otherwise the pace of the input would decide which records share a time window.
     now_ms = broker.trouble.cluster.broker.clock.now_ms()

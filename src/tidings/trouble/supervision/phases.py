@@ -146,7 +146,7 @@ class Phases:
 
         End the run if the application has never finished starting.
         """
-        application, readiness = self._application, self._readiness
+        readiness = self._readiness
         waiter = Waiter(
             self._work.due_promises(),
             self._thread.record(),
@@ -154,7 +154,6 @@ class Phases:
             idle_timeout_s=idle_timeout_s,
             quiet_s=quiet_s,
             is_running=True,
-            allows_duplicates=application.allows_duplicates,
             pause_s=self._run.learned.timing.pause_s,
             work_timeout_s=self._run.work_timeout_s,
             now_s=self._now_s,
@@ -266,8 +265,7 @@ class Phases:
             for p in self._work.promises
         )
         has_no_zombies = application.instance_count == 1
-        may_stop = application.allows_duplicates or (is_prompt and has_no_zombies)
-        is_certain = may_stop and application.is_restarted and not is_baseline
+        is_certain = is_prompt and has_no_zombies and application.is_restarted and not is_baseline
         quiet_times_s = [PAUSE_QUIET_S, QUIET_S] if is_certain else [QUIET_S]
         for quiet_s in quiet_times_s:
             waiter = yield from self._wait(quiet_s, application.idle_timeout_s)
@@ -278,7 +276,7 @@ class Phases:
             if self._work.has_committed_all():
                 return
         repeat_s = PAUSES_PER_TIMEOUT * self._work.timing().pause_s
-        if not application.allows_duplicates and repeat_s > QUIET_S:
+        if repeat_s > QUIET_S:
             yield from self._wait(repeat_s, repeat_s, until=self._work.has_committed_all)
 
     def _await_further_outputs(self) -> Steps:

@@ -1,13 +1,13 @@
-"""The immutable specification of a search, with one class for each form of the command line.
+"""The immutable specification of a search.
 
-`Task` runs a test suite, `PromiseTask` checks a stated promise, and `ShortFormTask` compares all
-results with those of baselines. Their class variables list how the rest of the search differs.
+A `Task` runs a test suite. A `ServiceTask` provides the input of a service, and compares all
+results with those of baselines. Both may have a stated promise.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, ClassVar, NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 from msgspec import structs
 
@@ -41,8 +41,6 @@ class Application(NamedTuple):
     instance_count: int = 1
     is_restarted: bool = False
     """Whether trouble may end the processes, and whether they are restarted when they exit."""
-    allows_duplicates: bool = False
-    """Whether duplicates are allowed, so that a run can end as soon as all outputs exist."""
     time_limit_s: float = TIME_LIMIT_S
     idle_timeout_s: float | None = None
     stop_timeout_s: float = STOP_TIMEOUT_S
@@ -76,21 +74,10 @@ class UnknownSources(NamedTuple):
 class Task:
     """A command that must exit successfully, such as a test suite, and the set-up of each run."""
 
-    may_overlap_runs: ClassVar[bool] = False
-    """Whether runs overlap without `--jobs`, if they share nothing."""
-    replans_missed_faults: ClassVar[bool] = False
-    """Whether a planned fault that did not occur gets another run."""
-    needs_control_run: ClassVar[bool] = True
-    """Whether shrinking must check again that the application passes without trouble."""
-    compares_databases: ClassVar[bool] = False
-    """Whether the databases of a compose file are compared."""
-    imitates_deployment: ClassVar[bool] = False
-    """Whether the application finds the topics and offsets that it would have in production."""
-
     application: Application
     folder: Path
     """The directory for the log and the private folder of each run."""
-    promise: Promise | None = field(default=None, init=False)
+    promise: Promise | None = None
     """The promise to check. If set, the command is stopped when it has finished its work."""
     scope: Scope = UNLIMITED
     input: InputSource = field(default_factory=lambda: NO_INPUT)
@@ -109,7 +96,12 @@ class Task:
     restarts_if_set_up: bool = False
     """Whether the application is restarted if `setup` writes its input."""
     rules: Rules | None = None
-    """How results are compared with the results of baselines; None if they are not compared."""
+    """How results are compared with the results of baselines; None for a test suite."""
+
+    @property
+    def is_service(self) -> bool:
+        """Whether the search provides the input, rather than running a test suite."""
+        return self.application.is_service
 
     @property
     def shell_commands(self) -> list[str]:
@@ -139,25 +131,10 @@ class Task:
 
 
 @dataclass(frozen=True)
-class PromiseTask(Task):
-    """An application that must keep a stated promise.
-
-    It gets one baseline. Further baselines follow only if a run's results differ.
-    """
+class ServiceTask(Task):
+    """A service, whose results are learned from several baselines before the first fault."""
 
     promise: Promise = field()
-
-
-@dataclass(frozen=True)
-class ShortFormTask(PromiseTask):
-    """A service whose promise is learned from several baselines, before the first fault."""
-
-    may_overlap_runs = True
-    replans_missed_faults = True
-    needs_control_run = False
-    compares_databases = True
-    imitates_deployment = True
-
     rules: Rules = field(kw_only=True)
     unknown_sources: UnknownSources | None = None
     """Set if a first start has to show the sources, which have placeholder names until then."""

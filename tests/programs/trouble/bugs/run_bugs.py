@@ -27,13 +27,13 @@ from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.commands import CommandRunner
 from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.task import Application, PromiseTask
+from tidings.trouble.supervision.task import Application, Task
 
 ORDERS = [(b"customer %d" % (number % 5), b'{"order_id": %d}' % number) for number in range(24)]
 
 
-def task_of(release: Release, trial: Trial, folder: Path) -> PromiseTask:
-    """Return what `tidings trouble --input` would run.
+def task_of(release: Release, trial: Trial, folder: Path) -> Task:
+    """Return a task that checks only the promise, which is all that a library has to keep.
 
     Raises:
         Missing: The release cannot be installed.
@@ -45,7 +45,7 @@ def task_of(release: Release, trial: Trial, folder: Path) -> PromiseTask:
         is_restarted=not trial.no_restart,
     )
     records = [NewRecord(value, key) for key, value in ORDERS]
-    return PromiseTask(
+    return Task(
         application,
         folder,
         promise("orders", "invoices", "order_id", once=trial.once, ordered=trial.ordered),

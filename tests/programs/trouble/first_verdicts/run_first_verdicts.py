@@ -1,6 +1,6 @@
-"""Runs the short form on bugs that trouble was not tuned for. This is part of `make trouble`.
+"""Searches for bugs that trouble was not tuned for. This is part of `make trouble`.
 
-The ten public bugs were chosen before the short form and its faults were built, by searching for
+The ten public bugs were chosen before baselines and the newer faults were built, by searching for
 those classes of faults. The planning of runs was designed for the two planted bugs.
 """
 

@@ -28,7 +28,7 @@ from tidings.trouble.supervision import commands, phases
 from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.shell import Shell
-from tidings.trouble.supervision.task import PromiseTask, ShortFormTask, Task
+from tidings.trouble.supervision.task import ServiceTask
 
 pytestmark = pytest.mark.real
 
@@ -157,11 +157,9 @@ def test_row_does_not_hide_the_loss_of_its_event(monkeypatch) -> None:
     options = *TABLE_OPTIONS, "--sink=invoices", "--seed=1"
     with forced(kind_named("killed application", "before", At.PRODUCE)):
         learned = run_trouble(*options, "--once", step=step)
-        either = run_trouble(*options, "--any-sink", step=step)
     assert "so each of these is required" in learned.output
     assert "lost: id 0 (orders/0 offset 0) has no output in invoices" in learned.output
     assert "repeated:" not in learned.output
-    assert either.exit_code == 0, either.output
 
 
 def test_failing_baseline_shows_the_topology_and_names_the_option(monkeypatch) -> None:
@@ -264,16 +262,28 @@ def test_suite_gets_outages_only_on_request(options: list[str], outage_s: float)
 
 
 @pytest.mark.parametrize(
-    ("options", "form", "is_guarded"),
+    ("options", "is_service"),
     [
-        ("--setup=true", Task, False),
-        ("--source=a --sink=b", PromiseTask, False),
-        ("--source=a --input-command=true", PromiseTask, True),
-        ("--source-command=true", PromiseTask, True),
-        ("--input-command=true", ShortFormTask, True),
-        ("--source-command=true --database=SHOP=shop.db", ShortFormTask, True),
+        ("--setup=true", False),
+        ("--source=a --sink=b", False),
+        ("--source=a --sink=b --setup=true", True),
+        ("--source=a --input-command=true", True),
+        ("--source-command=true", True),
+        ("--input-command=true", True),
     ],
 )
-def test_options_choose_the_form_and_its_protection(options, form, is_guarded) -> None:
+def test_any_input_makes_the_command_a_service(options: str, is_service: bool) -> None:
     task, _ = task_of_arguments([*options.split(), "--output=runs", "true"])
-    assert (type(task), task.application.is_service) == (form, is_guarded)
+    assert (isinstance(task, ServiceTask), task.is_service) == (is_service, is_service)
+
+
+@pytest.mark.parametrize(
+    "options", ["", "--sink=invoices", "--sink=invoices --key=id --once", "--check=true"]
+)
+def test_source_option_only_names_the_topic(options: str) -> None:
+    Path("orders").write_text('{"id": 1}')
+    first, second = (
+        task_of_arguments([*f"{source} {options}".split(), "--output=runs", "true"])[0]
+        for source in ("--source=orders --input=orders", "--input=orders=orders")
+    )
+    assert first == second

@@ -23,14 +23,12 @@ from tidings.cli.applications.search_launcher import (
 )
 from tidings.cli.applications.trouble.fault_options import fault_options, repeatable
 from tidings.cli.applications.trouble.input_files import input_options
+from tidings.cli.applications.trouble.result_options import result_options
 from tidings.cli.applications.trouble.session import (
     INCONCLUSIVE,
     PASSED,
     Session,
     describe_obstacle,
-)
-from tidings.cli.applications.trouble.short_form import (
-    result_options,
 )
 from tidings.cli.applications.trouble.tasks import TaskOptions, task_of
 from tidings.cli.client_options import INTERRUPTED
@@ -116,7 +114,7 @@ class _Replayable(TakesBrokerSettings):
     "--jobs",
     type=click.IntRange(1, JOBS_MAX),
     help="Number of parallel runs. Runs must not share state: see TROUBLE_RUN and TROUBLE_FOLDER. "
-    "Default: 1, but without --source, as many as fit once a baseline has shared nothing.",
+    "Default: 1, but for a service, as many as fit once a baseline has shared nothing.",
 )
 @click.option(
     "--keep-going", is_flag=True, help="Continue after a failure, and group failures by cause."
@@ -134,11 +132,6 @@ class _Replayable(TakesBrokerSettings):
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
 @result_options
 @promise_options
-@click.option(
-    "--any-sink",
-    is_flag=True,
-    help="An output in any sink is enough, even if the baseline run writes each record to several.",
-)
 @repeatable(
     "--sink-command",
     "COMMAND",
@@ -254,7 +247,7 @@ def trouble(
         task, resources = task_of(TaskOptions(**options))
         arguments = click.get_current_context().meta[_ARGUMENTS]
         replayed = _replay_options(arguments[: len(arguments) - len(task.application.command)])
-        is_free = task.may_overlap_runs and not (jobs or plan) and runs > 1
+        is_free = task.is_service and not (jobs or plan) and runs > 1
         automatic_count = _automatic_count(task, port) if is_free else 0
         search = launched_search(
             task,

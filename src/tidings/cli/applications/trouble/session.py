@@ -181,7 +181,7 @@ class Session:
                 if run.has_failed and not keep_going:
                     self._forecast.begin(0, 0)
                     return []
-                may_retry = self._task.replans_missed_faults and run.plan not in self._additional
+                may_retry = self._task.is_service and run.plan not in self._additional
                 if may_retry and not run.has_failed:
                     has_fired = not retries.has_missed_all(run.plan, run.names)
                     self._is_tested[run.plan.seed] |= has_fired
@@ -220,8 +220,7 @@ class Session:
         if self._learns_sinks and result.promises and result.promises[0].required_sinks:
             sinks = " and ".join(result.promises[0].required_sinks)
             self._warn_once(
-                f"Without trouble, records have an output in {sinks}, so each of these is "
-                "required. If one is enough, add --any-sink."
+                f"Without trouble, records have an output in {sinks}, so each of these is required."
             )
         lines = describe_learned(self._runner.baselines).splitlines()
         if news := [line for line in lines[1:] if line not in self._learned]:
@@ -382,7 +381,7 @@ class Session:
 
     def _shrink(self, failure: Run[Result]) -> Finding[Result]:
         for suspect in self._runner.queue.run_suspects(failure):
-            run_control = self._run if self._task.needs_control_run else None
+            run_control = None if self._task.is_service else self._run
             if finding := finding_by_suspect(failure, self._print(suspect), run_control):
                 return finding
         return shrink_with_short_waits(

@@ -1,4 +1,4 @@
-"""Chooses the form of a `tidings trouble` command line, and builds the task for that form."""
+"""Builds the task of a `tidings trouble` command line: for a service, or for a test suite."""
 
 import os
 import tempfile
@@ -15,12 +15,7 @@ from tidings.cli.applications.search_launcher import (
 )
 from tidings.cli.applications.trouble.fault_options import FaultOptions
 from tidings.cli.applications.trouble.input_files import InputOptions
-from tidings.cli.applications.trouble.short_form import (
-    ResultOptions,
-    learned_promise,
-    sources_of,
-    stand_ins,
-)
+from tidings.cli.applications.trouble.result_options import ResultOptions
 from tidings.cli.output import say
 from tidings.cli.promise_options import PromiseOptions
 from tidings.cli.settings.topics import TopicCounts
@@ -31,7 +26,8 @@ from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.promises import Promise
-from tidings.trouble.promises.baseline import Rules
+from tidings.trouble.promises.baseline import EVERYTHING, Rules
+from tidings.trouble.promises.promise import Commits
 from tidings.trouble.relays.addresses import Dependency, read_dependency
 from tidings.trouble.supervision.guards.protection import Protection
 from tidings.trouble.supervision.inputs.command import CommandInput
@@ -41,8 +37,7 @@ from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.task import (
     Application,
-    PromiseTask,
-    ShortFormTask,
+    ServiceTask,
     Task,
     UnknownSources,
 )
@@ -54,7 +49,6 @@ class TaskOptions(NamedTuple):
     time_limit: float
     promised: PromiseOptions
     results: ResultOptions
-    any_sink: bool
     sink_command: tuple[str, ...]
     source_command: tuple[str, ...]
     setup: str | None
@@ -84,6 +78,11 @@ class TaskOptions(NamedTuple):
         )
 
     @property
+    def is_service(self) -> bool:
+        """Whether the search provides the input. `--setup` may write it to a named source."""
+        return self.has_input or bool(self.setup and self.promised.source)
+
+    @property
     def listed_sources(self) -> dict[str, str]:
         """The values of `--source-command`, by the names of their sources."""
         return _named("source", self.source_command)
@@ -98,7 +97,7 @@ class TaskOptions(NamedTuple):
         """The promise's options, with the sources and sinks that other options name."""
         sources = (
             *self.promised.source,
-            *sources_of(self.files, has_sources=bool(self.promised.source)),
+            *_sources_of(self.files, has_sources=bool(self.promised.source)),
             *([self.direct.name] if self.direct else []),
             *self.listed_sources,
         )
@@ -130,75 +129,75 @@ def task_of(options: TaskOptions) -> tuple[Task, Resources]:
     databases = options.results.databases(relayed, options.setup)
     allowed = options.results.allow_path, options.results.allow_server
     resources = Resources(Protection(partial(say, err=True), *allowed), databases)
-    if _is_short_form(options):
-        return _short_form_task(options), resources
-    if promise := _stated_promise(options, options.stated):
-        return _promise_task(options, promise), resources
-    return _suite_task(options), resources
-
-
-def _is_short_form(options: TaskOptions) -> bool:
-    states_source = options.promised.source or options.source_command
-    # A compose file brings its own databases.
-    return bool(options.results.database) or (
-        options.has_input and (has_compose_file() or not states_source)
-    )
+    return (_service_task if options.is_service else _suite_task)(options), resources
 
 
 def _suite_task(options: TaskOptions) -> Task:
-    if options.results.ignore:
-        raise click.UsageError("--ignore needs --input or --source.")
-    if options.results.allow_path:
-        raise click.UsageError("--allow-path needs --input or --source.")
-    if options.results.allow_server:
-        raise click.UsageError("--allow-server needs --input or --source.")
-    if options.results.no_fence and not has_compose_file():
-        raise click.UsageError("--no-fence needs --input, --source or --compose.")
-    if options.idle_timeout:
+    results, promise = options.results, options.stated.promise(needs_sink=not options.check)
+    for name, is_given in (
+        ("--ignore", results.ignore),
+        ("--allow-path", results.allow_path),
+        ("--allow-server", results.allow_server),
+        ("--no-fence", results.no_fence and not has_compose_file()),
+        ("--instances", options.instances > 1),
+        ("--database", results.database),
+    ):
+        if is_given:
+            raise click.UsageError(f"{name} needs --input, --input-command or --source-command.")
+    if options.idle_timeout and not promise:
         raise click.UsageError("--idle-timeout needs --source and --sink.")
-    _check_counts(options, sink_count=0, is_service=False)
-    return Task(**_shared_fields(options, None))
+    return Task(promise=promise, **_shared_fields(options, promise))
 
 
-def _promise_task(options: TaskOptions, promise: Promise) -> PromiseTask:
-    is_service = options.has_input or bool(options.setup)
-    _check_counts(options, sink_count=len(promise.destinations), is_service=is_service)
-    has_sinks = bool(options.stated.sink)
-    # With --any-sink, or with a check instead of a sink, the user has said what is enough.
-    is_compared = is_service and not options.any_sink and (has_sinks or not options.check)
-    rules = replace(_rules(options, promise), only_sinks=has_sinks, fails_any_column=False)
-    task = PromiseTask(
-        promise=promise, rules=rules if is_compared else None, **_shared_fields(options, promise)
-    )
-    return task.with_application(is_service=is_service)
-
-
-def _short_form_task(options: TaskOptions) -> ShortFormTask:
+def _service_task(options: TaskOptions) -> ServiceTask:
     stated, files, unknown_sources = options.stated, options.files, None
-    if not stated.source:
-        stated = stated._replace(source=stand_ins(files))
+    if not stated.source:  # The first start will reveal the names.
+        count = len(files.input_paths) or 1
+        stated = stated._replace(source=tuple(f"input-{n + 1}" for n in range(count)))
         file_names = [file.path.stem for file in files.input_paths]
         unknown_sources = UnknownSources(file_names, options.topics, files.schemas_of)
-    promise = learned_promise(stated, any_sink=options.any_sink) or _stated_promise(options, stated)
-    assert promise is not None, "it has a source"
+    promise = _service_promise(options, stated)
     if options.direct:
         promise = options.direct.applied_to(promise)
-    _check_counts(options, sink_count=len(promise.destinations), is_service=True)
-    task = ShortFormTask(
+    return ServiceTask(
         promise=promise,
-        rules=replace(_rules(options, promise), only_sinks=False, fails_any_column=True),
+        rules=_rules(options, promise),
         unknown_sources=unknown_sources,
         **_shared_fields(options, promise),
     )
-    return task.with_application(allows_duplicates=False, is_service=True)
 
 
-def _stated_promise(options: TaskOptions, stated: PromiseOptions) -> Promise | None:
-    if stated.once and options.has_input and not (stated.sink or options.check):
-        # Without a sink, the baselines show which outputs must not be repeated.
-        promise = stated._replace(once=False).promise(needs_sink=False)
-        return promise and replace(promise, once=True)
-    return stated.promise(needs_sink=not (options.has_input or options.check))
+def _service_promise(options: TaskOptions, stated: PromiseOptions) -> Promise:
+    """Return the stated promise if the options say how to match outputs; else one to be learned."""
+    needs_keys = (
+        options.source_command
+        or EVERYTHING in options.results.ignore
+        or set(stated.sink) & set(stated.source)  # a retry topic
+    )
+    has_keyed_sinks = stated.sink and (stated.key or needs_keys)
+    is_stated = has_keyed_sinks or stated.sink_key or stated.listed_in_order or stated.each_sink
+    promised = stated if is_stated else stated._replace(sink=(), once=False)
+    promise = promised.promise(needs_sink=False)
+    assert promise is not None, "it has a source"
+    if is_stated:
+        return promise
+    return replace(
+        promise,
+        once=stated.once,
+        commits=Commits.AWAITED,
+        checks_early_commits=False,
+        checks_late_commits=False,
+    )
+
+
+def _sources_of(files: InputOptions, *, has_sources: bool) -> tuple[str, ...]:
+    """Return the topics in `--input TOPIC=FILE`. Raises click.UsageError if only some have one."""
+    topics = tuple(file.topic for file in files.input_paths if file.topic)
+    if topics and (has_sources or len(set(topics)) < len(files.input_paths)):
+        raise click.UsageError(
+            "With --input TOPIC=FILE, give each file a topic of its own, and omit --source."
+        )
+    return topics
 
 
 def _check_input(options: TaskOptions) -> None:
@@ -206,20 +205,6 @@ def _check_input(options: TaskOptions) -> None:
         raise click.UsageError(
             f"With a file of {options.direct.noun}s, omit --input-command, --source-command "
             "and --key."
-        )
-    is_set_up = options.stated.source and options.setup
-    if options.results.database and not (options.has_input or is_set_up):
-        raise click.UsageError("--database needs --input, --input-command or --source-command.")
-
-
-def _check_counts(options: TaskOptions, *, sink_count: int, is_service: bool) -> None:
-    if options.any_sink and options.promised.each_sink:
-        raise click.UsageError("Use either --any-sink or --each-sink, not both.")
-    if options.any_sink and sink_count < 2:
-        raise click.UsageError("--any-sink needs several sinks.")
-    if options.instances > 1 and not is_service:
-        raise click.UsageError(
-            "--instances needs --input, --input-command, --setup or --source-command."
         )
 
 
@@ -268,7 +253,7 @@ def _shared_fields(options: TaskOptions, promise: Promise | None) -> _SharedFiel
         registry_variables=_registry_variables(
             options.registry_variables, has_input_schemas=bool(contents.schemas)
         ),
-        learns_sinks=has_several_sinks and not (options.any_sink or options.promised.each_sink),
+        learns_sinks=has_several_sinks and not options.promised.each_sink,
         restarts_if_set_up=bool(options.setup) and not options.no_restart,
     )
 
@@ -280,11 +265,11 @@ def _application(options: TaskOptions) -> Application:
         dependencies=_read_dependencies(options.relay),
         instance_count=options.instances,
         is_restarted=options.has_input and not options.no_restart,
-        allows_duplicates=not (options.promised.once or options.check),
         time_limit_s=options.time_limit,
         idle_timeout_s=options.idle_timeout,
         stop_timeout_s=options.stop_timeout,
         is_fenced=not options.results.no_fence,
+        is_service=options.is_service,
     )
 
 

@@ -24,7 +24,7 @@ from tidings.trouble.promises.generated import is_time
 from tidings.trouble.promises.habits import Lesson
 from tidings.trouble.promises.learning import learn
 from tidings.trouble.promises.parallel_sinks import find_parallel_sinks
-from tidings.trouble.promises.verdict import Breach, ignoring
+from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.learned import Learned
 from tidings.trouble.supervision.learning.orders import Orders, order_of_files
@@ -110,7 +110,7 @@ class Baselines:
     # Before the first run -----------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Run the baselines that must finish before any runs overlap. A stated promise has none."""
+        """Run the baselines that must finish before any runs overlap. A test suite has none."""
 
     def prepare(self, plan: Plan) -> Run[Result]:
         """Run the baselines that are needed to judge a plan. Call `begin` first.
@@ -129,16 +129,7 @@ class Baselines:
 
     def _learn_from_plain(self, run: Run[Result]) -> Run[Result]:
         """Learn from the baseline that got its whole input at once, and judge that baseline."""
-        given = self.task.input
-        is_service = run.details.is_restarted or given.topics or given.shell_command
-        # A test suite may exit as soon as it has seen enough, whatever else is under way.
-        if self.task.rules is not None and is_service and _is_usable(run):
-            self._add_sample(run)
-            self._adopt_samples()
-            if run.has_failed:  # Only further baselines tell repeats from several outputs.
-                self.complete()
-            run = rejudged(run, self.promise)
-        if run.has_failed and self.task.learns_sinks:
+        if run.has_failed:
             raise BaselineFailed(run)
         return run
 
@@ -173,22 +164,10 @@ class Baselines:
     # After a run has differed -------------------------------------------------------------------
 
     def complete(self) -> None:
-        """Run the baselines that are needed only after a run has shown a difference."""
-        if self.promise.baseline is None or self.learned.half is not None:
-            return
-        try:
-            if len(self.learned.samples) == 1:
-                self._add_sample(self._run(self._paced(self.learned.order)))
-                self._investigate(needs_half=True)
-            else:
-                self._add(repeats=0, needs_half=True)
-                self._adopt_samples()
-        except BaselineFailed as failure:
-            result = failure.run.details
-            doubt = (
-                f"results were not compared, since a baseline {result.failure}: see {result.output}"
-            )
-            self._learn(promise=self.stated, doubts={ignoring("*"): doubt})
+        """Run the baseline with half of the input, which is needed only after a difference."""
+        if self.promise.baseline is not None and self.learned.half is None:
+            self._add(repeats=0, needs_half=True)
+            self._adopt_samples()
 
     def confirm(self) -> None:
         """Run a fresh baseline, to learn which values change slowly or rarely, such as a date."""
@@ -241,13 +220,13 @@ class Baselines:
 
     # Experiments --------------------------------------------------------------------------------
 
-    def _investigate(self, *, needs_half: bool) -> Lesson:
+    def _investigate(self) -> Lesson:
         """Run further baselines to explain the differences between the first two baselines."""
         # Unless they know the generated columns, the next baselines wait in vain for equal rows.
         lesson = self._adopt_samples()
         outputs = lesson.promise.baseline.outputs if lesson.promise.baseline else ()
         has_totals = any(medium_of(o.name).is_stream and not o.is_per_record for o in outputs)
-        needs_half |= has_totals or bool(self.learned.samples[-1].details.unshifted)
+        needs_half = has_totals or bool(self.learned.samples[-1].details.unshifted)
         # Only two baselines with equal batches tell generated values from those of a race.
         self._add(repeats=1 if any(map(_has_new_ids, outputs)) else 0, needs_half=needs_half)
         lesson = self._adopt_samples()
@@ -352,8 +331,6 @@ class Baselines:
         """Infer the promise from the baselines so far, and judge later runs by that promise."""
         lesson = self._lesson()
         self._learn(promise=lesson.promise, doubts=lesson.doubts)
-        if (baseline := lesson.promise.baseline) is not None and baseline.has_listed_values:
-            self._learn(has_listed_values=True)
         return lesson
 
 

@@ -13,7 +13,7 @@ from tidings.trouble.history.events import Content, Event
 from tidings.trouble.history.outputs import NO_EFFECT, medium_of
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise
-from tidings.trouble.promises.baseline import Baseline, subject_of
+from tidings.trouble.promises.baseline import Baseline
 from tidings.trouble.promises.differences import Differences
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.learning import expecting
@@ -23,7 +23,7 @@ from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.baselines import BaselineFailed, Baselines, NotRun
 from tidings.trouble.supervision.learning.orders import Orders
 from tidings.trouble.supervision.learning.variations import Order, Role
-from tidings.trouble.supervision.result import End, Result, rejudged
+from tidings.trouble.supervision.result import Result, rejudged
 from tidings.trouble.supervision.scheduling.experiment import Experiment
 from tidings.trouble.supervision.scheduling.neighbors import Priority, Ticket
 from tidings.trouble.supervision.scheduling.scheduler import Scheduler
@@ -88,7 +88,7 @@ class Examiner:
         try:
             run = rejudged(run, self.baselines.promise)
             with self._lock:
-                run = self._noted(self._examine(run, Ticket(Priority.ALONE), was_learned=True))
+                run = self._noted(self._examine(run, Ticket(Priority.ALONE)))
         except NotRun:
             return None
         else:
@@ -107,11 +107,10 @@ class Examiner:
                     return failure.run
                 if first.plan == plan:
                     return self._noted(first)
-            was_learned = len(self.baselines.learned.samples) > 1
         run = self._execute(self.baselines.task, plan, ticket)
         ticket.is_likely_to_fail = run.has_failed and not self._has_excused_failure
         with self._lock:
-            examined = self._noted(self._examine(run, ticket, was_learned=was_learned))
+            examined = self._noted(self._examine(run, ticket))
             self._has_excused_failure |= run.has_failed and not examined.has_failed
             return examined
 
@@ -121,10 +120,6 @@ class Examiner:
         learned, settles = self.baselines.learned, False
         if learned.promise is not None and (baseline := learned.promise.baseline) is not None:
             unawaited = [*self.doubts, *map(ignoring, learned.order_dependent)]
-            if len(learned.samples) == 1:  # Other values are most likely times or generated ids.
-                unawaited += [
-                    ignoring(subject_of(o.name, c)) for o in baseline.outputs for c in o.columns
-                ]
             promise = learned.promise.with_baseline(unawaited=tuple(unawaited))
             learned = learned._replace(promise=promise)
             settles = baseline.ends_at_stop or (
@@ -135,10 +130,10 @@ class Examiner:
     def _noted(self, run: Run[Result]) -> Run[Result]:
         """Add the doubts about a run to `doubts`, and return the run."""
         task, doubts = self.baselines.task, run.details.doubts
-        if task.rules is not None and not (task.rules.only_sinks or task.check):
+        if task.rules is not None and not task.check:
             promise = self.baselines.promise
-            has_listed_sinks = bool(task.listings.keys() - set(promise.sources))
-            for name, reason in () if has_listed_sinks else run.details.unread_stores.items():
+            # A source or sink command reads the store that Tidings cannot read.
+            for name, reason in () if task.listings else run.details.unread_stores.items():
                 if not task.rules.ignores(name):
                     doubts[ignoring(name)] = (
                         f"the writes to {name} were not compared, because {reason}"
@@ -156,18 +151,16 @@ class Examiner:
         differences = sum(verdict.difference_count for verdict in run.details.verdicts)
         return differences, len(run.details.doubts.keys() - self.doubts.keys())
 
-    def _examine(self, run: Run[Result], ticket: Ticket, *, was_learned: bool) -> Run[Result]:
+    def _examine(self, run: Run[Result], ticket: Ticket) -> Run[Result]:
         baselines = self.baselines
         if not any(self._open_count(run)):
             return run
         if run.has_failed and not run.details.has_only_differences:
-            return run if was_learned else rejudged(run, baselines.stated)
-        is_loss = was_learned and _has_only_losses(baselines.promise, run.details.history)
+            return run
+        is_loss = _has_only_losses(baselines.promise, run.details.history)
         if not is_loss or _may_have_totals(baselines.promise):
             baselines.complete()
         run = rejudged(run, baselines.promise)
-        if any(self._open_count(run)) and not was_learned and run.details.end is not End.IDLE:
-            run = self._execute(baselines.task, run.plan, ticket)  # It was not awaited.
         if not any(self._open_count(run)):
             return run
         subjects = baselines.subjects_differing_in(run.details.history)
@@ -296,7 +289,7 @@ def _has_only_losses(promise: Promise, history: Sequence[Event]) -> bool:
     A fresh baseline could not excuse such a difference, because a baseline that lacked the row
     would itself be a failure.
     """
-    if promise.baseline is None or not promise.baseline.rules.fails_any_column:
+    if promise.baseline is None:
         return False
     differences = [d for part in promise.parts for d in Differences(Flow(part, history)).all]
     return bool(differences) and all(

@@ -31,8 +31,6 @@ class Learned(NamedTuple):
     """The outputs that keep changing without input, and so show no progress."""
     essential_inputs: Collection[int] = ()
     """If inputs name generated ids, the indexes of the inputs whose failure changes the ids."""
-    has_listed_values: bool = False
-    """Whether a sink command prints values, which a repeat may still change."""
     order: Order = ()
     """The order in which the `samples` have processed the input."""
     samples: tuple[Run[Result], ...] = ()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from tests.programs.trouble.short_form.run_short_form import INPUTS
+from tests.programs.trouble.learned.run_learned import INPUTS
 from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.histories import SAVED_BASELINES
 from tidings.testing import broker

@@ -1,8 +1,8 @@
-"""Runs services in the short form of `tidings trouble`.
+"""Searches services whose results `tidings trouble` has to learn.
 
 This is part of `make trouble`. The services are those of `service.py`, which tempt a false alarm,
 those of `holding.py`, and those of the other catalogs, with only the options that cannot be
-learned. The output of each search is in build/trouble/short-form.
+learned. The output of each search is in build/trouble/learned.
 """
 
 import argparse
@@ -32,7 +32,7 @@ from tests.programs.trouble.verdicts import Result
 from tests.support.servers import databases
 from tests.support.servers.mysql import mysql
 
-FOLDER = RESULTS / "short-form"
+FOLDER = RESULTS / "learned"
 
 ORDERS = [
     {"order_id": n, "customer": n % 5, "product": n % 4, "amount": 10 + 7 * n % 23, "time": 17 * n}

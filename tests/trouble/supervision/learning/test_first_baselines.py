@@ -67,7 +67,7 @@ def updating(value: str, file: str = FILE) -> str:
     )
 
 
-def short_form(*options: str, step: str, source: str = "") -> Result:
+def search(*options: str, step: str, source: str = "") -> Result:
     Path("input").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(1, 5)))
     arguments = [f"--input={source}input", "--output=runs", "--no-shrink", *options]
     return CliRunner().invoke(main, ["trouble", *arguments, "--", *service(step)])
@@ -82,7 +82,7 @@ def balance() -> int:
 def test_replay_learns_again_and_shows_a_different_balance() -> None:
     with forced(KILL_BEFORE_COMMIT):
         step = updating("balance + :id") + "commit(order)"
-        result = short_form(DATABASE, "--seed=1", "--partitions=1", "--idle-timeout=2", step=step)
+        result = search(DATABASE, "--seed=1", "--partitions=1", "--idle-timeout=2", step=step)
     assert "source: orders\n  table wallet: 1 row, compared by balance\n" in result.output
     assert "different: table wallet has {balance: 11} instead of {balance: 10}" in result.output
     assert (result.exit_code, balance()) == (1, 0)
@@ -100,7 +100,7 @@ def test_kill_lands_between_two_transactions_on_sqlite(mode: str) -> None:
     step += "print('second', flush=True); commit(order)"
     # Opening a WAL takes the writer's lock once.
     with forced(kind_named("killed application", at=At.SQLITE), position=2 + (mode == "wal")):
-        result = short_form(DATABASE, "--seed=1", "--partitions=1", step=step, source="orders=")
+        result = search(DATABASE, "--seed=1", "--partitions=1", step=step, source="orders=")
     assert result.exit_code == 0, result.output
     first, kill, restart, *_ = Path("runs/run-1.log").read_text().splitlines()
     assert (first, "killed before" in kill, "restarting it" in restart) == ("first", True, True)
@@ -115,7 +115,7 @@ def test_kill_before_a_write_waits_for_a_timer_if_baselines_commit_early() -> No
     )
     with forced(kind_named("killed application", "before", At.PRODUCE), position=4):
         options = "--seed=1", "--partitions=1", "--idle-timeout=2"
-        result = short_form(*options, step=step, source="orders=")
+        result = search(*options, step=step, source="orders=")
     assert "commits: some precede their output" in result.output
     assert (result.exit_code, "lost: " in result.output) == (1, True), result.output
 
@@ -126,7 +126,7 @@ def test_fresh_baseline_that_leaves_nothing_to_compare_excuses_nothing() -> None
     step = updating("' + {'1': '71', '5': '74'}.get(os.environ['TROUBLE_RUN'], '70') + '")
     options = DATABASE, "--seed=1:", "--partitions=1"
     with patch.object(progress, "_progress_of_results", return_value=None):  # No wait for a change.
-        result = short_form(*options, step=step + "commit(order)", source="orders=")
+        result = search(*options, step=step + "commit(order)", source="orders=")
     assert "has {balance: 71} instead of {balance: 70}" in result.output
 
 
@@ -143,7 +143,7 @@ def test_only_a_plain_loss_needs_no_fresh_baseline(mistake: str, *, is_confirmed
         f"({mistake}) if is_wrong else send(order); commit(order)"
     )
     options = "--seed=1:", "--partitions=1", "--jobs=1", "--idle-timeout=1"
-    result = short_form(*options, step=step, source="orders=")
+    result = search(*options, step=step, source="orders=")
     assert result.exit_code == 1, result.output
     assert len(list(Path("runs").glob("baseline-*.log"))) == (4 if is_confirmed else 2)
 
@@ -158,7 +158,7 @@ def test_fault_that_has_not_fired_is_planned_again(position: int, status: int) -
 
     with patch.object(session, "plans_after", one_late_kill):
         options = "--runs=2", "--partitions=1", "--idle-timeout=2"
-        result = short_form(*options, step="send(order); commit(order)", source="orders=")
+        result = search(*options, step="send(order); commit(order)", source="orders=")
     runs = re.findall(r"(?m)^seed 1:\w+, ([^,]+),", Path("runs/search.log").read_text())
     assert runs == (["no trouble"] * 3 if status else ["no trouble", "1 event"])
     assert result.exit_code == status, result.output
@@ -175,7 +175,7 @@ def test_run_counts_as_tested_if_any_attempt_has_had_a_fault() -> None:
 
     with patch.object(session, "plans_after", plans):
         options = "--runs=3", "--partitions=1"
-        result = short_form(*options, step="send(order); commit(order)", source="orders=")
+        result = search(*options, step="send(order); commit(order)", source="orders=")
     assert "1 of 3 runs had none of the planned faults" in result.output
 
 
@@ -192,7 +192,7 @@ def test_third_baseline_does_not_wait_for_the_generated_ids_of_the_first(monkeyp
     step = "order.set_value(json.dumps(json.loads(order.value()) | {'token': os.urandom(9).hex()})"
     step += ".encode()); send(order); commit(order)"
     # With an ignored output, the service may have an outbox, so values are awaited too.
-    result = short_form("--runs=1", "--ignore=outbox", step=step, source="orders=")
+    result = search("--runs=1", "--ignore=outbox", step=step, source="orders=")
     assert were_complete == [False, False, True], result.output
 
 
@@ -202,14 +202,14 @@ def test_loss_needs_half_of_the_input_only_if_the_output_may_be_a_total(field, n
     step = f"order.set_value(order.value().replace(b'id', b'{field}')); commit(order); send(order)"
     with forced(kind_named("killed application", "before", At.PRODUCE)):
         options = "--seed=1", "--partitions=1", "--idle-timeout=2"
-        result = short_form(*options, step=step, source="orders=")
+        result = search(*options, step=step, source="orders=")
     assert f"lost: invoices lacks {{{field}: 1}}" in result.output
     assert ("with fewer records" in Path("runs/search.log").read_text()) == needs_half
 
 
 @pytest.mark.extended
 def test_crash_at_a_missing_topic_names_the_option() -> None:
-    result = short_form(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
+    result = search(step="sys.exit('[3] Unknown Topic Or Partition')", source="orders=")
     assert "add --topic NAME" in result.output
 
 
@@ -230,12 +230,12 @@ def test_inconclusive_search_is_skipped_in_junit_and_settled_by_its_option() -> 
     step = updating("70") + "shop.execute('create table if not exists notes (note)'); "
     step += "os.environ['TROUBLE_RUN'] == '1' and shop.execute('insert into notes values (0)'); "
     options = DATABASE, "--seed=1:", "--junit=junit.xml"
-    result = short_form(*options, step=step + "commit(order)", source="orders=")
+    result = search(*options, step=step + "commit(order)", source="orders=")
     assert "table notes has {note: 0}; only runs with trouble" in result.output
     assert (result.exit_code, "passed" in result.output) == (3, False)
     assert '<skipped message="inconclusive">' in Path("junit.xml").read_text()
     remedy = shlex.split(re.search("add: (.*)", result.output)[1])
-    result = short_form(*options, *remedy, step=step + "commit(order)", source="orders=")
+    result = search(*options, *remedy, step=step + "commit(order)", source="orders=")
     assert (result.exit_code, "1 run passed" in result.output) == (0, True)
 
 
@@ -244,7 +244,7 @@ def test_baselines_skip_generated_ids() -> None:
     with closing(sqlite3.connect("shop.db")) as shop:
         shop.execute("create table notes (number integer primary key autoincrement, id)")
     step = updating("70") + "shop.execute('insert into notes (id) values (?)', [order.offset()]); "
-    result = short_form(DATABASE, "--runs=1", step=step + "commit(order)", source="orders=")
+    result = search(DATABASE, "--runs=1", step=step + "commit(order)", source="orders=")
     assert "table notes: 4 rows, compared by id; generated: number" in result.output
 
 
@@ -282,7 +282,7 @@ def test_results_are_compared_with_a_baseline_in_the_same_order(is_explained: bo
     factor = "10" if is_explained else "' + {'1': '100'}.get(os.environ['TROUBLE_RUN'], '10') + '"
     step = updating(f"{factor} * balance + :id") + "commit(order)"
     with forced(kind_named("more partitions")):
-        result = short_form(DATABASE, "--seed=1", step=step, source="orders=")
+        result = search(DATABASE, "--seed=1", step=step, source="orders=")
     assert "another order of records" in Path("runs/search.log").read_text()
     outcome = result.exit_code, "add: --partitions 1" in result.output
     assert outcome == ((0, False) if is_explained else (3, True))
@@ -294,9 +294,9 @@ def test_printed_partition_count_removes_the_doubt_about_the_order() -> None:
     step = updating("10 * balance + :id + ' + str(order.partition()) + '") + "commit(order)"
     options = DATABASE, "--seed=1"
     with forced(kind_named("more partitions")):
-        first = short_form(*options, step=step, source="orders=")
+        first = search(*options, step=step, source="orders=")
         added = printed_option(first.output, "--partitions")
-        second = short_form(*options, *added, step=step, source="orders=")
+        second = search(*options, *added, step=step, source="orders=")
     assert (first.exit_code, second.exit_code) == (3, 0), second.output
 
 
@@ -320,7 +320,7 @@ def test_service_that_ignores_the_variable_is_stopped(
     monkeypatch.setattr(platform, "system", lambda: system)
     monkeypatch.setattr(database_guard, "CONNECT_WAIT_S", 0.3)
     step = updating("balance + 1", "'shop.db'") + "commit(order); time.sleep(60)"
-    result = short_form(DATABASE, "--stop-timeout=0.1", *options, step=step, source="orders=")
+    result = search(DATABASE, "--stop-timeout=0.1", *options, step=step, source="orders=")
     assert message in result.output
     assert (result.exit_code, balance()) == (2, write_count)
 
@@ -328,13 +328,13 @@ def test_service_that_ignores_the_variable_is_stopped(
 @pytest.mark.extended
 def test_record_that_all_baselines_drop_is_named() -> None:
     step = "order.offset() == 1 or send(order); commit(order)"
-    result = short_form("--partitions=1", "--runs=1", step=step, source="orders=")
+    result = search("--partitions=1", "--runs=1", step=step, source="orders=")
     assert "no output even without trouble: id 2. Check" in result.output
 
 
 @pytest.mark.extended
 def test_service_without_a_stable_output_fails() -> None:
-    result = short_form("--partitions=1", step=CORRECT_STEP, source="orders=")
+    result = search("--partitions=1", step=CORRECT_STEP, source="orders=")
     assert "Nothing is left to compare" in result.output
     assert result.exit_code == 1
 
@@ -346,7 +346,7 @@ def test_rows_that_are_lost_only_with_several_partitions_are_not_learned() -> No
         "open(mark, 'w').close(); commit(order)"
     )
     with forced(kind_named("more partitions")):
-        result = short_form("--seed=1", step=step, source="orders=")
+        result = search("--seed=1", step=step, source="orders=")
     assert "lost: invoices lacks {id: " in result.output
     assert result.exit_code == 1
 
@@ -365,7 +365,7 @@ def test_dead_letter_is_judged_by_a_baseline_without_it(does_baseline_fail: bool
     step += (
         "; (order.offset(), order.value()[-2:]) == (2, b'4}') and sys.exit(1)" * does_baseline_fail
     )
-    result = short_form(DATABASE, "--seed=1:", "--partitions=1", step=step, source="orders=")
+    result = search(DATABASE, "--seed=1:", "--partitions=1", step=step, source="orders=")
     assert result.exit_code == (3 if does_baseline_fail else 0), result.output
     finding = (
         "failed repeatedly" if does_baseline_fail else "Trouble sent valid records to orders.dlq"
@@ -410,8 +410,8 @@ def test_advice_names_the_option_for_a_sink_without_the_key() -> None:
         (["--input=payments=input"], "give each file a topic of its own"),
     ],
 )
-def test_invalid_short_form_is_refused_before_any_run(options: list[str], message: str) -> None:
-    result = short_form(*options, step=CORRECT_STEP)
+def test_invalid_command_line_is_refused_before_any_run(options: list[str], message: str) -> None:
+    result = search(*options, step=CORRECT_STEP)
     assert (result.exit_code, message in result.output) == (2, True), result.output
     assert not list(Path().glob("runs/*"))
 

@@ -1,4 +1,4 @@
-"""The options of `tidings trouble` that leave a service's description to its baselines."""
+"""The options of `tidings trouble` for a service's results and protection."""
 
 from collections.abc import Callable, Sequence
 from functools import wraps
@@ -6,16 +6,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
-import msgspec
 
 from tidings.cli.applications.trouble.fault_options import repeatable
-from tidings.cli.applications.trouble.input_files import InputOptions
 from tidings.cli.output import say
-from tidings.cli.promise_options import PromiseOptions
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.trouble.databases import Database, read_databases
-from tidings.trouble.promises import Promise
-from tidings.trouble.promises.promise import Commits
 from tidings.trouble.supervision.guards.servers import AllowedServer, read_allowed_server
 
 
@@ -70,7 +65,8 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
         repeatable(
             "--ignore",
             "NAME[.COLUMN]",
-            "Do not compare this table or topic, or this column of it. Wildcards are allowed.",
+            "Do not compare this table or topic, or this column of it. Wildcards are allowed: "
+            "'*' skips the comparison, for input that differs between runs.",
         ),
         click.option(
             "--allow-path",
@@ -97,34 +93,3 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
     for option in reversed(options):
         with_results = option(with_results)
     return with_results
-
-
-def sources_of(files: InputOptions, *, has_sources: bool) -> tuple[str, ...]:
-    """Return the topics in `--input TOPIC=FILE`. Raises click.UsageError if only some have one."""
-    topics = tuple(file.topic for file in files.input_paths if file.topic)
-    if topics and (has_sources or len(set(topics)) < len(files.input_paths)):
-        raise click.UsageError(
-            "With --input TOPIC=FILE, give each file a topic of its own, and omit --source."
-        )
-    return topics
-
-
-def stand_ins(files: InputOptions) -> tuple[str, ...]:
-    """Return placeholder names for the source topics, which the first start will reveal."""
-    return tuple(f"input-{number + 1}" for number in range(len(files.input_paths) or 1))
-
-
-def learned_promise(promised: PromiseOptions, *, any_sink: bool) -> Promise | None:
-    """Return a promise whose outputs are learned; None if the options say how to match them."""
-    has_keyed_sinks = promised.sink and (promised.key or promised.each_sink or any_sink)
-    if has_keyed_sinks or promised.sink_key or promised.listed_in_order or promised.each_sink:
-        return None
-    promise = promised._replace(sink=(), once=False).promise(needs_sink=False)
-    assert promise is not None
-    return msgspec.structs.replace(
-        promise,
-        once=promised.once,
-        commits=Commits.AWAITED,
-        checks_early_commits=False,
-        checks_late_commits=False,
-    )

@@ -1,4 +1,4 @@
-"""The baselines of the short form, which learn the whole promise before the first fault."""
+"""The baselines that learn the results of a service before its first fault."""
 
 from dataclasses import replace
 
@@ -19,7 +19,7 @@ from tidings.trouble.supervision.learning.orders import order_of_files
 from tidings.trouble.supervision.learning.variations import PACED, PLAIN, Role, Variation
 from tidings.trouble.supervision.result import Result, amended, rejudged
 from tidings.trouble.supervision.scheduling.experiment import Experiment
-from tidings.trouble.supervision.task import ShortFormTask
+from tidings.trouble.supervision.task import ServiceTask
 
 NOTHING_STABLE = (
     "Nothing is left to compare: the application has no output that is the same in all baselines. "
@@ -27,14 +27,15 @@ NOTHING_STABLE = (
 )
 _OTHER_INPUT = (
     "Nothing can be compared, because the input differs between runs. Give each record a "
-    "fixed value of its own, use --input, or state a promise with --source, --key and --sink."
+    "fixed value of its own, use --input, or state a promise with --key and --sink, and skip the "
+    "comparison with --ignore '*'."
 )
 
 
-class ShortFormBaselines(Baselines):
+class ServiceBaselines(Baselines):
     """Finds a service's sources, and requires its first baselines to agree."""
 
-    task: ShortFormTask
+    task: ServiceTask
 
     def begin(self) -> None:
         """Find the sources, and run the first baseline.
@@ -57,7 +58,7 @@ class ShortFormBaselines(Baselines):
         self._learn(samples=(require_usable(run), *self.learned.samples))
         if self._resources.databases:
             self._allow_literal_ids()
-        lesson = self._investigate(needs_half=False)
+        lesson = self._investigate()
         if lesson.conflicts:
             conflicts = [
                 f"With {(PACED if c.sample else PLAIN).words}, {c.sentence}."
