@@ -214,7 +214,7 @@ REVIEWED = {
     "trouble": f"""
         {PROMISE} {LAUNCH} --runs --seed --time-limit --jobs --keep-going --no-shrink --strict
         --junit --database --ignore --no-fence --allow-path --allow-server
-        --sink-command --source-command --setup
+        --sparse-output --sink-command --source-command --setup
         --check --relay --instances --input --input-* --key-separator --idle-timeout --stop-timeout
         --no-restart --exempt-* --exclude --only --bad-records --known-bugs
         --outage --topic --partitions --port --output

@@ -87,22 +87,28 @@ def looking_up(reaction: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("reaction", "status"),
+    ("reaction", "finding"),
     [
-        ("print('[3] Unknown Topic Or Partition')", 3),
-        ("db.execute('update orders set status = ?', ['Unknown Topic Or Partition'])", 3),
-        ("None", 0),
+        ("print('[3] Unknown Topic Or Partition')", "stored no record"),
+        ("db.execute('update orders set status = ?', ['Unknown Topic Or Partition'])", "stored no"),
+        ("None", "kept listing all topics"),
     ],
     ids=["logged", "stored", "silent"],
 )
-def test_producer_without_its_topic_is_reported_first(reaction: str, status: int) -> None:
+def test_producer_without_its_topic_is_reported_first(reaction: str, finding: str) -> None:
     first = search(step := looking_up(reaction), *ONE_RUN, DATABASE)
-    assert first.exit_code == status, first.output
+    assert first.exit_code == 3, first.output
     lines = [line for line in first.stdout.splitlines() if not line.startswith("Running")]
-    assert re.match(r"Without trouble, .* stored no record.*--topic", lines[0])
+    assert re.match(rf"Without trouble, .* {finding}.*--topic", lines[0])
     assert "--ignore" not in first.output
     output = passes_with("--topic", first, step, *ONE_RUN, DATABASE, NAME="invoices")
     assert ("invoices: 4 records" in output, "--topic" in output) == (True, False)
+
+
+def test_service_that_only_lists_topics_passes_with_sparse_output() -> None:
+    first = search(step := looking_up("None"), *ONE_RUN, DATABASE)
+    added = completed_option(first.output, "write one, use --sparse-output")
+    assert search(step, *ONE_RUN, DATABASE, *added).exit_code == 0
 
 
 def test_missing_topic_beside_a_working_one_is_inconclusive() -> None:
@@ -189,6 +195,7 @@ if len(held) == 4:
         ("--any-order", REVERSED, (*ONE_RUN, "--key-separator=|")),
         ("--sink", PUBLISH.format("'orders-dlq'"), ONE_RUN),
         ("--sink", SEND, (*PROMISE, "--sink=receipts")),
+        ("--sparse-output", "order.offset() or send(order); commit(order)", ONE_RUN),
     ],
     ids=[
         "attempts",
@@ -198,6 +205,7 @@ if len(held) == 4:
         "learned order",
         "dead letters",
         "other sink",
+        "filter",
     ],
 )
 def test_option_describes_the_service(monkeypatch, option: str, step: str, options) -> None:

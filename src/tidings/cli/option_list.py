@@ -33,7 +33,7 @@ SECTIONS = {
         "The application": "procfile role no-build instances relay setup allow-* no-fence "
         "*-timeout",
         "Input": "input-* key-separator",
-        "Requirements": "once check no-restart",
+        "Requirements": "once sparse-output check no-restart",
         "Sources and sinks": "source* *sink* key group any-* duplicate-inputs listed-in-order",
         "Faults": "only exclude exempt-* bad-records known-bugs outage",
         "The broker": "topic partitions port *variable",

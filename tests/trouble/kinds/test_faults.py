@@ -145,7 +145,7 @@ def test_restarted_process_with_only_redeliveries_counts_as_active(kafka) -> Non
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
-def test_subscription_creates_its_topic_in_the_short_form(kafka, protocol: str) -> None:
+def test_subscription_creates_its_topic_for_a_service(kafka, protocol: str) -> None:
     with forced():
         start_run(kafka)
         kafka.thread.trouble.create_requested_topics()

@@ -359,7 +359,8 @@ def test_updated_row_is_identified_by_its_entity_rather_than_by_its_last_record(
 
 
 def test_final_value_is_compared_although_the_baselines_emit_nothing_else() -> None:
-    lesson = lesson_of("totals", balances(36, 39), balances(36, 39), half=balances(14, 28))
+    totals, rules = balances(36, 39), Rules(is_sparse=True)
+    lesson = lesson_of("totals", totals, totals, rules=rules, half=balances(14, 28))
     assert not violations(lesson, {"totals": balances(10, 11) + balances(36, 39)})
     assert violations(lesson, {"totals": balances(36, 39) + balances(50)})
 

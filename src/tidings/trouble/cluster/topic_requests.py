@@ -16,10 +16,10 @@ class TopicRequests:
         """The APIs that the application has used."""
         self.failed_lookups: set[frozenset[str]] = set()
         """The topics of each Metadata request that has named a missing topic."""
-        self.has_listed_all = False
-        """Whether a request has asked for all topics, which does not show the one it needs."""
-        self.has_listed_at_work = False
-        """Whether that has happened after the start. Many consumers list all topics to start."""
+        self.listing_count = 0
+        """How many requests have asked for all topics, which does not show the one they need."""
+        self.listings_at_work = 0
+        """How many of those came after the start. Many consumers list all topics to start."""
         self.last_creation_s: float | None = None
         """When the latest topic appeared; None if all preceded the application's first request."""
         self._topic_count = 0
@@ -27,7 +27,7 @@ class TopicRequests:
     def note(
         self, request: ClientRequest, topics: Collection[str], now_s: float, *, is_working: bool
     ) -> None:
-        """Note a request, given the existing topics and whether its process has had records."""
+        """Note a request, given the existing topics and whether any process has had records."""
         if self.apis and len(topics) > self._topic_count:
             self.last_creation_s = now_s
         self._topic_count = len(topics)
@@ -36,7 +36,7 @@ class TopicRequests:
             return
         names = frozenset(topic.name for topic in request.body.topics or () if topic.name)
         if request.body.topics is None or not (names or request.version):
-            self.has_listed_all = True
-            self.has_listed_at_work |= is_working
+            self.listing_count += 1
+            self.listings_at_work += is_working
         if len(self.failed_lookups) < LOOKUPS_MAX and any(name not in topics for name in names):
             self.failed_lookups.add(names)

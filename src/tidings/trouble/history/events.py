@@ -127,6 +127,8 @@ class Event(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     last: int = NO_OFFSET
     producer: int = -1
     """The producer id; -1 if the producer is neither idempotent nor transactional."""
+    connection: int = 0
+    """The client's port, if it has produced records. Independent producers have different ones."""
     records: tuple[Content, ...] = ()
     """The records that were produced."""
     kind: str = ""

@@ -16,7 +16,7 @@ NO_EFFECT = ", and has changed nothing"
 
 _REQUESTS = re.compile(r"[A-Z]+ .* to \w+")
 
-_READING_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT")
+READING_METHODS = ("GET", "HEAD", "OPTIONS", "TRACE", "CONNECT")
 
 _ACCEPTED = range(200, 300)
 
@@ -74,7 +74,7 @@ def request_events(
     whether or not the application received that response. `Idempotency-Key` is the only header that
     is kept, because other headers may hold credentials.
     """
-    if method.upper() in _READING_METHODS or status not in _ACCEPTED:
+    if method.upper() in READING_METHODS or status not in _ACCEPTED:
         return []
     kept = [(name.lower(), value) for name, value in headers if name.lower() == "idempotency-key"]
     content = content_of(f"{method.upper()} {target}".encode(), body or None, kept)

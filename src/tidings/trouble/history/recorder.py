@@ -191,13 +191,18 @@ class Recorder:
             )
 
     def note_response(
-        self, state: State, request: messages.ClientRequest, pending: Pending, response: Buffers
+        self,
+        state: State,
+        request: messages.ClientRequest,
+        pending: Pending,
+        response: Buffers,
+        client_port: int = 0,
     ) -> list[Event]:
         """Add and return the events of a request and its response."""
         if not is_recorded(request.module):
             return []
         body = messages.read_response(pending, response)
-        call = RoundTrip(self.now(), state, request.client_id, request.body, body)
+        call = RoundTrip(self.now(), state, request.client_id, request.body, body, client_port)
         events = list(map(of_client, events_of(request.module, call)))
         self.note(*events)
         return events
@@ -246,7 +251,9 @@ class Recorder:
             response = await self._inner.answer(broker, peer, pending, answer_bytes_max)
             if not response:
                 return response
-            events = self.note_response(broker.log.state, request, pending, response)
+            events = self.note_response(
+                broker.log.state, request, pending, response, peer.client_port
+            )
         if SCHEMAS_TOPIC in broker.log.state.topics:
             log = EmbeddedLog(broker.log, broker.clock, Lifetime())
             await self._decode_new_events(log, broker.log.state)

@@ -33,6 +33,7 @@ class RoundTrip(NamedTuple):
     client: str
     request: Entity
     response: Entity
+    connection: int = 0
 
 
 def events_of(module: str, call: RoundTrip) -> Iterator[Event]:
@@ -126,6 +127,7 @@ def _produce(call: RoundTrip) -> Iterator[Event]:
                 first=part.entry.base_offset,
                 last=part.entry.base_offset + header.last_offset_delta,
                 producer=header.producer_id,
+                connection=call.connection,
                 records=contents_of(batch),
                 words="" if call.request.acks else UNACKNOWLEDGED,
             )

@@ -271,7 +271,7 @@ class _Run:
                 request,
                 cluster.broker.log.state.topics,
                 cluster.recorder.now(),
-                is_working=exchange.instance in cluster.instances.working,
+                is_working=bool(cluster.instances.working),
             )
         if request.module == "offset_fetch":
             await self._position(request)

@@ -27,6 +27,8 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
     """The sinks that the user has named without a key. They hold results, whatever their names."""
     ignored: tuple[str, ...] = ()
     """The `--ignore` patterns, which match names of outputs and columns."""
+    is_sparse: bool = False
+    """Whether the application filters or aggregates, so that most inputs need reach no topic."""
     has_fixed_input: bool = True
     """Whether every run gets the same records, so that baselines can use subsets of them."""
 
@@ -72,6 +74,8 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     link: Link | None = None
     generated: dict[str, list[str]] = {}
     """The columns with new values in each run, each with the values that all baselines share."""
+    identifiers: list[str] = []
+    """The generated columns that tell otherwise equal rows apart. An equal value is a repeat."""
     references: list[Reference] = []
     following: list[str] = []
     """The columns that follow the input."""
@@ -83,6 +87,8 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     """Whether a record replaces earlier records that differ only in the `running` columns."""
     keeps_latest: bool = False
     """Whether repeating a key's older record after its latest record is a violation."""
+    contested: list[str] = []
+    """The values of the link that several producers write under one key, and so in any order."""
     summed: list[str] = []
     """The columns with a subtotal for each batch."""
     positions: dict[str, int] = {}

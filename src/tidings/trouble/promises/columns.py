@@ -1,7 +1,7 @@
 """Learns what the columns of one output depend on: the input, earlier records, or the batches."""
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from itertools import chain, groupby, pairwise
 
@@ -11,7 +11,7 @@ from tidings.trouble.history.events import What
 from tidings.trouble.history.outputs import medium_of
 from tidings.trouble.promises import names
 from tidings.trouble.promises.baseline import Link, Output
-from tidings.trouble.promises.comparison import RowKey, key_of, reduced
+from tidings.trouble.promises.comparison import RowKey, entity_of, key_of, reduced
 from tidings.trouble.promises.results import Results, copied_fields, last_number
 from tidings.trouble.promises.rows import leaf_of, number_of
 
@@ -41,6 +41,21 @@ def find_link(output: Output, samples: Sequence[Results], keys: Collection[str])
                 rank = field in keys, len(values), is_complete, is_named
                 ranked.append((rank, Link(column, field, is_unique)))
     return max(ranked, key=lambda entry: entry[0])[1] if ranked else None
+
+
+def find_contested(output: Output, sample: Results) -> list[str]:
+    """Return the values of the link whose records come from independent producers under one key.
+
+    A producer is recognized by its connection, unless it connects anew for each record.
+    """
+    rows = sample.rows[output.name]
+    writes = [sample.flow.events[sample.records[id(row)].event] for row in rows]
+    counts = Counter(connection for _, connection in {(id(e), e.connection) for e in writes})
+    producers: dict[tuple[str | None, RowKey], set[object]] = defaultdict(set)
+    for row, write in zip(rows, writes, strict=True):
+        connection = write.connection if counts[write.connection] > 1 else None
+        producers[entity_of(output, row)].add((write.client, connection))
+    return sorted({value for (value, _), found in producers.items() if value and len(found) > 1})
 
 
 def find_positions(name: str, sample: Results) -> dict[str, int]:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from tidings.trouble.promises.baseline import Output
-from tidings.trouble.promises.rows import Row, describe_row, number_of
+from tidings.trouble.promises.rows import KEY, Row, describe_row, number_of
 from tidings.trouble.promises.verdict import Breach
 
 RowKey = frozenset[tuple[str, str]]
@@ -64,17 +64,45 @@ def compare(output: Output, expected: Sequence[Row], actual: Sequence[Row]) -> l
 
     A missing row and an unexpected row about the same input count as one mismatch.
     """
-    mismatches = list(_mismatches(output, reduced(output, expected), reduced(output, actual)))
+    old, new = (reduced(output, _distinct(output, rows)) for rows in (expected, actual))
+    mismatches = list(_mismatches(output, old, new))
     if output.keeps_latest and not mismatches:
-        old, new = ({_linked(output, row): row for row in rows} for rows in (expected, actual))
-        mismatches += _mismatches(output, list(old.values()), list(new.values()), "ends with")
+        mismatches += _mismatches(
+            output, _latest(output, expected), _latest(output, actual), "ends with"
+        )
     wanted, found = (Counter(key_of(output, row) for row in rows) for rows in (expected, actual))
     for key, row in {key_of(output, row): row for row in actual}.items():
         if output.counts_repeats and found[key] > wanted[key] > 0:
             times = f"{found[key]} times instead of {'once' if wanted[key] == 1 else wanted[key]}"
             sentence = f"{output.name} has {describe(output, row)} {times}"
+            if _is_anonymous(output, row):
+                sentence = f"{output.name} has {found[key]} records instead of {wanted[key]}"
             mismatches.append(Mismatch(Breach.REPEATED, sentence, row))
     return mismatches
+
+
+def _distinct(output: Output, rows: Sequence[Row]) -> Sequence[Row]:
+    """Remove the repeats of a row with a generated id, which could make up for a lost row."""
+    for column in output.identifiers:
+        rows = list({(key_of(output, r), r.get(column, id(r))): r for r in rows}.values())
+    return rows
+
+
+def entity_of(output: Output, row: Row) -> tuple[str | None, RowKey]:
+    """Return the link and the record key of a row. Kafka orders only the records of one key."""
+    key = {column: value for column, value in row.items() if column.startswith(KEY)}
+    return _linked(output, row), key_of(output, key)
+
+
+def _latest(output: Output, rows: Sequence[Row]) -> list[Row]:
+    """Return the last row of each entity whose records have a certain order."""
+    ordered = (row for row in rows if _linked(output, row) not in output.contested)
+    return list({entity_of(output, row): row for row in ordered}.values())
+
+
+def _is_anonymous(output: Output, row: Row) -> bool:
+    """Whether a row has only values that differ between runs."""
+    return all(value == PRESENT for _, value in key_of(output, row))
 
 
 def _linked(output: Output, row: Row) -> str | None:
@@ -118,12 +146,23 @@ def _mismatches(
             sentence = f"{prefix} {verb} {shown} instead of {describe_row(old)}"
         kind = Breach.REPEATED if is_repeat else Breach.DIFFERENT
         yield Mismatch(kind, sentence, row, columns, is_additional)
-    for row in (known[key] for keys in lacking.values() for key in keys):
-        yield Mismatch(Breach.LOST, f"{output.name} lacks {describe(output, row)}", row)
+    missing = [key for keys in lacking.values() for key in keys]
+    for key in (key for key in missing if not _is_anonymous(output, known[key])):
+        yield Mismatch(
+            Breach.LOST, f"{output.name} lacks {describe(output, known[key])}", known[key]
+        )
+    # The values of the baseline would name a record that this run never had.
+    if anonymous := [known[key] for key in missing if _is_anonymous(output, known[key])]:
+        sentence = (
+            f"{output.name} lacks {len(anonymous)} of {len(expected)} distinct records; their "
+            "values are generated, so it is unknown which"
+        )
+        yield Mismatch(Breach.LOST, sentence, anonymous[0])
 
 
 def describe(output: Output, row: Row, first: Sequence[str] = ()) -> str:
     """Format a row. A long row is truncated, but keeps its link and the columns `first`."""
     link = [output.link.column] if output.link else []
     plain = [c for c in row if c not in output.generated and c not in output.unstable]
+    plain = plain or [column for column, value in key_of(output, row) if value != PRESENT]
     return describe_row({column: row.get(column) for column in (*link, *first, *plain) or row})

@@ -267,7 +267,9 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
                 verdict.doubts.setdefault(ignoring(subject), f"{sentence}; {doubt}")
         else:
             is_pending = not is_repeat and bool(causes & pending if inputs else pending)
-            shown = [*inputs[-1:], *filter(None, [record])]
+            # If several inputs may have led to a lost row, none of them is blamed.
+            is_known = len(inputs) == 1 or kind is not Breach.LOST
+            shown = [*(inputs[-1:] if is_known else ()), *filter(None, [record])]
             is_pending &= kind is Breach.LOST or bool(missing)
             origin = f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""
             violation = Violation(

@@ -13,6 +13,8 @@ from tidings.trouble.promises.comparison import RowKey, key_of
 from tidings.trouble.promises.results import Results, copied_fields, last_number
 from tidings.trouble.promises.rows import Row
 
+IDENTIFIER_CHARS_MIN = 6
+
 _TIME = re.compile(
     r"\d{4}-\d\d-\d\d([T ][\d:.,]+ ?(Z|UTC|[+-][\d:]+)?)?|\d\d?:\d\d[\d:.]*"
     r"|[12]\d{9}(\d{3}){0,3}(\.\d+)?"
@@ -53,6 +55,21 @@ def find_generated(
         elif all(own) and sum(own) == len(new):
             generated[column] = sorted(shared)
     return generated
+
+
+def find_identifiers(output: Output, samples: Sequence[Results]) -> list[str]:
+    """Return the generated columns in which no baseline has a value twice for equal rows.
+
+    Times, measurements and short values are left out, since two of them may be equal by chance.
+    """
+
+    def is_identifier(column: str, sample: Results) -> bool:
+        rows, values = sample.rows[output.name], sample.values(output.name, column)
+        is_distinct = len({(key_of(output, row), row.get(column)) for row in rows}) == len(rows)
+        is_long = all(len(value) >= IDENTIFIER_CHARS_MIN for value in values)
+        return is_distinct and is_long and not _is_measurement(values)
+
+    return [c for c in output.generated if all(is_identifier(c, sample) for sample in samples)]
 
 
 def _digits(time: str) -> str:

@@ -23,6 +23,7 @@ from tidings.trouble.promises.dead_letters import find_dead_letters
 from tidings.trouble.promises.flow import Flow
 from tidings.trouble.promises.habits import Conflict, Lesson
 from tidings.trouble.promises.promise import Promise
+from tidings.trouble.promises.reach import doubts_about_reach
 from tidings.trouble.promises.results import Results, digest_of
 from tidings.trouble.promises.rows import KEY, rows_of
 from tidings.trouble.promises.verdict import Breach, and_more, ignoring
@@ -90,6 +91,7 @@ def learn(stated: Promise, rules: Rules, evidence: Evidence) -> Lesson:
     lesson.promise = expecting(replace(stated, baseline=baseline), evidence.histories[-1])
     habits.learn_habits(lesson, evidence.histories)
     _note_dead_letters(lesson, evidence.histories[-1])
+    lesson.doubts |= doubts_about_reach(baseline, samples, evidence.restless)
     return lesson
 
 
@@ -159,6 +161,9 @@ def _learn_output(output: Output, samples: Sequence[Results], partial: Results |
     output = columns.with_batching(output, samples)
     is_plain = not (output.is_per_record or output.summed or output.running)
     output.keeps_latest = bool(is_stream and output.link and promise.ordered and is_plain)
+    output.contested = columns.find_contested(output, full) if output.keeps_latest else []
+    if not (output.summed or output.has_updates):  # A repeat changes these results.
+        output.identifiers = generated.find_identifiers(output, samples)
     has_effects = output.link or 2 * len(full.rows[name]) >= len(full.inputs)
     has_one_size = output.is_per_record or len({len(sample.rows[name]) for sample in samples}) == 1
     is_idempotent = name.startswith(("PUT ", "DELETE ")) or name in full.flow.transit.topics

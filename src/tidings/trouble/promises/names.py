@@ -24,6 +24,8 @@ _DEAD_LETTERS = re.compile(
     r"($|[^a-z])"
 )
 
+_RETRIES = re.compile(r"(^|[^a-z])retr(y|ies)($|[^a-z])")
+
 _GIVEN_UP = re.compile(r"(?i)(^|_)(failed|errored|dead|abandoned|discarded|exhausted)($|_)")
 
 _INTERNAL = re.compile(r"^_|-(changelog|repartition)$|^(changelog|repartition)__")
@@ -47,6 +49,11 @@ def is_lease(column: str) -> bool:
 def is_for_dead_letters(output: str) -> bool:
     """Whether a topic or table seems to hold the records that could not be processed."""
     return bool(_DEAD_LETTERS.search(leaf_of(output.replace(".", "_"))))
+
+
+def is_for_failures(topic: str) -> bool:
+    """Whether a topic seems to hold retries or dead letters."""
+    return bool(_RETRIES.search(leaf_of(topic.replace(".", "_")))) or is_for_dead_letters(topic)
 
 
 def marks_giving_up(column: str, value: str) -> bool:

@@ -200,7 +200,8 @@ class CommandRunner:
             )
             result = supervisor.run(task.folder / f"{name}.log")
             if plan == BASELINE:
-                result = with_missing_topics(result, context)
+                is_sparse = task.rules is not None and task.rules.is_sparse
+                result = with_missing_topics(result, context, is_sparse=is_sparse)
             turn.has_overlapped |= bool(context.footprint and context.footprint.ports)
             events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
             result = _checked(

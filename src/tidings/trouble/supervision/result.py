@@ -101,6 +101,8 @@ class Result(NamedTuple):
     """The topics that a baseline has asked for, and that never existed."""
     has_idle_producer: bool = False
     """Whether the application seems to have a producer, but has stored no record in a baseline."""
+    awaits_topic: bool = False
+    """Whether a baseline has kept listing all topics, and has written results to none."""
 
     @property
     def doubts(self) -> Doubts:

@@ -36,6 +36,12 @@ IDLE_PRODUCER = (
 def diagnose_topics(baseline: Result) -> Doubts:
     """Return a doubt for each topic that a baseline has missed."""
     names = baseline.missing_topics[:TOPICS_MAX]
+    if baseline.awaits_topic and not names:
+        return {
+            ("--topic", UNKNOWN_NAME): "the application kept listing all topics, and wrote no "
+            f"result to any, as if it waited for its topic: see {baseline.output}. If it need not "
+            "write one, use --sparse-output instead of --topic"
+        }
     stored = "stored no record in Kafka, and " if baseline.has_idle_producer else ""
     wanted = "a topic" if UNKNOWN_NAME in names else ", ".join(names) + ","
     doubt = f"the application {stored}asked for {wanted} which never existed: see {baseline.output}"

@@ -19,6 +19,7 @@ class ResultOptions(NamedTuple):
 
     database: tuple[str, ...]
     ignore: tuple[str, ...]
+    sparse_output: bool
     allow_path: tuple[Path, ...]
     allow_server: tuple[AllowedServer, ...]
     no_fence: bool
@@ -67,6 +68,12 @@ def result_options(command: Callable[..., Any]) -> Callable[..., Any]:
             "NAME[.COLUMN]",
             "Do not compare this table or topic, or this column of it. Wildcards are allowed: "
             "'*' skips the comparison, for input that differs between runs.",
+        ),
+        click.option(
+            "--sparse-output",
+            is_flag=True,
+            help="The application filters or aggregates its input. Otherwise the search is "
+            "inconclusive if most inputs lead to no record in a topic.",
         ),
         click.option(
             "--allow-path",

@@ -136,6 +136,7 @@ def _suite_task(options: TaskOptions) -> Task:
     results, promise = options.results, options.stated.promise(needs_sink=not options.check)
     for name, is_given in (
         ("--ignore", results.ignore),
+        ("--sparse-output", results.sparse_output),
         ("--allow-path", results.allow_path),
         ("--allow-server", results.allow_server),
         ("--no-fence", results.no_fence and not has_compose_file()),
@@ -213,6 +214,7 @@ def _rules(options: TaskOptions, promise: Promise) -> Rules:
     return Rules(
         topics=() if promise.sinks else options.stated.sink,
         ignored=options.results.ignore,
+        is_sparse=options.results.sparse_output,
         has_fixed_input=has_all_files and not (options.input_command or options.source_command),
     )
 

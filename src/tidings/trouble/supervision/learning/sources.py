@@ -1,13 +1,11 @@
 """Finds an application's sources: the topics that it reads, and does not write itself."""
 
-import re
 from collections.abc import Sequence
 
 from tidings.errors import InvalidRequest
 from tidings.trouble.history import Event, What
 from tidings.trouble.history.events import has_client
 from tidings.trouble.promises import names
-from tidings.trouble.promises.rows import leaf_of
 
 SUBSCRIPTION_WAIT_S = 2.0
 """How long an application that reads a topic may take to read a further topic."""
@@ -18,8 +16,6 @@ FIRST_FETCH_WAIT_S = 30.0
 START_WAIT_S = 120.0
 
 TOPICS_SHOWN_MAX = 10
-
-_RETRIES = re.compile(r"(^|[^a-z])retr(y|ies)($|[^a-z])")
 
 _REMEDY = "Name the topic of each input file, as in --input TOPIC=FILE, or use --source."
 
@@ -39,13 +35,7 @@ def topics_read(events: Sequence[Event]) -> list[str]:
     written = {event.topic for event in events if event.what is What.PRODUCED and has_client(event)}
     read = sorted({event.topic for event in events if event.what is What.FETCHED} - written)
     read = [topic for topic in read if not names.is_internal(topic)]
-    return [
-        topic
-        for topic in read
-        if not (
-            _RETRIES.search(leaf_of(topic.replace(".", "_"))) or names.is_for_dead_letters(topic)
-        )
-    ] or read
+    return [topic for topic in read if not names.is_for_failures(topic)] or read
 
 
 def stages_of(events: Sequence[Event]) -> list[str]:
