@@ -226,6 +226,7 @@ def test_trouble_command_keeps_options_and_exit_codes(tidings):
     tidings(
         "trouble --runs 2 --time-limit 600s --variable MY_KAFKA --output runs --source orders "
         "--sink invoices --key order_id --sink-key of --any-order --any-offsets --group billing "
+        "--exclude failed-delivery "  # The application does not check its writes.
         f"--input orders.txt -- {shlex.quote(sys.executable)} application.py"
     )
     assert any(Path("runs").iterdir())
@@ -441,6 +442,7 @@ def test_source_has_one_partition_and_early_commit_is_reported(tidings, commit, 
     excluded = " ".join(f"--exclude {kind}" for kind in KINDS.split())
     tidings(
         f"trouble --runs 3 --output runs --source orders --sink invoices --key id {excluded} "
+        "--exclude failed-delivery "  # The copier does not check its writes.
         f"--input orders.txt -- {shlex.quote(sys.executable)} copier.py {commit}",
         status=status,
     )

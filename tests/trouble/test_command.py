@@ -154,7 +154,7 @@ def test_crash_hang_and_loss_are_distinguished(
     assert f" s: {outcome}\n" in result.output
     assert violation in result.output
     assert ("lost:" in result.output) == ("lost" in violation)
-    assert (tmp_path / "runs" / "run-1.log").read_text().count("started") == starts
+    assert (tmp_path / "runs" / "baseline-2.log").read_text().count("started") == starts
 
 
 @pytest.mark.extended
@@ -163,7 +163,7 @@ def test_late_input_detects_consumer_that_stopped_reading(tmp_path, monkeypatch)
     monkeypatch.setattr(phases, "PAUSE_TIMEOUT_S", math.inf)
     setup = (
         "orders = [consumer.poll(60)]\n"
-        "if consumer.get_watermark_offsets(TopicPartition('orders', 0))[1] == 2:\n"
+        "if os.environ['TROUBLE_RUN'] != '1':  # a baseline\n"
         "    orders.append(consumer.poll(60))\n"
         "for order in orders: write(order)\n"
         "commit(order)\n"

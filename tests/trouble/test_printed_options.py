@@ -116,11 +116,10 @@ def test_missing_topic_beside_a_working_one_is_inconclusive() -> None:
     assert search(step, *ONE_RUN, "--topic=invoices").exit_code == 3
 
 
-def test_topic_that_a_request_names_is_printed() -> None:
+def test_topic_that_a_request_names_is_created() -> None:
     lookup = "Producer(common | {'allow.auto.create.topics': False}).list_topics('audit')"
-    first = search(step := f"{lookup}; {CORRECT_STEP}", *PROMISE, *TABLE_OPTIONS)
-    assert first.exit_code == 3, first.output
-    passes_with("--topic", first, step, *PROMISE, *TABLE_OPTIONS)
+    step = f"assert not {lookup}.topics['audit'].error; {CORRECT_STEP}"
+    assert search(step, *PROMISE, *TABLE_OPTIONS).exit_code == 0
 
 
 def test_subscription_to_an_unused_retry_topic_is_no_doubt() -> None:
@@ -279,6 +278,7 @@ def test_sink_key_links_outputs_to_inputs(monkeypatch, step: str, options, field
 def test_advice_leads_from_no_key_and_a_wrong_sink_to_a_pass(monkeypatch) -> None:
     expect_no_delayed_outputs(monkeypatch)
     step, options = publishing("{'order': id_}"), [*PROMISE[:2], "--runs=1", "--sink=bills"]
+    options.append("--ignore=*")  # Without a comparison, the sink states a promise.
     options += printed_option(search(step, *options).output, "--key", FIELD="id")
     options += printed_option(search(step, *options).output, "--sink")
     passes_with("--sink-key", search(step, *options), step, *options, FIELD="order")
@@ -308,7 +308,6 @@ EMPTY_TABLE = "--setup=touch $TROUBLE_FOLDER/invoices"
             "(send if order.offset() else insert)(order); commit(order)",
             (*INVOICES, EMPTY_TABLE),
         ),
-        ("Add --sink, --sink-command", TABLE, CORRECT_STEP, (*PROMISE, EMPTY_TABLE)),
         ("--database, --relay, --sink-command", TABLE, CORRECT_STEP, (*ONE_RUN, EMPTY_TABLE)),
         ("add --input-header", "a=b", "order.headers() and send(order); commit(order)", INVOICES),
         (

@@ -120,7 +120,9 @@ def binary_events(indexes: Sequence[int] = range(6), *, has_keys: bool = False) 
     """Each attempt has an id of its own in a header, but a repeat has the same value."""
     values = [Binary(base64.b64encode(os.urandom(16)).decode()) for _ in range(6)]
     keys = [order["customer"] if has_keys else None for order in ORDERS]
-    return publishing([Content(keys[n], values[n], (("trace", os.urandom(8).hex()),)) for n in indexes])
+    return publishing(
+        [Content(keys[n], values[n], (("trace", os.urandom(8).hex()),)) for n in indexes]
+    )
 
 
 @pytest.mark.parametrize(

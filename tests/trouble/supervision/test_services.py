@@ -63,7 +63,7 @@ def test_outputs_written_only_at_sigterm_count_as_hang() -> None:
     result = run_trouble(*TABLE_OPTIONS, "--idle-timeout=0.5", step="held.append(order)")
     assert " s: hung\n" in result.output
     assert "wrote these outputs only when it was stopped" in result.output
-    assert next(Path("runs").glob("run-1-*/invoices")).read_text() == "0\n1\n2\n3\n"
+    assert next(Path("runs").glob("baseline-2-*/invoices")).read_text() == "0\n1\n2\n3\n"
 
 
 @pytest.mark.extended
@@ -81,7 +81,7 @@ def test_consumer_without_a_group_gets_input_at_the_end_and_loses_it_only_in_a_k
     with forced(kind_named("killed application", "before", At.PRODUCE)):
         result = run_trouble(*options, step="send(order)", reset="end")
     assert re.search(
-        r"written once it reads.\nseed 0, .*: ok\n", Path("runs/search.log").read_text()
+        r"written once it reads.\n(?s:.*)seed 0, .*: ok\n", Path("runs/search.log").read_text()
     ), result.output
     assert "lost: id 3" in result.output
     assert "add --no-restart" in result.output
@@ -94,8 +94,7 @@ def test_check_command_sees_state_kept_across_restarts_within_a_run() -> None:
         result = run_trouble(
             "--runs=3", "--check", check, "--jobs=2", "--keep-going", "--junit=ci.xml"
         )
-    assert "no trouble" in (baseline := Path("runs/search.log").read_text().splitlines()[0])
-    assert baseline.endswith("ok")
+    assert re.search(r"seed 0, no trouble.*: ok\n", Path("runs/search.log").read_text())
     assert "The check failed: it exited with status 1:\ntoo many" in result.output
     assert re.search(r"2 of 3 runs failed:\n  1\. .*; seeds: 1, \d+\n$", result.output)
     messages = [failure.get("message") for failure in ET.parse("ci.xml").iter("failure")]
@@ -140,11 +139,11 @@ def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
         (["--sink-command=echo 1"], 2, "would hide a loss"),
         (["--setup=false"], 2, "--setup failed: it exited with status 1"),
         (["--relay=localhost:5432"], 2, "NAME=ADDRESS"),
-        (["--once", "--check=true"], 2, "need a sink"),
+        (["--sink-key=id", "--check=true"], 2, "need a sink"),
         (["--input=orders"], 2, "Each --input needs --source"),
         (["--jobs=2", "--port=1"], 2, "omit --port"),
     ],
-    ids=["sink", "stale", "setup", "relay", "once", "inputs", "port"],
+    ids=["sink", "stale", "setup", "relay", "key", "inputs", "port"],
 )
 def test_unreadable_sink_or_invalid_option_fails_the_run(options, status, message) -> None:
     result = run_trouble(*options, "--idle-timeout=0.3")

@@ -4,9 +4,6 @@ from collections.abc import Collection
 
 from tidings.trouble.wire.messages import ClientRequest
 
-LOOKUPS_MAX = 1000
-"""The most distinct Metadata requests for missing topics that are remembered."""
-
 
 class TopicRequests:
     """The evidence that an application has a producer, or needs a topic that does not exist."""
@@ -14,8 +11,6 @@ class TopicRequests:
     def __init__(self) -> None:
         self.apis: set[str] = set()
         """The APIs that the application has used."""
-        self.failed_lookups: set[frozenset[str]] = set()
-        """The topics of each Metadata request that has named a missing topic."""
         self.listing_count = 0
         """How many requests have asked for all topics, which does not show the one they need."""
         self.listings_at_work = 0
@@ -34,9 +29,7 @@ class TopicRequests:
         self.apis.add(request.module)
         if request.module != "metadata":
             return
-        names = frozenset(topic.name for topic in request.body.topics or () if topic.name)
+        names = [topic.name for topic in request.body.topics or () if topic.name]
         if request.body.topics is None or not (names or request.version):
             self.listing_count += 1
             self.listings_at_work += is_working
-        if len(self.failed_lookups) < LOOKUPS_MAX and any(name not in topics for name in names):
-            self.failed_lookups.add(names)

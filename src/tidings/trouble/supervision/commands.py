@@ -199,9 +199,8 @@ class CommandRunner:
                 is_cancelled=lambda: turn.is_void or self.neighbors.is_cancelled(turn.ticket),
             )
             result = supervisor.run(task.folder / f"{name}.log")
-            if plan == BASELINE:
-                is_sparse = task.rules is not None and task.rules.is_sparse
-                result = with_missing_topics(result, context, is_sparse=is_sparse)
+            if plan == BASELINE and task.rules is not None and promise is not None:
+                result = with_missing_topics(result, context, is_sparse=task.rules.is_sparse)
             turn.has_overlapped |= bool(context.footprint and context.footprint.ports)
             events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
             result = _checked(

@@ -97,8 +97,8 @@ class Result(NamedTuple):
     """Whether the search has let another run overlap this one, or has moved its ports for that."""
     waited_s: float = 0.0
     """The idle timeout that has ended the run, if any."""
-    missing_topics: Sequence[str] = ()
-    """The topics that a baseline has asked for, and that never existed."""
+    lacks_topic: bool = False
+    """Whether a baseline has listed all topics, and then reported an unknown topic."""
     has_idle_producer: bool = False
     """Whether the application seems to have a producer, but has stored no record in a baseline."""
     awaits_topic: bool = False

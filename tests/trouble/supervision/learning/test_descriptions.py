@@ -143,7 +143,7 @@ def test_shell_commands_reach_the_relayed_server_directly(monkeypatch) -> None:
     monkeypatch.setenv("SCHEMA_REGISTRY_URL", "mock://own")
     setup = "echo $DATABASE $SCHEMA_REGISTRY_URL > seen; false"
     run_trouble("--relay=DATABASE=db://ada@localhost:2/run$TROUBLE_RUN", f"--setup={setup}")
-    assert Path("seen").read_text() == "db://ada@localhost:2/run1 mock://own\n"
+    assert Path("seen").read_text() == "db://ada@localhost:2/run2 mock://own\n"
 
 
 @pytest.mark.extended
@@ -210,7 +210,7 @@ def test_idle_restart_reveals_state_that_is_kept_in_memory(monkeypatch) -> None:
     monkeypatch.setattr(phases, "COMMIT_TIMEOUT_S", 60)
     step = "held.append(order); print('count', len(held), flush=True); commit(order)"
     with forced(kind_named("idle restart")):
-        assert run_trouble("--seed=1", step=step).exit_code == 0
+        assert run_trouble("--seed=1", "--check=true", step=step).exit_code == 0
     assert re.findall(r"count (\d)", Path("runs/run-1.log").read_text()) == ["1", "2", "1", "2"]
     assert "idle restart" in excluded_kinds(["killed-application"])
 

@@ -16,7 +16,7 @@ from tidings.trouble.promises.matching import key_of_output
 from tidings.trouble.promises.names import describes_delivery, is_lease
 from tidings.trouble.promises.verdict import Breach, Doubts
 from tidings.trouble.supervision.guards.written_files import describe_files
-from tidings.trouble.supervision.missing_topics import UNKNOWN_NAME, UNKNOWN_TOPIC
+from tidings.trouble.supervision.missing_topics import UNKNOWN_TOPIC
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.result import Result
 from tidings.trouble.supervision.task import FOLDER_VARIABLE
@@ -29,23 +29,24 @@ LONGER_WAIT_FACTOR = 10
 
 IDLE_PRODUCER = (
     "Without trouble, the application stored no record in Kafka. If it should have, see its log. "
-    f"If it needs a topic that does not exist, add --topic {UNKNOWN_NAME}."
+    "If it needs a topic that does not exist, add --topic NAME."
 )
 
 
 def diagnose_topics(baseline: Result) -> Doubts:
-    """Return a doubt for each topic that a baseline has missed."""
-    names = baseline.missing_topics[:TOPICS_MAX]
-    if baseline.awaits_topic and not names:
-        return {
-            ("--topic", UNKNOWN_NAME): "the application kept listing all topics, and wrote no "
-            f"result to any, as if it waited for its topic: see {baseline.output}. If it need not "
-            "write one, use --sparse-output instead of --topic"
-        }
-    stored = "stored no record in Kafka, and " if baseline.has_idle_producer else ""
-    wanted = "a topic" if UNKNOWN_NAME in names else ", ".join(names) + ","
-    doubt = f"the application {stored}asked for {wanted} which never existed: see {baseline.output}"
-    return {("--topic", name): doubt for name in names}
+    """Return a doubt if a baseline seems to have missed a topic. No request has its name."""
+    log = f"see {baseline.output}"
+    if baseline.lacks_topic:
+        stored = "stored no record in Kafka, and " if baseline.has_idle_producer else ""
+        doubt = f"the application {stored}asked for a topic which never existed: {log}"
+    elif baseline.awaits_topic:
+        doubt = (
+            "the application kept listing all topics, and wrote no result to any, as if it waited "
+            f"for its topic: {log}. If it need not write one, use --sparse-output"
+        )
+    else:
+        return {}
+    return {("--topic", "NAME"): doubt}
 
 
 def diagnose_files(resources: Resources) -> str:

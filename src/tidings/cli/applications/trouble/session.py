@@ -345,8 +345,6 @@ class Session:
             return f"Print each row as a JSON object{other_way} to compare its values."
         if note == NEVER_COMMITTED:
             return "If it commits rarely, raise --idle-timeout."
-        if note.startswith("outputs") and not self._task.check:
-            return "Add --sink, --sink-command or --check."
         return ""
 
     def _report_failures(self, failures: Sequence[Run[Result]]) -> int:

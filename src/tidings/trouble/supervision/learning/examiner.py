@@ -42,8 +42,6 @@ _UNKNOWN_EFFECTS = "too many inputs failed to find out which of them took effect
 _BROKEN_BASELINE = "a baseline that could explain this has failed repeatedly: see search.log"
 _UNKNOWN_ORDER = "that depends on the order of records, which the run does not show"
 
-_NO_RESULT = "the input led to no result that could be seen: add --sink, --sink-command or --check"
-
 _Histories = Mapping[Order, Sequence[Event] | None]
 
 
@@ -138,8 +136,6 @@ class Examiner:
                     doubts[ignoring(name)] = (
                         f"the writes to {name} were not compared, because {reason}"
                     )
-            if not (doubts or promise.sinks or (promise.baseline and promise.baseline.outputs)):
-                doubts[()] = _NO_RESULT
             is_explained = run.details.unread_stores or task.rules.topics or task.listings
             if not (doubts or is_explained):
                 doubts = task.input.doubts(promise, self.baselines.learned.stages)
