@@ -25,6 +25,9 @@ RELEASED_NAMES = json.loads(lzma.decompress((HERE / "surface.json.xz").read_byte
 
 REMOVED_NAMES = {
     "tidings produce --key",
+    "tidings trouble --all-faults",
+    "tidings trouble --any-sink",
+    "tidings trouble --failed-deliveries",
     "tidings.embedded.EmbeddedLog(blobs)",
     "tidings.engine.log.Log.follows_upload",
     "tidings.engine.log.Log.follows_upload(appends)",
@@ -37,7 +40,7 @@ REMOVED_NAMES = {
 }
 """The names that the next release removes on purpose. A documented one needs an upgrade step."""
 
-NEW_NAMES = set()
+NEW_NAMES = {"tidings.trouble.history.Event.connection"}
 """The Python names that become public with the next release."""
 
 
