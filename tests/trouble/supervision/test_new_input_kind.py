@@ -85,6 +85,7 @@ def test_search_judges_a_fourth_kind_of_input(monkeypatch, tmp_path, design, sta
     monkeypatch.setitem(READERS, ".mail", read)
     Path("a.mail").write_text('{"to": "ann"}\n{"to": "bob"}\n{"to": "eve"}\n')
     options = ["--input=a.mail", "--seed=1", "--no-shrink", "--idle-timeout=2"]
+    options.append(f"--allow-path={INBOX}")
     with forced(kind_named("killed application", "before", At.PRODUCE), position=2):
         result = CliRunner().invoke(
             main, ["trouble", *options, "--output=runs", sys.executable, "-c", SERVICE, design]
