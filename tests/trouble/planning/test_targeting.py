@@ -262,6 +262,15 @@ def test_failed_delivery_shares_no_run_with_a_failed_request() -> None:
     assert not any(isinstance(kind, FailedRequest) for _, kind in events)
 
 
+@pytest.mark.parametrize("run_count", [8, 12, 19])
+def test_no_failed_request_can_reject_the_write_of_a_zombie(run_count: int) -> None:
+    run = moments(steps=("begin", "select", "insert", "commit"))
+    runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), run_count) if plan.only]
+    paused = [events for events in runs if "paused instance" in names(events)]
+    assert paused
+    assert not any(isinstance(kind, FailedRequest) for events in paused for _, kind in events)
+
+
 def test_application_that_assigns_its_partitions_gets_no_more() -> None:
     run = consumer_moments()
     classes, opportunities = baseline(run)

@@ -317,8 +317,11 @@ def _cost(draft: _Draft, pair: Pair) -> int | None:
     joined = _Draft([*run, pair])
     if joined.has(FailedDelivery) and joined.has(FailedRequest):
         return None  # An exit after one of them would repeat the records that the other has lost.
-    if sum(other.kind.name == PausedInstance.name for other in joined.pairs) > 1:
+    pause_count = sum(other.kind.name == PausedInstance.name for other in joined.pairs)
+    if pause_count > 1:
         return None  # No instance is paused while another one is.
+    if pause_count and (joined.has(FailedRequest) or joined.has(FailedDelivery)):
+        return None  # The failure could reject the write of the zombie.
     if len(run) >= MAJOR_EVENTS_MAX or (
         role is KindRole.REPEATS and draft.early_failure is not None
     ):
