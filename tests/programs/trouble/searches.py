@@ -111,7 +111,8 @@ def _search_once(
     verdicts = _RUN_LINE.findall(log)
     if not verdicts or (status == FAILED and verdicts[-1] in ("ok", "inconclusive")):
         raise NoVerdict(f"the search ended without a verdict; see {folder / 'output.txt'}")
-    return Search(verdicts, time.perf_counter() - started_s, status, "".join(_REMEDY.findall(log)))
+    remedy = "".join(_REMEDY.findall(log)[-1:])  # The last one has the options of all doubts.
+    return Search(verdicts, time.perf_counter() - started_s, status, remedy)
 
 
 def _summary(result: Search) -> str:
