@@ -34,7 +34,7 @@ def is_taken(port: int, ip_address: str = "") -> bool:
 
 def is_served_by(port: int, process_groups: Collection[int]) -> bool | None:
     """Whether some process groups, and only they, listen on a port; None where that is unknown."""
-    sockets = _listeners(port)
+    sockets = listeners(port)
     own: set[str] = set()
     if sockets:
         for process_id in members_of(process_groups):
@@ -50,7 +50,7 @@ def serving_programs(port: int, names: Collection[str]) -> set[str]:
     """
     import psutil  # noqa: PLC0415 -- a faster start
 
-    sockets = _listeners(port) or {}
+    sockets = listeners(port) or {}
     found: set[str] = set()
     for process in psutil.process_iter() if sockets else ():
         with suppress(OSError, psutil.Error):  # The process has ended.
@@ -73,8 +73,8 @@ def own_client_ports(server_port: int) -> set[int]:
     return {own.port for own, peer in ends if own and peer and peer.port == server_port}
 
 
-def _listeners(port: int) -> dict[str, int] | None:
-    """Return the user of each socket that listens on a port; None except on Linux.
+def listeners(port: int) -> dict[str, int] | None:
+    """Return the sockets that listen on a port, by name, with their users; None except on Linux.
 
     psutil does not report a socket's user, and reads the open files of every process for this.
     """

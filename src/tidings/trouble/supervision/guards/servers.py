@@ -12,7 +12,7 @@ from typing import NamedTuple
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address, read_host
 from tidings.system.fence import Binding, Server
-from tidings.system.local_ports import is_local, is_same_host, is_taken, serving_programs
+from tidings.system.local_ports import is_local, is_same_host, is_taken, listeners, serving_programs
 from tidings.trouble.databases.suggestions import variables_at
 from tidings.trouble.relays.addresses import read_dependency
 from tidings.trouble.server_types import COPYABLE, KAFKA, STORES
@@ -29,8 +29,6 @@ _KAFKA_VARIABLE = re.compile(r"(?i)(?:kafka|bootstrap|brokers?)(?:_(?:servers?|a
 
 _PRIVILEGED_PORTS = range(1024)
 """Only root can tell by a probe whether these are taken."""
-
-_LISTENING = "0A"
 
 
 class AllowedServer(NamedTuple):
@@ -92,7 +90,7 @@ class OwnServers:
         if not (is_local(host) or ip_address(host).is_loopback):  # IPv6 may be turned off.
             return True
         may_be_open = port in _PRIVILEGED_PORTS or is_taken(port, host)
-        return may_be_open and any(name not in self._sockets for name in _listeners(port))
+        return may_be_open and any(name not in self._sockets for name in listeners(port) or ())
 
 
 def store_at(target: Server | Path) -> str:
@@ -108,16 +106,6 @@ def store_at(target: Server | Path) -> str:
         elif not server.protocol and _KAFKA_VARIABLE.search(server.variable):
             names.append(KAFKA.name)
     return next(iter(names), _PORTS.get(target.port, ""))
-
-
-def _listeners(port: int) -> list[str]:
-    """Return Linux's names for the TCP sockets that listen on a port."""
-    suffix = f":{port:04X}"
-    tables = (path.read_text("utf-8") for path in Path("/proc/net").glob("tcp*"))
-    rows = (line.split() for table in tables for line in table.splitlines() if suffix in line)
-    return [
-        f"socket:[{row[9]}]" for row in rows if row[1].endswith(suffix) and row[3] == _LISTENING
-    ]
 
 
 def _is_listening(path: Path) -> bool:
