@@ -18,8 +18,11 @@ def test_no_record_is_lost_or_duplicated_when_a_zone_dies(monkeypatch):
         handle(gossip, source, message)
 
     monkeypatch.setattr(BlobGossip, "handle", count_message)
-    for seed in range(3):
+    for seed in range(20):  # Some events, such as an abort, occur only in a third of the runs.
         outcome = simulate(draw_plan(ZONES, seed))
         assert outcome.failure is None, f"seed {seed}\n{outcome.failure}"
         counts += outcome.counts
-    assert [event for event in (*ZONES_EXPECTED, "Announce", "Want") if not counts[event]] == []
+        missing = [event for event in (*ZONES_EXPECTED, "Announce", "Want") if not counts[event]]
+        if seed >= 2 and not missing:
+            break
+    assert missing == []
