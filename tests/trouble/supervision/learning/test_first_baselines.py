@@ -456,3 +456,12 @@ def test_output_that_keeps_changing_after_the_last_commit_is_restless() -> None:
     for at_s, restless in ((0, []), (28, ["pulse", "table outbox"])):
         history = [*events, Event(at=at_s, what=What.APPEARED, **row), removal]
         assert idle_detection.restless_outputs(promise, history, 30) == restless
+
+
+@pytest.mark.parametrize(("options", "sinks"), [([], ()), (["--key="], ("invoices",))])
+def test_empty_key_states_a_promise_for_the_record_key(options, sinks, tmp_path: Path) -> None:
+    (tmp_path / "orders").write_text("ada:1\n")
+    arguments = [f"--input=orders={tmp_path}/orders", "--key-separator=:", "--sink=invoices"]
+    task, _ = task_of_arguments([*arguments, *options, f"--output={tmp_path}", "service"])
+    assert (tuple(task.promise.sinks), task.promise.key) == (sinks, ("",))
+    assert task.promise.checks_early_commits == bool(sinks)
