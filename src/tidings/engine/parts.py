@@ -9,8 +9,9 @@ from tidings.core.extents import GATHERED
 from tidings.core.pages import PageFormat
 from tidings.core.rewriting import MERGED
 from tidings.engine.journal import Journal, Jumped
-from tidings.engine.read.background_reads import BackgroundReads
-from tidings.engine.read.reader import Reader
+from tidings.engine.read.readers import new_reader
+from tidings.engine.read.remote.background_reads import BackgroundReads
+from tidings.engine.read.remote.reader import RemoteReader
 from tidings.engine.read.watch import Watchers
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
@@ -67,7 +68,7 @@ class Parts:
         # The folded journal and the read path.
         journal = self.journal = Journal(store, blobs, settings, page_format)
         is_intact = batch_format.is_intact if batch_format else None
-        reader = self.reader = Reader(journal, blobs, settings, is_intact)
+        reader = self.reader = new_reader(journal, blobs, settings, is_intact)
 
         # The write path.
         self.publisher = Publisher(
@@ -96,10 +97,9 @@ class Parts:
         # Peers are notified of a folded entry first, then waiting readers.
         self.watchers = Watchers()
         self._is_read_only = settings.is_read_only
-        self._has_remote_blobs = settings.has_remote_blobs
-        self.background_reads = BackgroundReads(
-            reader, self.watchers.stir, settings.read_ahead_bytes
-        )
+        self.background_reads, ahead_bytes = None, settings.read_ahead_bytes
+        if isinstance(reader, RemoteReader) and ahead_bytes and not settings.is_read_only:
+            self.background_reads = BackgroundReads(reader, self.watchers.stir, ahead_bytes)
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)
         lanes = [lane(f".{number}") for number in range(settings.lanes)]
@@ -236,7 +236,7 @@ class Parts:
             "submitter": self.submitter.run,
             **({} if self.journal.store.is_exclusive else for_peers),
             "read-ahead": self.reader.run,
-            **({"background reads": self.background_reads.run} if self._has_remote_blobs else {}),
+            **({"background reads": self.background_reads.run} if self.background_reads else {}),
             "upkeep": self.trimming.run,
             "retention": partial(self._restart_at_jumps, self.retention.run),
             "producer expiry": self.producer_expiry.run,

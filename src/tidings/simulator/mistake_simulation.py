@@ -29,6 +29,7 @@ from tidings.deployment.standalone import NoPeers
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.log import Log
 from tidings.engine.read.reader import Reader
+from tidings.engine.read.readers import new_reader
 from tidings.errors import Corrupt, TidingsError
 from tidings.maintenance.verify.cluster import verify_cluster
 from tidings.maintenance.verify.index import Checks
@@ -313,7 +314,7 @@ class _Operator:
             return False
         # The index entries of durable pages leave a node's memory sooner or later.
         journal.state.prune(index_entries_max=0)
-        reader = Reader(journal, self._bucket, plan.settings, is_intact)
+        reader = new_reader(journal, self._bucket, plan.settings, is_intact)
         async with asyncio.TaskGroup() as tasks:
             following = tasks.create_task(journal.run())
             for name in PARTITIONS:

@@ -22,8 +22,8 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, PageFormat, covers
 from tidings.engine.read.blob_cache import EAGER_BLOCKS, BlobCache
-from tidings.engine.read.horizon import DEFERRED_FETCHES_MAX, DEFERRED_S_MAX, set_horizon
-from tidings.engine.read.streams import Stream
+from tidings.engine.read.remote.horizon import DEFERRED_FETCHES_MAX, DEFERRED_S_MAX, set_horizon
+from tidings.engine.read.remote.streams import RemoteStream
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -74,7 +74,7 @@ async def test_partitions_that_skip_most_blobs_read_each_block_about_once(member
 async def test_partition_does_not_wait_for_ever_behind_older_ones():
     cache, streams = BlobCache(History(0, 0, 0).blobs, SMALL), []
     for number in range(3):
-        streams.append(stream := Stream(TopicPartition(TOPIC, number), 0, bool, joins=True))
+        streams.append(stream := RemoteStream(TopicPartition(TOPIC, number), 0, bool, joins=True))
         stream.entries = [IndexEntry(0, 0, number, InBlob(f"{number}", 0, 1), 0, 0, 1)]
     await asyncio.sleep(DEFERRED_S_MAX + 1)
     for _ in range(DEFERRED_FETCHES_MAX):

@@ -13,7 +13,8 @@ from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.deployment.standalone import FOLDER_ENGINE
 from tidings.engine.log import NewBatch
-from tidings.engine.read.streams import KEPT_S, PARTITION_STREAMS_MAX, PAUSED_S
+from tidings.engine.read.local.streams import PAUSED_S
+from tidings.engine.read.streams import KEPT_S, PARTITION_STREAMS_MAX
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.handlers import fetch_planning
 from tidings.kafka.server.request_handler import Peer

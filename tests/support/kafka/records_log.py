@@ -16,7 +16,6 @@ from tidings.core.results import Placed, Result
 from tidings.core.shared_documents import SharedDocuments
 from tidings.core.transactions import Transactions
 from tidings.engine.log import NewBatch
-from tidings.engine.read.background_reads import BackgroundReads
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.watch import Watch, Watchers
 from tidings.errors import OffsetOutOfRange, TidingsError
@@ -85,7 +84,7 @@ class RecordsLog(ConfiguredLog):
         self.state = RecordsState()
         self.watchers = Watchers()
         self._reader = SimpleNamespace(prefetch=self.expect_fetch, note_sent=lambda *_: None)
-        self.background_reads = BackgroundReads(None, self.watchers.stir, 0)
+        self.background_reads = None
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []
         # The error that reads and appends raise, if any.

@@ -7,8 +7,10 @@ DAMAGE_MUTANTS = [
     Mutant(
         "a blob that is deleted during a read is reported as damaged",
         "engine/read/reader.py",
-        "            except Corrupt as error:\n                if str(error) in failures:\n",
-        "            except Missing as error:\n                if str(error) in failures:\n",
+        "            except Outdated:\n                pass\n",
+        "            except Outdated as error:\n"
+        "                if type(error.__cause__) is Corrupt:\n"
+        "                    raise\n",
         UPKEEP,
     ),
     Mutant(

@@ -56,8 +56,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "a reader does not retry after its records have moved",
         "engine/read/reader.py",
-        "            await self._journal.barrier()\n            self._journal.state.forget",
-        "            raise Corrupt(name.topic)\n            self._journal.state.forget",
+        "            await self._journal.barrier()\n            self._forget",
+        "            raise Corrupt(name.topic)\n            self._forget",
         UPKEEP,
     ),
     Mutant(
@@ -212,7 +212,7 @@ UPKEEP_MUTANTS = [
     Mutant(
         "a reader with an index from before a rewrite reports batches as lost",
         READER,
-        "            self._journal.state.forget_places(name)\n",
+        "            self._forget_locations(name)\n",
         "",
         UPKEEP,
     ),

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from tidings.engine.calls.base import Calls
-from tidings.engine.read.background_reads import BackgroundReads
 from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.remote.background_reads import BackgroundReads
 from tidings.engine.read.watch import Watch, Watchers
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.types import Offset, TopicPartition
@@ -41,7 +41,7 @@ class ReadCalls(Calls):
         if not self.has_recovered:
             return None
         batches = self._reader.held(name, offset, size_bytes_max, joins=joins)
-        if batches and joins:
+        if batches and joins and self._parts.background_reads:
             self._parts.background_reads.note_held(name, offset)
         return batches
 
@@ -54,8 +54,8 @@ class ReadCalls(Calls):
         self._reader.expect(name, offset, size_bytes_max)
 
     @property
-    def background_reads(self) -> BackgroundReads:
-        """An alternative to `fetch` for callers that must not wait for a remote store."""
+    def background_reads(self) -> BackgroundReads | None:
+        """An alternative to `fetch` for callers that must not wait, if the store is remote."""
         return self._parts.background_reads
 
     @property

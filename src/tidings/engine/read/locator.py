@@ -21,6 +21,7 @@ from tidings.core.pages import (
 from tidings.core.partition import Partition
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
+from tidings.engine.read.failures import reading
 from tidings.engine.read.index_pages import IndexPages
 from tidings.engine.read.joining import (
     COPIED_BYTES_MAX,
@@ -207,7 +208,8 @@ class Locator:
             extent = next((x for x in extents if x.last_offset > after and reaches(x)), None)
             if extent is None:
                 return []
-            section = await self.sections.in_document(extent.document, name, joins=joins)
+            with reading(extent.document):
+                section = await self.sections.in_document(extent.document, name, joins=joins)
             assert section is not None, f"P5: {extent} has no section of {name}"
             entries = await with_pauses(find_in_extent(section, extent, reaches, count_max))
             if entries:

@@ -1,40 +1,29 @@
-"""Reads record batches.
+"""Reads record batches: the interface of both readers, and everything that they share.
 
 The bytes come from streams, from caches or from the stores. Reading does not change the state.
 """
 
 import logging
 import math
+from abc import ABC, abstractmethod
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Hashable
 from operator import attrgetter
 from typing import Protocol, TypeVar
 
 from tidings.core.entry import InBlob
-from tidings.core.pages import (
-    IndexEntry,
-    covers,
-    end_within,
-    last_offset_of,
-    size_of,
-)
+from tidings.core.pages import IndexEntry, covers, end_within, last_offset_of
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
-from tidings.engine.journal import Journal, Missing
+from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch, batches_of
 from tidings.engine.read.blob_cache import BlobCache
 from tidings.engine.read.cache import Cache
-from tidings.engine.read.direct_reads import read_directly
-from tidings.engine.read.horizon import set_horizon
+from tidings.engine.read.failures import Outdated, Unreadable, reading
 from tidings.engine.read.locator import Locator
-from tidings.engine.read.prefetcher import Prefetcher
-from tidings.engine.read.read_ahead import ReadAhead
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
-from tidings.engine.read.streams import Stream, Streams, now_s
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, Unavailable
-from tidings.pacing import pause_after, slices
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
@@ -45,11 +34,6 @@ T = TypeVar("T")
 MOVES_MAX = 100
 """The maximum number of attempts to read records that are being moved to a segment or a rewritten
 page.
-"""
-
-WHOLE_ATTEMPTS = 2
-"""The number of attempts to read a whole fetch from a local store. The first attempt can fail
-because the index in memory predates the rewrite of a page.
 """
 
 JOINED_FROM_COUNT = 256
@@ -66,48 +50,40 @@ _UNWRITTEN = Partition()
 _timestamp = attrgetter("max_timestamp_ms")
 
 
-class Admit(Protocol):
-    """A callback that decides whether a read may use memory, once the read's size is known."""
+class _Fetch(Protocol):
+    async def __call__(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+    ) -> list[RecordBatch]: ...
 
-    def __call__(self, size_bytes: int, *, is_live: bool) -> bool:
-        """Return False to end the read without batches."""
 
-
-class Reader(Locator):
-    """Reads the records of the folded journal."""
+class Reader(Locator, ABC):
+    """Reads the records of the folded journal. `new_reader` returns one."""
 
     def __init__(
-        self,
-        journal: Journal,
-        blobs: BlobStore,
-        settings: Settings,
-        is_intact: IsIntact | None = None,
+        self, journal: Journal, blobs: BlobStore, settings: Settings, is_intact: IsIntact | None
     ) -> None:
-        """`is_intact` verifies the batches whose index entries have no checksum."""
         super().__init__(journal, blobs, settings)
         self._logged: Cache[str, bool] = Cache(LOGGED_LOSSES_MAX)
         self.blob_cache = BlobCache(blobs, settings)
         self.failure_counts = {"unavailable": 0, "lost": 0}
         """The number of reads that failed, by reason."""
         self._bytes = RecordBytes(journal, self.blob_cache, settings=settings, is_intact=is_intact)
-        self.streams = Streams(settings.read_ahead_bytes)
-        self.read_ahead = ReadAhead(journal, self.streams, self._bytes, self._locate, settings)
-        self._prefetcher = Prefetcher(self.streams, self._read_local)
-        self._prefetches = bool(settings.read_ahead_share) and not settings.has_remote_blobs
-        self._is_intact = is_intact
 
+    @abstractmethod
     async def run(self) -> None:
         """Read ahead of consumers until cancelled."""
-        await (self._prefetcher if self._prefetches else self.read_ahead).run()
+
+    def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
+        """Announce a fetch that the current request will make after the one that it waits for."""
+
+    def prefetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
+        """Announce the fetch of a consumer's next request, and free the batches before it."""
+
+    def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
+        """Free the prefetched batches that a response from `offset` to `next_offset` has taken."""
 
     async def fetch(
-        self,
-        name: TopicPartition,
-        offset: Offset,
-        size_bytes_max: int,
-        *,
-        joins: bool = False,
-        admit: Admit | None = None,
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
     ) -> list[RecordBatch]:
         """Return consecutive batches, starting with the batch that contains `offset`.
 
@@ -125,6 +101,17 @@ class Reader(Locator):
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
+        return await self._fetch_with(self._fetch, name, offset, size_bytes_max, joins=joins)
+
+    async def _fetch_with(
+        self,
+        first_attempt: _Fetch,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool,
+    ) -> list[RecordBatch]:
         in_memory = self.held(name, offset, size_bytes_max, ENTRIES_PER_STEP, joins=joins)
         if in_memory is not None:
             return in_memory
@@ -134,116 +121,43 @@ class Reader(Locator):
             nonlocal attempts
             attempts += 1
             is_current = self._watch_validity(name, offset)
-            if attempts == 1 and self._settings.has_remote_blobs:
-                batches = await self._fetch_remote(name, offset, size_bytes_max, admit, joins=joins)
-            elif attempts == 1:
-                batches = await self._fetch_local(name, offset, size_bytes_max, joins=joins)
+            if attempts == 1:
+                try:
+                    batches = await first_attempt(name, offset, size_bytes_max, joins=joins)
+                except Corrupt as error:
+                    raise Outdated(str(error)) from error
+            elif attempts == 2:
+                batches = await self._fetch_again(name, offset, size_bytes_max, joins=joins)
             else:
-                is_whole = attempts <= WHOLE_ATTEMPTS and not self._settings.has_remote_blobs
-                limit_bytes = size_bytes_max if is_whole else 0
-                batches = await self._fetch_again(name, offset, limit_bytes, joins=joins)
+                batches = await self._fetch_first(name, offset)
             if not is_current():
-                raise Missing(
-                    f"offset {offset} of {name} was compacted or deleted while it was read, before "
-                    f"slot {self._journal.state.next_slot}"
-                )
+                raise Outdated(f"offset {offset} of {name} was compacted or deleted during a read")
             return batches
 
         return await self._with_retries(name, read)
 
+    @abstractmethod
+    async def _fetch(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+    ) -> list[RecordBatch]:
+        """Make the first attempt of a fetch."""
+
     async def _fetch_again(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
-    ) -> list[RecordBatch]:
-        """Retry a fetch. Return only the first batch if the limit is 0, or if the rest fails."""
-        if size_bytes_max:
-            with suppress(Corrupt):
-                return await self._read_local(name, offset, size_bytes_max, joins=joins)
-        # Of many batches, another may move during each attempt, or be the damaged one.
-        index = await self._locate(name, offset, 0)
-        return batches_of(index, await self.load(index))
-
-    async def _fetch_local(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
-    ) -> list[RecordBatch]:
-        if stream := self.streams.resume(name, offset, joins=joins):
-            await self._prefetcher.settle(stream)
-            # Another consumer may have moved the stream meanwhile.
-            stream = self.streams.resume(name, offset, joins=joins)
-        end_offset = self._readable(name, offset).end_offset
-        if not (stream and stream.batches):
-            return await self._read_local(name, offset, size_bytes_max, joins=joins)
-        if batches := self._prefetcher.take(stream, size_bytes_max, end_offset):
-            return batches
-        batches, missing_bytes = stream.batches, stream.missing_bytes(size_bytes_max)
-        return batches + await self._read_local(name, stream.batches_end, missing_bytes)
-
-    async def _read_local(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = True
-    ) -> list[RecordBatch]:
-        index = await self._locate(name, offset, size_bytes_max, joins=joins)
-        await pause_after(len(index))
-        batches: list[RecordBatch] = []
-        if self._scattered is not None:
-            batches, index = await read_directly(
-                self._scattered, index, self._is_intact, joins=joins
-            )
-        if index:
-            data = await self._bytes.load(index, None, is_live=False)
-            await pause_after(len(index))
-            batches += batches_of(index, data, joins=joins)
-        return batches
-
-    async def _fetch_remote(
         self,
         name: TopicPartition,
         offset: Offset,
-        size_bytes_max: int,
-        admit: Admit | None,
+        size_bytes_max: int,  # noqa: ARG002 -- for subclasses
         *,
-        joins: bool,
+        joins: bool,  # noqa: ARG002
     ) -> list[RecordBatch]:
-        if offset == self._readable(name, offset).end_offset:
-            return []
-        live = self._live_entry(name, offset)
-        is_fresh = live and isinstance(live.where, InBlob) and self.blob_cache.is_fresh(live.where)
-        if not is_fresh:
-            self._bytes.note_reader(name)
-        if not live:
-            self._prefer_rewritten_pages(name, offset)
-        if admit and not live:
-            await self._bytes.take_turn()
-        stream = self.streams.resume(name, offset, joins=joins)
-        stream = stream or self.new_stream(name, offset, joins=joins)
-        index = self.read_ahead.entries_of(stream, offset, size_bytes_max) if joins else []
-        # Batches that were in the journal may have moved to a segment since.
-        if not (index and isinstance(index[-1].where, InBlob)):
-            index = await self._locate(name, offset, size_bytes_max, joins=joins)
-            if not is_fresh:
-                self.read_ahead.follow(stream, offset, index)
-        sharer = name if joins and not is_fresh else None
-        if sharer:
-            index = self._bytes.window(index, stream.horizon_ms if admit else math.inf)
-        if not index or (admit and not admit(size_of(index), is_live=bool(live))):
-            return []
-        await pause_after(len(index))
-        data = await self._bytes.load(index, sharer, is_live=bool(live))
-        await pause_after(len(index))
-        batches = batches_of(index, data, joins=joins)
-        if stream in self.streams and stream.offset == offset:
-            if joins and not stream.batches:
-                self.streams.keep(stream, batches)
-            self.read_ahead.advance(stream, batches, size_bytes_max)
-        return batches
+        """Make the second attempt of a fetch."""
+        return await self._fetch_first(name, offset)
 
-    def _prefer_rewritten_pages(self, name: TopicPartition, offset: Offset) -> None:
-        """Drop a partition's index entries from memory if its batches may have been merged.
-
-        Those entries point to many small, older blobs. The rewritten index pages point to the
-        merged blobs, which take fewer requests to read.
-        """
-        state = self._journal.state
-        if state.collection.rewritten and offset < self._partition(name).durable_offset:
-            state.forget_places(name)
+    async def _fetch_first(self, name: TopicPartition, offset: Offset) -> list[RecordBatch]:
+        """Read one batch. Of many, another may move during each attempt, or be the damaged one."""
+        index = await self._locate(name, offset, 0)
+        with reading(index[0].where if index else None):
+            return batches_of(index, await self.load(index))
 
     def _live_entry(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
         """Return the index entry at an offset if its batch was appended recently; otherwise None.
@@ -257,59 +171,10 @@ class Reader(Locator):
         entry = entries[bisect_left(entries, offset, key=last_offset_of)]
         return entry if entries[-1].appended_ms - entry.appended_ms <= LIVE_MS else None
 
-    def new_stream(self, name: TopicPartition, offset: Offset, *, joins: bool) -> Stream:
-        """Return a stream that stays current until its batches are compacted or deleted."""
+    def _watch_stream(self, name: TopicPartition, offset: Offset) -> Callable[[], bool]:
+        """Like `_watch_validity`, for batches that are kept beyond one read."""
         state, is_valid = self._journal.state, self._watch_validity(name, offset)
-        return Stream(
-            name, offset, lambda: self._journal.state is state and is_valid(), joins=joins
-        )
-
-    def expect(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Start reading ahead from a remote store, because a fetch from `offset` is expected."""
-        if self._settings.has_remote_blobs and not self.streams.resume(name, offset, joins=True):
-            self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
-
-    async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
-        """Set the horizons for the background reads of a consumer that is at these positions."""
-        by_topic: dict[str, list[Stream]] = {}
-        async for chunk in slices(positions):
-            for name, offset in chunk:
-                if stream := self.streams.resume(name, offset, joins=True):
-                    stream.horizon_ms = math.inf
-                    if self._has_backlog(name, offset) and not self._live_entry(name, offset):
-                        by_topic.setdefault(name.topic, []).append(stream)
-        for streams in by_topic.values():
-            set_horizon(streams, self.blob_cache, self._bytes.window_blocks)
-
-    def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
-        """Free the prefetched batches that a response from `offset` to `next_offset` has taken."""
-        # A search for `next_offset` could find the stream of another consumer instead.
-        if self._prefetches and (stream := self.streams.resume(name, offset, joins=True)):
-            self.streams.move(stream, next_offset)
-            stream.used_s = now_s()
-
-    def prefetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Announce a consumer's next fetch from a local store, and free the batches before it.
-
-        Nothing is read if the next batch is new and still in memory.
-        """
-        if not self._prefetches:
-            return
-        stream = self.streams.resume(name, offset, joins=True)
-        if stream is not None:
-            stream.used_s = now_s()
-            if self._prefetcher.is_stocked(stream, size_bytes_max):
-                return
-        start = stream.batches_end if stream else offset
-        if size_bytes_max <= 0 or not self._has_backlog(name, start):
-            return
-        live = self._live_entry(name, start)
-        if live and (type(live.where) is not InBlob or self.blob_cache.is_fresh(live.where)):
-            return
-        if stream is None and self.streams.has_room(name):
-            self.streams.add(stream := self.new_stream(name, offset, joins=True))
-        if stream is not None:
-            self._prefetcher.announce(stream, size_bytes_max)
+        return lambda: self._journal.state is state and is_valid()
 
     def _has_backlog(self, name: TopicPartition, offset: Offset) -> bool:
         state = self._journal.state
@@ -376,15 +241,30 @@ class Reader(Locator):
             return None
         if not partition.log_start_offset <= offset < partition.end_offset:
             return None
-        stream = None
-        if name in self.streams.by_partition:
-            stream = self.streams.resume(name, offset, joins=joins)
-            if stream and self._prefetches:
-                if batches := self._prefetcher.take(stream, size_bytes_max, partition.end_offset):
-                    return batches
-                stream = None
-            if stream and joins and (batches := self.read_ahead.take(stream, size_bytes_max)):
-                return batches
+        return self._held(name, partition, offset, size_bytes_max, count_max, joins=joins)
+
+    @abstractmethod
+    def _held(
+        self,
+        name: TopicPartition,
+        partition: Partition,
+        offset: Offset,
+        size_bytes_max: int,
+        count_max: float,
+        *,
+        joins: bool,
+    ) -> list[RecordBatch] | None:
+        """Like `held`, for an offset that exists. Try the streams, and then `_from_memory`."""
+
+    def _from_memory(
+        self,
+        partition: Partition,
+        offset: Offset,
+        size_bytes_max: int,
+        count_max: float,
+        *,
+        joins: bool,
+    ) -> list[RecordBatch] | None:
         entries = partition.entries
         if offset < partition.start_offset or (
             partition.extents and offset < partition.compacted_offset
@@ -397,10 +277,7 @@ class Reader(Locator):
             chosen = self._entries_among(entries, offset, size_bytes_max, count_max, joins=joins)
         if not (data := self._bytes.held(chosen, len(chosen))):
             return None
-        batches = batches_of(chosen, data, joins=joins)
-        if stream:
-            self.read_ahead.advance(stream, batches, size_bytes_max)
-        return batches
+        return batches_of(chosen, data, joins=joins)
 
     def _entries_among(
         self,
@@ -426,28 +303,34 @@ class Reader(Locator):
     async def _with_retries(self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `read`, retrying if the records moved meanwhile.
 
-        A blob that is deleted during a read may look damaged. If the same read fails again after a
-        barrier, the records are lost.
+        A blob that is deleted during a read may look damaged. If the same location fails again
+        after a barrier, the records are lost.
         """
-        failures: dict[str, None] = {}
+        failed: dict[Hashable, None] = {}
         for _ in range(MOVES_MAX):
             try:
                 return await read()
             except Unavailable:
                 self.failure_counts["unavailable"] += 1
                 raise
+            except Outdated:
+                pass
             except Corrupt as error:
-                if str(error) in failures:
+                location = error.location if isinstance(error, Unreadable) else None
+                if location in failed:
                     self.failure_counts["lost"] += 1
                     self._log_loss(name, error)
                     raise Corrupt(str(error)) from error
-                failures[str(error)] = None
+                failed[location] = None
             await self._journal.barrier()
-            self._journal.state.forget_places(name)
-            self.streams.forget_entries(name)
+            self._forget_locations(name)
         raise Unavailable(
             f"the records of {name} were moved {MOVES_MAX} times during the read: try again"
         )
+
+    def _forget_locations(self, name: TopicPartition) -> None:
+        """Drop the index entries in memory, because a partition's batches may have moved."""
+        self._journal.state.forget_places(name)
 
     def _log_loss(self, name: TopicPartition, error: Corrupt) -> None:
         """Log why a read fails, because a Fetch response has only an error code."""
@@ -534,4 +417,5 @@ class Reader(Locator):
         return await self._bytes.load_uncached(index)
 
     async def _read_one(self, entry: IndexEntry) -> RecordBatch:
-        return batches_of([entry], await self._bytes.load([entry], None, is_live=False))[0]
+        with reading(entry.where):
+            return batches_of([entry], await self._bytes.load([entry], None, is_live=False))[0]

@@ -18,8 +18,9 @@ from tidings.core.pages import (
     step_down,
 )
 from tidings.core.rewriting import call_own_blob
-from tidings.engine.journal import Journal, Missing
+from tidings.engine.journal import Journal
 from tidings.engine.read.cache import Cache, LoadingCache
+from tidings.engine.read.failures import Unreadable
 from tidings.engine.read.footprint import PASSED_SECTION_BYTES, section_footprint
 from tidings.engine.read.index_pages import Document, IndexPages, Sections
 from tidings.engine.read.joining import join_section
@@ -49,11 +50,11 @@ class FoundSection(msgspec.Struct, frozen=True):
         return [call_own_blob(self.own_blob, entry) for entry in entries]
 
 
-class UnreadableSection(Missing):
+class UnreadableSection(Unreadable):
     """A section was moved or lost, so the older sections that it points to cannot be found."""
 
-    def __init__(self, text: str, tree: SectionRef) -> None:
-        super().__init__(text)
+    def __init__(self, text: str, page: Document, tree: SectionRef) -> None:
+        super().__init__(text, page)
         self.tree = tree
 
 
@@ -92,19 +93,24 @@ class SectionFinder:
         """
         tree = find_tree(spine, reaches)
         while tree is not None:
-            key = self._journal.state.collection.document_of(tree.page), name, tree
+            document = self._journal.state.collection.document_of(tree.page)
+            key = document, name, tree
             if (passed := self._passed.get(key)) and (child := step_down(passed, reaches)):
                 tree = child
                 continue
             try:
                 found = await self.in_page(tree.page, name, joins=joins)
             except Corrupt as error:
-                raise UnreadableSection(str(error), tree) from error
+                raise UnreadableSection(str(error), document, tree) from error
             if found is None:
                 # The section was released and the page rewritten before this read reached it.
-                raise UnreadableSection(f"page {tree.page} has no section of {name}", tree)
+                raise UnreadableSection(
+                    f"page {tree.page} has no section of {name}", document, tree
+                )
             if not tree.refers_to(found.section):
-                raise UnreadableSection(f"page {tree.page} has other records of {name}", tree)
+                raise UnreadableSection(
+                    f"page {tree.page} has other records of {name}", document, tree
+                )
             child = step_down(found.section, reaches)
             if child is None:
                 return found

@@ -28,6 +28,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.remote.background_reads import BackgroundReads
 from tidings.engine.read.watch import Watch
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
@@ -355,7 +356,7 @@ async def _fetch_in_session(
 async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
     """Fetch from every partition once, discarding earlier results."""
     turn.held.add(-turn.held.size_bytes)
-    if log.background_reads.is_enabled:
+    if log.background_reads:
         end_of = log.state.stable_offset if turn.is_committed else log.state.end_offset
         await log.background_reads.align(
             (item.name, item.offset) for item in turn.wanted if item.offset < end_of(item.name)
@@ -392,7 +393,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     topic, refusal = None, None
     announced = 0
     has_begun = False
-    waits_for_reads = not log.background_reads.is_enabled or turn.context.client_id == OWN_CLIENT_ID
+    reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + READING_S_MAX
     for count, place in enumerate(places, 1):
@@ -410,11 +411,13 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
-            if batches is None and not waits_for_reads and _is_in_range(log, item):
-                partition = _poll_one(log, item, size_bytes, may_exceed=not has_batch, turn=turn)
+            if batches is None and reads and _is_in_range(log, item):
+                partition = _poll_one(
+                    log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
+                )
                 if not (partition.records or partition.error_code):
                     is_urgent = not (has_begun or has_batch)
-                    has_begun |= _begin_read(log, turn, item, is_urgent=is_urgent)
+                    has_begun |= _begin_read(reads, turn, item, is_urgent=is_urgent)
             else:
                 if batches is None and size_bytes and announced <= count:
                     upcoming = places[count : count + ANNOUNCED_MAX]
@@ -424,7 +427,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                 )
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
-            if has_batch and waits_for_reads:
+            if has_batch and not reads:
                 is_full = loop.time() > deadline_s or ends_response(
                     partition,
                     turn.size_bytes_max - left_bytes,
@@ -447,23 +450,31 @@ def _is_in_range(log: Log, item: SessionPartition) -> bool:
 
 
 def _poll_one(
-    log: Log, item: SessionPartition, size_bytes_max: int, *, may_exceed: bool, turn: _Turn
+    log: Log,
+    reads: BackgroundReads,
+    item: SessionPartition,
+    size_bytes_max: int,
+    *,
+    may_exceed: bool,
+    turn: _Turn,
 ) -> FetchedPartition:
     """Like `_fetch_one`, but return only what a background read has found."""
     batches = None
     if size_bytes_max > 0 or may_exceed:
         try:
-            batches = log.background_reads.poll(item.name, item.offset, size_bytes_max)
+            batches = reads.poll(item.name, item.offset, size_bytes_max)
         except TidingsError as error:
             return FetchedPartition(item.name.partition, code_of(error))
     return _result_of(log, item, batches or (), size_bytes_max, may_exceed=may_exceed, turn=turn)
 
 
-def _begin_read(log: Log, turn: _Turn, item: SessionPartition, *, is_urgent: bool) -> bool:
+def _begin_read(
+    reads: BackgroundReads, turn: _Turn, item: SessionPartition, *, is_urgent: bool
+) -> bool:
     """Read a partition for this request or the next; return whether a read began."""
     turn.loading.add(item.name)
     size_bytes = max(0, min(item.size_bytes_max, turn.size_bytes_max))
-    return log.background_reads.begin(item.name, item.offset, size_bytes, is_urgent=is_urgent)
+    return reads.begin(item.name, item.offset, size_bytes, is_urgent=is_urgent)
 
 
 def _announce(log: Log, turn: _Turn, places: Sequence[int], left_bytes: int) -> int:

@@ -63,7 +63,7 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
     query = _Query(broker, context, twice, outage, is_committed, searched={})
-    if broker.log.background_reads.is_enabled:
+    if broker.log.background_reads:
         await _search_concurrently(query, request.topics)
     return {
         "topics": (

@@ -119,7 +119,8 @@ class WaitingConsumer:
         """Whether the broker was waiting for a store, or has stopped since."""
         log = broker.log
         return log is None or any(
-            log.background_reads.has_read(
+            log.background_reads
+            and log.background_reads.has_read(
                 TopicPartition(TOPIC, number), Offset(self.positions[number])
             )
             for number in partitions

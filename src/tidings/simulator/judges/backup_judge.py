@@ -9,7 +9,7 @@ from tidings.core.entry import decode_entry
 from tidings.core.pages import PageFormat
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.reader import Reader
+from tidings.engine.read.readers import new_reader
 from tidings.engine.settings import Settings
 from tidings.maintenance.copy.claim import decode_mark
 from tidings.maintenance.copy.copier import Copier
@@ -137,7 +137,7 @@ async def _read_all(
     """Return the digest of the state and all batches, as a newly started node reads them."""
     settings = Settings()
     journal = Journal(stores.order, stores.blobs, settings, page_format)
-    reader = Reader(journal, stores.blobs, settings)
+    reader = new_reader(journal, stores.blobs, settings)
     records: dict[TopicPartition, list[RecordBatch]] = {}
     async with asyncio.TaskGroup() as tasks:
         following = tasks.create_task(journal.run())

@@ -13,14 +13,15 @@ from typing import Final
 
 from tidings.core.entry import InBlob
 from tidings.engine.read.blob_cache import BlobCache
-from tidings.engine.read.streams import Stream, now_s
+from tidings.engine.read.remote.streams import RemoteStream
+from tidings.engine.read.streams import now_s
 
 DEFERRED_S_MAX: Final = 2.0
 DEFERRED_FETCHES_MAX: Final = 32
 """A partition that has waited for both is read anyway, because the others may be far behind."""
 
 
-def set_horizon(streams: Sequence[Stream], cache: BlobCache, block_count: int) -> None:
+def set_horizon(streams: Sequence[RemoteStream], cache: BlobCache, block_count: int) -> None:
     """Limit the streams of one consumer and topic to the oldest blocks that they need next."""
     waiting = [
         (entry.appended_ms, entry.where, stream)

@@ -17,13 +17,8 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch, batches_of, size_of_batches
 from tidings.engine.read.joining import CHOSEN_BYTES_MAX, JOINED_BYTES_MAX
 from tidings.engine.read.record_bytes import RecordBytes
-from tidings.engine.read.streams import (
-    AHEAD_BYTES_PER_ENTRY,
-    STREAM_ENTRIES,
-    Stream,
-    Streams,
-    now_s,
-)
+from tidings.engine.read.remote.streams import RemoteStream, RemoteStreams
+from tidings.engine.read.streams import AHEAD_BYTES_PER_ENTRY, STREAM_ENTRIES, now_s
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import yield_to_requests
@@ -59,7 +54,7 @@ class ReadAhead:
     def __init__(
         self,
         journal: Journal,
-        streams: Streams,
+        streams: RemoteStreams,
         record_bytes: RecordBytes,
         locate: Locate,
         settings: Settings,
@@ -81,7 +76,7 @@ class ReadAhead:
                 finally:
                     self._tasks = None
 
-    def follow(self, stream: Stream, offset: Offset, index: list[IndexEntry]) -> None:
+    def follow(self, stream: RemoteStream, offset: Offset, index: list[IndexEntry]) -> None:
         """Begin or continue a stream with the entries that a fetch has looked up."""
         if self._tasks is None:
             return
@@ -91,33 +86,35 @@ class ReadAhead:
         if is_further and stream.offset == offset:
             self._set_entries(stream, index)
 
-    def _set_entries(self, stream: Stream, entries: list[IndexEntry]) -> None:
+    def _set_entries(self, stream: RemoteStream, entries: list[IndexEntry]) -> None:
         # Beyond their share, the streams of many partitions would evict each other.
         count_max = self._bytes.share_bytes // AHEAD_BYTES_PER_ENTRY - 2 * STREAM_ENTRIES
         stream.entries = entries[: max(count_max, STREAM_ENTRIES)]
         stream.has_caught_up = stream.entries_end >= self._journal.state.end_offset(stream.name)
         self._streams.recount(stream)
 
-    def expect(self, stream: Stream, size_bytes: int) -> None:
+    def expect(self, stream: RemoteStream, size_bytes: int) -> None:
         """Begin a stream, and read the batches that its first fetch is about to ask for."""
         self.follow(stream, stream.offset, [])
         self._bytes.note_reader(stream.name)
         self._fill(stream, size_bytes, 0)
 
-    def entries_of(self, stream: Stream, offset: Offset, size_bytes_max: int) -> list[IndexEntry]:
+    def entries_of(
+        self, stream: RemoteStream, offset: Offset, size_bytes_max: int
+    ) -> list[IndexEntry]:
         """Return as many of a stream's index entries as one fetch may use."""
         count_max = self._settings.fetch_batches_max
         size_bytes_max = min(size_bytes_max, count_max * JOINED_BYTES_MAX)
         return stream.entries_from(offset, size_bytes_max)[:count_max]
 
-    def is_deferred(self, stream: Stream, size_bytes_max: int) -> bool:
+    def is_deferred(self, stream: RemoteStream, size_bytes_max: int) -> bool:
         """Whether a fetch would return nothing, because it must wait for its horizon."""
         if not stream.entries or stream.entries[0].appended_ms <= stream.horizon_ms:
             return False
         index = self.entries_of(stream, stream.offset, size_bytes_max)
         return not self._bytes.window(index, stream.horizon_ms)
 
-    def take(self, stream: Stream, size_bytes_max: int) -> list[RecordBatch]:
+    def take(self, stream: RemoteStream, size_bytes_max: int) -> list[RecordBatch]:
         """Return the batches that are in memory for a fetch that accepts joined batches."""
         if stream.batches and self._streams.is_awaited(stream):
             self._streams.keep(stream, stream.batches)
@@ -128,7 +125,9 @@ class ReadAhead:
             self.advance(stream, batches, size_bytes_max)
         return batches
 
-    def advance(self, stream: Stream, returned: list[RecordBatch], size_bytes_max: int) -> None:
+    def advance(
+        self, stream: RemoteStream, returned: list[RecordBatch], size_bytes_max: int
+    ) -> None:
         """Record the batches that a fetch has returned, and read further batches ahead."""
         new = [batch for batch in returned if batch.last_offset >= stream.next_offset]
         if not new:
@@ -151,7 +150,7 @@ class ReadAhead:
         )
         self._fill(stream, min(ahead_bytes, share_bytes), size_bytes_max)
 
-    def _prepare(self, stream: Stream, size_bytes: int) -> bool:
+    def _prepare(self, stream: RemoteStream, size_bytes: int) -> bool:
         """Add batches from memory to a stream; return whether there were any."""
         room = self._settings.fetch_batches_max - len(stream.batches)
         if room <= 0 or self._streams.is_awaited(stream):
@@ -163,19 +162,19 @@ class ReadAhead:
         self._streams.keep(stream, stream.batches + batches)
         return True
 
-    def _prepare_next(self, stream: Stream, size_bytes: int) -> None:
+    def _prepare_next(self, stream: RemoteStream, size_bytes: int) -> None:
         streams = self._streams
         if stream.joins and size_bytes > 0 and stream in streams:
             _, missing_bytes = _covering(stream, stream.next_offset, size_bytes)
             if 0 < missing_bytes <= streams.size_bytes_max - streams.size_bytes:
                 self._prepare(stream, missing_bytes)
 
-    def _fill(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:
+    def _fill(self, stream: RemoteStream, size_bytes: int, fetch_bytes: int) -> None:
         if self._tasks is not None and not stream.is_locating:
             stream.is_locating = True
             self._tasks.create_task(self._read(stream, size_bytes, fetch_bytes))
 
-    async def _read(self, stream: Stream, size_bytes: int, fetch_bytes: int) -> None:
+    async def _read(self, stream: RemoteStream, size_bytes: int, fetch_bytes: int) -> None:
         # The client waits for the response that is being built, and not for this.
         await yield_to_requests()
         await self._bytes.take_turn()
@@ -198,7 +197,7 @@ class ReadAhead:
             await self._bytes.preload(stream.name, index)
         self._prepare_next(stream, fetch_bytes)
 
-    async def _extend(self, stream: Stream, size_bytes: int) -> None:
+    async def _extend(self, stream: RemoteStream, size_bytes: int) -> None:
         """Look up further index entries, until they cover `size_bytes` ahead of the stream."""
         ahead, end = stream.entries_from(stream.next_offset, size_bytes), stream.entries_end
         if ahead and (
@@ -211,7 +210,9 @@ class ReadAhead:
             self._set_entries(stream, stream.entries + index)
 
 
-def _covering(stream: Stream, offset: Offset, size_bytes: int) -> tuple[list[RecordBatch], int]:
+def _covering(
+    stream: RemoteStream, offset: Offset, size_bytes: int
+) -> tuple[list[RecordBatch], int]:
     """Return a stream's batches from an offset on, up to a size, and how many bytes they lack."""
     missing_bytes = size_bytes if size_bytes > 0 else 1
     for count, batch in enumerate(stream.batches, 1):

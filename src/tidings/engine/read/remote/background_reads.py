@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.reader import Reader
+from tidings.engine.read.remote.reader import RemoteReader
 from tidings.engine.read.streams import HEADROOM, now_s
 from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.types import Offset, TopicPartition
@@ -36,9 +36,8 @@ class BackgroundReads:
     """The reads of a node that continue between requests."""
 
     def __init__(
-        self, reader: Reader, wake: Callable[[TopicPartition], None], size_bytes_max: int
+        self, reader: RemoteReader, wake: Callable[[TopicPartition], None], size_bytes_max: int
     ) -> None:
-        """A `size_bytes_max` of 0 disables background reads."""
         self._reader = reader
         self._wake = wake
         self._size_bytes_max = size_bytes_max
@@ -54,15 +53,8 @@ class BackgroundReads:
         # The size of the reads that are not overdue.
         self._promised_bytes = 0
 
-    @property
-    def is_enabled(self) -> bool:
-        """Whether `begin` can be used."""
-        return self._tasks is not None
-
     async def run(self) -> None:
         """Run reads until cancelled."""
-        if not self._size_bytes_max:
-            return
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
             try:
@@ -97,7 +89,7 @@ class BackgroundReads:
         is_full = len(self._running) >= READS_MAX * (HEADROOM if is_urgent else 1)
         if self._tasks is None or is_full or (name, offset) in self._running:
             return False
-        stream = self._reader.streams.resume(name, offset, joins=True)
+        stream = self._reader.streams.resume(name, offset)
         if stream and (stream.batches or stream.error):
             return False
         if stream and self._reader.read_ahead.is_deferred(stream, size_bytes_max):
@@ -123,7 +115,7 @@ class BackgroundReads:
         Raises:
             Unavailable, Corrupt: The read failed. Only one poll gets this error.
         """
-        stream = self._reader.streams.resume(name, offset, joins=True)
+        stream = self._reader.streams.resume(name, offset)
         if stream is None:
             return None
         if (error := stream.error) is not None:
@@ -155,9 +147,7 @@ class BackgroundReads:
 
         outcome: list[RecordBatch] | TidingsError = []
         try:
-            outcome = await self._reader.fetch(
-                name, offset, size_bytes_max, joins=True, admit=admit
-            )
+            outcome = await self._reader.fetch_if(admit, name, offset, size_bytes_max)
         except (Unavailable, Corrupt) as error:
             outcome = error
         except TidingsError:
@@ -189,11 +179,11 @@ class BackgroundReads:
         self, name: TopicPartition, offset: Offset, outcome: list[RecordBatch] | TidingsError
     ) -> None:
         streams = self._reader.streams
-        if (stream := streams.resume(name, offset, joins=True)) is None:
+        if (stream := streams.resume(name, offset)) is None:
             streams.add(stream := self._reader.new_stream(name, offset, joins=True))
         stream.used_s = now_s()
         if isinstance(outcome, TidingsError):
-            streams.keep(stream, [], is_awaited=True)
+            streams.keep_awaited(stream, [])
             stream.error = outcome
         else:
-            streams.keep(stream, outcome, is_awaited=True)
+            streams.keep_awaited(stream, outcome)

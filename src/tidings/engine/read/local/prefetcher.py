@@ -12,8 +12,9 @@ from contextlib import suppress
 from typing import Final
 
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.direct_reads import CALL_BYTES_MAX
-from tidings.engine.read.streams import Stream, Streams, now_s
+from tidings.engine.read.local.direct_reads import CALL_BYTES_MAX
+from tidings.engine.read.local.streams import LocalStream, LocalStreams
+from tidings.engine.read.streams import now_s
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
@@ -30,14 +31,14 @@ Read = Callable[[TopicPartition, Offset, int], Awaitable[list[RecordBatch]]]
 class Prefetcher:
     """Fills streams in the order in which their fetches were announced."""
 
-    def __init__(self, streams: Streams, read: Read) -> None:
+    def __init__(self, streams: LocalStreams, read: Read) -> None:
         self._streams = streams
         self._read = read
         # The size limit of each stream's next fetch.
-        self._queued: OrderedDict[Stream, int] = OrderedDict()
+        self._queued: OrderedDict[LocalStream, int] = OrderedDict()
         self._has_queued = asyncio.Event()
         # Each event is set when the stream's read ends.
-        self._reading: dict[Stream, asyncio.Event] = {}
+        self._reading: dict[LocalStream, asyncio.Event] = {}
         self._reading_bytes = 0
 
     async def run(self) -> None:
@@ -59,18 +60,20 @@ class Prefetcher:
         shared_bytes = min(CALL_BYTES_MAX, self._streams.size_bytes_max // (2 * count))
         return shared_bytes if 2 * size_bytes_max < shared_bytes else size_bytes_max
 
-    def is_stocked(self, stream: Stream, size_bytes_max: int) -> bool:
+    def is_stocked(self, stream: LocalStream, size_bytes_max: int) -> bool:
         """Whether a stream needs no further read before a fetch at its offset."""
         stock_bytes = self._stock_bytes(size_bytes_max)
         return stream in self._reading or not stream.missing_bytes(stock_bytes)
 
-    def announce(self, stream: Stream, size_bytes_max: int) -> None:
+    def announce(self, stream: LocalStream, size_bytes_max: int) -> None:
         """Read the batches for a fetch at the stream's offset soon."""
         if len(self._queued) < QUEUED_MAX:
             self._queued[stream] = size_bytes_max
             self._has_queued.set()
 
-    def take(self, stream: Stream, size_bytes_max: int, end_offset: Offset) -> list[RecordBatch]:
+    def take(
+        self, stream: LocalStream, size_bytes_max: int, end_offset: Offset
+    ) -> list[RecordBatch]:
         """Return a stream's batches if they are enough for a fetch, otherwise an empty list."""
         stream.used_s, batches = now_s(), stream.batches
         if len(batches) > 1 and len(batches[1].data) >= size_bytes_max:
@@ -79,7 +82,7 @@ class Prefetcher:
         is_enough = stream.batches_end >= end_offset or not stream.missing_bytes(size_bytes_max)
         return batches if is_enough else []
 
-    async def settle(self, stream: Stream) -> None:
+    async def settle(self, stream: LocalStream) -> None:
         """Wait for a stream's read if it has begun, and cancel it otherwise.
 
         A fetch thus neither repeats a read, nor waits behind the reads for other consumers.
@@ -96,7 +99,7 @@ class Prefetcher:
                 await asyncio.sleep(0)
             self._has_queued.clear()
 
-    async def _fill(self, stream: Stream, size_bytes_max: int) -> None:
+    async def _fill(self, stream: LocalStream, size_bytes_max: int) -> None:
         streams, offset, start = self._streams, stream.offset, stream.batches_end
         if stream not in streams or self.is_stocked(stream, size_bytes_max):
             return
