@@ -160,9 +160,9 @@ def test_page_survives_a_round_trip() -> None:
     )
     assert decode_page(encode_page(page)) == page
     sections = split_page(encode_page(page))
-    assert list(sections) == [A, B]
+    assert len(sections) == 2
     for part in page.sections:
-        section = decode_section(sections[part.partition])
+        section = decode_section(sections.get(part.partition))
         assert msgspec.structs.replace(section, entries=list(section.entries)) == part.section
 
 

@@ -264,12 +264,19 @@ def step_down(section: Section, reaches: IndexPredicate) -> SectionRef | None:
     return None
 
 
+class _Part(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A `PageSection` that is not decoded."""
+
+    partition: msgspec.Raw
+    section: msgspec.Raw
+
+
 class _Parts(msgspec.Struct, frozen=True, array_like=True):
     """A page whose sections are not decoded."""
 
     number: int
     end_slot: Slot
-    sections: list[tuple[TopicPartition, msgspec.Raw]]
+    sections: list[_Part]
     blobs: list[str]
     blob_bytes: list[int] = []
     former: list[str] = []
@@ -286,6 +293,7 @@ class _SectionParts(msgspec.Struct, frozen=True, array_like=True):
 
 _decoder = msgspec.msgpack.Decoder(Page)
 _parts_decoder = msgspec.msgpack.Decoder(_Parts)
+_name_decoder = msgspec.msgpack.Decoder(TopicPartition)
 _section_decoder = msgspec.msgpack.Decoder(_SectionParts)
 _whole_section_decoder = msgspec.msgpack.Decoder(Section)
 _entries_decoder = msgspec.msgpack.Decoder(list[IndexEntry])
@@ -337,14 +345,32 @@ def decode_page(data: bytes, blob: str | None = None) -> Page:
     return page
 
 
-def split_page(data: bytes, blob: str | None = None) -> dict[TopicPartition, msgspec.Raw]:
+class Sections:
+    """The undecoded sections of a page.
+
+    The names stay encoded too. Decoding thousands of them takes longer than the rest of the split,
+    and makes the garbage collector run.
+    """
+
+    def __init__(self, parts: list[_Part]) -> None:
+        self._by_name = {bytes(part.partition): part.section for part in parts}
+
+    def __len__(self) -> int:
+        return len(self._by_name)
+
+    def get(self, name: TopicPartition) -> msgspec.Raw | None:
+        """Return the section of a partition, or None if the page has none."""
+        return self._by_name.get(_encode(name))
+
+
+def split_page(data: bytes, blob: str | None = None) -> Sections:
     """Like `decode_page`, but return only the sections, undecoded.
 
     A page may hold many sections, and a reader usually needs to decode only one.
     """
     parts = documents.decode(documents.DocumentKind.PAGE, data, _parts_decoder)
     _check_name(parts, blob)
-    return dict(parts.sections)
+    return Sections(parts.sections)
 
 
 def decode_page_in_steps(
@@ -356,7 +382,8 @@ def decode_page_in_steps(
     sections: list[PageSection] = []
     since_step = 0
     if with_sections:
-        for name, stored in parts.sections:
+        for part in parts.sections:
+            name, stored = _decode_with(_name_decoder, part.partition), part.section
             if len(stored) >= ENTRIES_PER_STEP * ENTRY_BYTES:
                 yield
             section = decode_section(stored)

@@ -1,20 +1,26 @@
 """Reads an embedded log record by record, up to an end offset or indefinitely."""
 
+from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.shared_walks import Upcoming
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
 from tidings.topics.aborted import committed_of
-from tidings.topics.offsets_by_time import NOTHING, first_at
+from tidings.topics.offsets_by_time import NOTHING, first_at_each
 from tidings.types import Offset, TopicPartition
 
 FETCH_BYTES_MAX = 256 * 1024
 """The maximum number of bytes to read from one partition before moving on to the next."""
+
+CHECKED_PER_TURN = 100
+"""The average number of partitions that are checked for new records, per fetch."""
 
 
 class Reading(AsyncIterator[Record]):
@@ -46,8 +52,12 @@ class Reading(AsyncIterator[Record]):
         self._topic_id = log.state.topics[topic].topic_id
         self._ends = ends
         self._committed = committed
-        # The next offset by partition. A partition moves to the end after its turn.
+        # The next offset by partition.
         self._next = dict(starts)
+        # The partitions that had unread records at the last check, in the order of their turns.
+        self._queue: deque[int] = deque()
+        self._served: int | None = None
+        self._turns_until_check = 0
         self._start_times_ms = dict(start_times_ms or {})
         self._ready: Iterator[Record] = iter(())
 
@@ -87,23 +97,43 @@ class Reading(AsyncIterator[Record]):
         self._lifetime.check_loop()
         self._check_topic()
         await self._seek_start_times()
-        for partition, offset in self._next.items():
-            name = TopicPartition(self._topic, partition)
-            if offset < self._end(name):
-                batches = await self._log.fetch(name, Offset(offset), FETCH_BYTES_MAX)
-                if self._committed:
-                    batches = committed_of(self._log, name, batches)
-                self._next[partition] = self._next.pop(partition)
-                self._ready = self._records(partition, batches)
-                return True
-        return False
+        self._update_queue()
+        if not self._queue:
+            return False
+        fetch, reader = self._upcoming(self._queue[0]), reader_of(self._log)
+        if reader.needs_party(fetch.name, fetch.offset):
+            reader.form_party(map(self._upcoming, self._queue))
+        batches = await self._log.fetch(*fetch)
+        if self._committed:
+            batches = committed_of(self._log, fetch.name, batches)
+        self._turns_until_check -= 1
+        self._served = self._queue.popleft()
+        self._ready = self._records(self._served, batches)
+        return True
+
+    def _upcoming(self, partition: int) -> Upcoming:
+        name = TopicPartition(self._topic, partition)
+        return Upcoming(name, Offset(self._next[partition]), FETCH_BYTES_MAX)
+
+    def _has_unread(self, partition: int) -> bool:
+        return self._next[partition] < self._end(TopicPartition(self._topic, partition))
+
+    def _update_queue(self) -> None:
+        served, self._served = self._served, None
+        is_due = served is not None and self._has_unread(served)
+        if not (self._queue or is_due) or self._turns_until_check <= 0:
+            known = {*self._queue, served}
+            self._queue += [n for n in self._next if n not in known and self._has_unread(n)]
+            self._turns_until_check = len(self._next) // CHECKED_PER_TURN
+        if served is not None and is_due:
+            self._queue.append(served)
 
     async def _seek_start_times(self) -> None:
-        for partition, time_ms in list(self._start_times_ms.items()):
-            first = await first_at(self._log, TopicPartition(self._topic, partition), time_ms)
+        times_ms = {TopicPartition(self._topic, n): ms for n, ms in self._start_times_ms.items()}
+        for name, first in (await first_at_each(self._log, times_ms)).items():
             self._check_topic()
-            if self._start_times_ms.pop(partition, None) is not None and first != NOTHING:
-                self._next[partition] = min(self._next[partition], first.offset)
+            if self._start_times_ms.pop(name.partition, None) is not None and first != NOTHING:
+                self._next[name.partition] = min(self._next[name.partition], first.offset)
 
     async def _wait(self) -> bool:
         """Wait for a new record; return False if no more records will arrive."""

@@ -4,12 +4,17 @@ from collections.abc import Mapping, Sequence
 
 from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.embedded.lifetime import Lifetime
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
+from tidings.engine.read.shared_walks import Upcoming
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import add_stamped
 from tidings.topics.aborted import committed_of, without_uncommitted
-from tidings.topics.offsets_by_time import NOTHING, first_at
+from tidings.topics.offsets_by_time import NOTHING, first_at_each
 from tidings.types import Offset, TopicPartition
+
+READ_BYTES = 32 * 1024 * 1024
+"""A read leaves out the remaining partitions once it has this size."""
 
 
 class LogSource:
@@ -64,16 +69,26 @@ class LogSource:
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """See `Source`."""
-        firsts = {name: await first_at(self._log, name, time_ms) for name in self._names(topic)}
+        firsts = await first_at_each(self._log, dict.fromkeys(self._names(topic), time_ms))
         return {name.partition: first.offset for name, first in firsts.items() if first != NOTHING}
 
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
         self._lifetime.check()
-        return [
-            await self._part(TopicPartition(topic, number), Offset(offset), size)
-            for number, offset in positions.items()
+        reader = reader_of(self._log)
+        fetches = [
+            Upcoming(TopicPartition(topic, n), Offset(at), size) for n, at in positions.items()
         ]
+        parts: list[Part] = []
+        room_bytes = READ_BYTES
+        for place, fetch in enumerate(fetches):
+            if room_bytes <= 0:
+                break
+            if reader.needs_party(fetch.name, fetch.offset):
+                reader.form_party(fetches[place:] + fetches[:place])
+            parts.append(await self._part(*fetch))
+            room_bytes -= len(parts[-1].data)
+        return parts
 
     async def _part(self, name: TopicPartition, offset: Offset, size: int) -> Part:
         """Return a partition's batches in Fetch response format, skipping deleted offsets."""

@@ -6,14 +6,16 @@ newest record was deleted or compacted away, or if its records have no timestamp
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.shared_walks import PARTY_MAX
 from tidings.errors import InvalidRequest, OffsetOutOfRange
 from tidings.protocol.batches.record_times import record_times
 from tidings.topics.workers import NO_THREADS, Workers
@@ -74,6 +76,18 @@ async def first_at(
             if record is not None:
                 return record
     return NOTHING
+
+
+async def first_at_each(
+    log: Log, times_ms: Mapping[TopicPartition, int]
+) -> dict[TopicPartition, TimeLookup]:
+    """Do `first_at` for many partitions, which share their search of the index."""
+    searches, found = [*times_ms.items()], {}
+    for first in range(0, len(searches), PARTY_MAX):
+        await reader_of(log).walks.search_by_time(party := searches[first : first + PARTY_MAX])
+        for name, time_ms in party:
+            found[name] = await first_at(log, name, time_ms)
+    return found
 
 
 async def _candidates(

@@ -118,6 +118,13 @@ async def test_partitions_advance_together_if_the_broker_ends_responses(
 
 
 @on_virtual_time
+async def test_partitions_advance_together_if_librdkafka_fills_a_large_limit(monkeypatch):
+    monkeypatch.setattr(fetch_planning, "RESPONSE_BYTES", 4 * len(BATCH))
+    async with broker_with_backlog(40) as broker:
+        await assert_even_progress(Consumer(broker, 40, 5 * len(BATCH), like_librdkafka))
+
+
+@on_virtual_time
 async def test_partition_that_was_idle_is_not_overtaken_forever(monkeypatch):
     monkeypatch.setattr(fetch_planning, "RESPONSE_BYTES", 1)
     monkeypatch.setattr(fetch_planning, "BYTES_PER_PARTITION", 0)

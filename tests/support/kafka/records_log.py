@@ -83,7 +83,11 @@ class RecordsLog(ConfiguredLog):
     def __init__(self, **partition_counts: int) -> None:
         self.state = RecordsState()
         self.watchers = Watchers()
-        self._reader = SimpleNamespace(prefetch=self.expect_fetch, note_sent=lambda *_: None)
+        self._reader = SimpleNamespace(
+            prefetch=self.expect_fetch,
+            note_sent=lambda *_: None,
+            needs_party=lambda *_, **__: False,
+        )
         self.background_reads = None
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []

@@ -14,7 +14,13 @@ class ReadCalls(Calls):
     """The methods of `Log` for reads."""
 
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = False,
+        may_exceed: bool = True,
     ) -> list[RecordBatch]:
         """Return record batches in order, starting with the one that holds `offset`.
 
@@ -29,10 +35,14 @@ class ReadCalls(Calls):
         """
         await self.journal.recovered.wait()
         try:
-            return await self._reader.fetch(name, offset, size_bytes_max, joins=joins)
+            return await self._reader.fetch(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
         except (UnknownTopicOrPartition, OffsetOutOfRange):
             await self.journal.barrier()
-            return await self._reader.fetch(name, offset, size_bytes_max, joins=joins)
+            return await self._reader.fetch(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
 
     def held(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False

@@ -4,7 +4,8 @@
 chooses the `local` or the `remote` implementation. Both keep `streams` with the batches that
 consumers will fetch next.
 
-`locator` looks batches up in memory, or in the `sections` of `index_pages`. `joining` lets small
+`locator` looks batches up in memory, or in the `sections` of `index_pages`. For many partitions,
+`shared_walks` search those pages together, and leave `runs` of index entries. `joining` lets small
 adjacent batches be read as one batch. `record_bytes` gets the bytes of batches from the
 `blob_cache`, and verifies the bytes. `watch` wakes the requests that wait for records.
 

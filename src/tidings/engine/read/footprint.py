@@ -13,11 +13,14 @@ RANGE_BYTES = 500
 OPERATION_BYTES = 300
 """The memory used by an operation and its nested objects, excluding record bytes."""
 
-SECTION_BYTES = 240
+SECTION_BYTES = 150
 """The memory used by an undecoded page section and its partition name."""
 
 PASSED_SECTION_BYTES = 800
 """The memory used by a cached section without its entries, and by its key."""
+
+RUN_BYTES = 450
+"""The memory used by a run without its index entries, and by its place in the cache."""
 
 UNDECODED_ENTRY_BYTES = 160
 """The memory used by a view of an undecoded index entry."""

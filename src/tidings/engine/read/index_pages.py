@@ -7,10 +7,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
-import msgspec
-
 from tidings.core.entry import NO_CHECKSUM, InBlob
-from tidings.core.pages import ENTRY_BYTES, Page, decode_page_in_steps, release_page, split_page
+from tidings.core.pages import (
+    ENTRY_BYTES,
+    Page,
+    Sections,
+    decode_page_in_steps,
+    release_page,
+    split_page,
+)
 from tidings.core.rewriting import call_own_blob_in_page
 from tidings.core.steps import Steps
 from tidings.crc import crc32c
@@ -18,10 +23,6 @@ from tidings.engine.journal import Missing
 from tidings.engine.read.footprint import page_footprint
 from tidings.errors import Corrupt
 from tidings.pacing import pause_after, with_pauses
-from tidings.types import TopicPartition
-
-Sections = dict[TopicPartition, msgspec.Raw]
-"""The undecoded sections of a page."""
 
 Document = InBlob | str
 """The location of a page: the name of its own blob, or the end of a rewrite's or extent's blob."""

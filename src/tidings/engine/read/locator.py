@@ -4,6 +4,7 @@ The newest index entries are in memory, and the rest are in index pages and exte
 """
 
 import asyncio
+import math
 from bisect import bisect_left
 from collections.abc import Callable
 from typing import cast
@@ -27,9 +28,12 @@ from tidings.engine.read.joining import (
     COPIED_BYTES_MAX,
     JOINED_BYTES_MAX,
     join_entries,
+    join_section,
     unjoined_count,
 )
-from tidings.engine.read.sections import SectionFinder
+from tidings.engine.read.runs import Run
+from tidings.engine.read.sections import FoundSection, SectionFinder, decoded
+from tidings.engine.read.shared_walks import SharedWalks
 from tidings.engine.settings import Settings
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.pacing import pause_after, with_pauses
@@ -38,6 +42,9 @@ from tidings.types import Offset, TopicPartition
 
 SEARCHED_ENTRIES_MIN = 128
 """Fewer index entries are decoded sooner than they are searched for the end of a fetch."""
+
+REMOTE_PAGES_AT_ONCE = 8
+"""The number of pages that a shared walk requests together from a remote store."""
 
 
 class Locator:
@@ -53,7 +60,12 @@ class Locator:
         self._scattered = cast("ScatteredBlobStore", blobs) if has_ranges else None
         # Such a store leaves the blob cache empty, and a backlog's index needs the memory more.
         index_bytes = settings.page_cache_bytes * (2 if self._scattered else 1)
-        self.sections = SectionFinder(journal, self._index_pages, page_reads, index_bytes)
+        run_bytes = index_bytes // 3
+        self.sections = SectionFinder(
+            journal, self._index_pages, page_reads, index_bytes - run_bytes
+        )
+        pages_at_once = REMOTE_PAGES_AT_ONCE if settings.has_remote_blobs else 1
+        self.walks = SharedWalks(journal, self.sections, run_bytes, pages_at_once)
 
     def _partition(self, name: TopicPartition) -> Partition:
         """Return a partition from the state."""
@@ -79,26 +91,47 @@ class Locator:
         size_bytes_max: int,
         *,
         joins: bool = False,
+        may_exceed: bool = True,
+        is_ahead: bool = False,
+        end_offset: float = math.inf,
     ) -> list[IndexEntry]:
-        """Return the index entries of the batches that a fetch returns."""
+        """Return the index entries of the batches that a fetch returns.
+
+        The search ends with the section that reaches `end_offset`. If it `is_ahead` of any fetch,
+        the result may be empty although there are batches.
+        """
         chosen: list[IndexEntry] = []
         count_left = self._settings.fetch_batches_max
         topic = self._journal.state.topics.get(name.topic)
+        # A retry has the limit 0, and must not meet an outdated location in a run.
+        run = await self.walks.run_at(name, offset) if size_bytes_max else None
+        if is_ahead and not (run or self.walks.may_go_ahead(name, offset, size_bytes_max)):
+            return []
         # Once the limit is exceeded, the next page is not read: it may be the one that is lost.
         while count_left > 0 and (size_bytes_max >= 0 or not chosen):
             if chosen and not self._still_contains(name, topic, offset):
                 break
-            if offset == self._readable(name, offset).end_offset:
+            partition = self._readable(name, offset)
+            if offset == partition.end_offset or (chosen and offset >= end_offset):
                 break
-            entries = await self.find(
-                name, covers(offset), count_left, size_bytes_max=size_bytes_max, joins=joins
-            )
+            if run and not chosen:
+                entries = self._entries_in(run, offset, count_left, size_bytes_max, joins=joins)
+            elif run and offset < partition.start_offset:
+                # The partition continues with its next party.
+                break
+            else:
+                entries = await self.find(
+                    name, covers(offset), count_left, size_bytes_max=size_bytes_max, joins=joins
+                )
             await pause_after(unjoined_count(entries) if joins else len(entries))
             if chosen and not self._still_contains(name, topic, offset):
                 break
             if not entries:
                 raise Missing(f"no index entry covers offset {offset} of {name}")
-            if chosen and entries[0].where.size_bytes > size_bytes_max:
+            first_bytes = entries[0].where.size_bytes
+            # A joined entry may exceed the limit although its first batch fits.
+            is_final = not may_exceed and not (joins and first_bytes <= JOINED_BYTES_MAX)
+            if first_bytes > size_bytes_max and (chosen or is_final):
                 break
             fitting = entries[: end_within(entries, 0, size_bytes_max)]
             size_bytes = size_of(fitting)
@@ -112,7 +145,17 @@ class Locator:
             # Joined batches count by their size, because the response copies them in one step.
             count_left -= max(len(joined), min(len(fitting), size_bytes // JOINED_BYTES_MAX))
             offset = Offset(chosen[-1].last_offset + 1)
+        if run and chosen and chosen[-1].last_offset + 1 >= run.end:
+            self.walks.runs.note_used_up(run)
         return chosen
+
+    @staticmethod
+    def _entries_in(
+        run: Run, offset: Offset, count_max: int, size_bytes_max: int, *, joins: bool
+    ) -> list[IndexEntry]:
+        stored = run.as_section()
+        found = FoundSection(0, decoded(join_section(stored) if joins else stored))
+        return _entries_from(found, covers(offset), count_max, size_bytes_max)
 
     def _still_contains(self, name: TopicPartition, topic: Topic | None, offset: Offset) -> bool:
         """Whether `topic` has not been deleted or recreated, and still contains `offset`."""
@@ -164,11 +207,7 @@ class Locator:
                 return moved
         if found is None:
             return in_memory
-        entries = found.section.entries
-        first = bisect_left(entries, 1, key=reaches_left)
-        if size_bytes_max is not None and len(entries) - first > SEARCHED_ENTRIES_MIN:
-            count_max = min(count_max, end_within(entries, first, size_bytes_max) + 1 - first)
-        return found.entries(first, count_max)
+        return _entries_from(found, reaches_left, count_max, size_bytes_max)
 
     async def first(
         self,
@@ -220,6 +259,16 @@ class Locator:
         """Return the newest version of a durable page; see `IndexPages.page`."""
         document = self._journal.state.collection.document_of(number)
         return await self._index_pages.page(document, with_sections=with_sections)
+
+
+def _entries_from(
+    found: FoundSection, reaches: IndexPredicate, count_max: int, size_bytes_max: int | None
+) -> list[IndexEntry]:
+    entries = found.section.entries
+    first = bisect_left(entries, 1, key=reaches)
+    if size_bytes_max is not None and len(entries) - first > SEARCHED_ENTRIES_MIN:
+        count_max = min(count_max, end_within(entries, first, size_bytes_max) + 1 - first)
+    return found.entries(first, count_max)
 
 
 def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:

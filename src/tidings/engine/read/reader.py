@@ -7,12 +7,14 @@ import logging
 import math
 from abc import ABC, abstractmethod
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Iterable
+from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Protocol, TypeVar
 
 from tidings.core.entry import InBlob
-from tidings.core.pages import IndexEntry, covers, end_within, last_offset_of
+from tidings.core.pages import IndexEntry, covers, end_within, last_offset_of, size_of
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
 from tidings.engine.journal import Journal
@@ -22,6 +24,7 @@ from tidings.engine.read.cache import Cache
 from tidings.engine.read.failures import Outdated, Unreadable, reading
 from tidings.engine.read.locator import Locator
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
+from tidings.engine.read.shared_walks import Upcoming
 from tidings.engine.settings import Settings
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore
@@ -82,13 +85,37 @@ class Reader(Locator, ABC):
     def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
         """Free the prefetched batches that a response from `offset` to `next_offset` has taken."""
 
+    def needs_party(self, name: TopicPartition, offset: Offset, *, joins: bool = False) -> bool:
+        """Whether a reader of many partitions should call `form_party` before this fetch."""
+        return self.walks.needs_party(name, offset) and not (
+            joins and self._is_located(name, offset)
+        )
+
+    def form_party(self, fetches: Iterable[Upcoming], *, joins: bool = False) -> None:
+        """Let a reader's next fetches share a walk through the index; see `shared_walks`.
+
+        The fetches are in their order, and only the first ones are taken from the iterable.
+        """
+        self.walks.expect(fetches, partial(self.needs_party, joins=joins))
+
+    @abstractmethod
+    def _is_located(self, name: TopicPartition, offset: Offset) -> bool:
+        """Whether a stream can serve a fetch with `joins` without a search of the index."""
+
     async def fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = False,
+        may_exceed: bool = True,
     ) -> list[RecordBatch]:
         """Return consecutive batches, starting with the batch that contains `offset`.
 
         The result has only batches that this node knows of. It has at least one batch if any
-        exists, and further batches as long as they fit in `size_bytes_max`.
+        exists, and further batches as long as they fit in `size_bytes_max`. It may end earlier.
+        Without `may_exceed`, a first batch that does not fit is not read from a store.
 
         With `joins`, an item of the result may hold several batches. An item may then include
         batches that precede `offset`, or that the previous item also holds, and the result may end
@@ -101,7 +128,8 @@ class Reader(Locator, ABC):
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
-        return await self._fetch_with(self._fetch, name, offset, size_bytes_max, joins=joins)
+        read = partial(self._fetch, may_exceed=may_exceed)
+        return await self._fetch_with(read, name, offset, size_bytes_max, joins=joins)
 
     async def _fetch_with(
         self,
@@ -138,7 +166,13 @@ class Reader(Locator, ABC):
 
     @abstractmethod
     async def _fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool,
+        may_exceed: bool,
     ) -> list[RecordBatch]:
         """Make the first attempt of a fetch."""
 
@@ -331,6 +365,7 @@ class Reader(Locator, ABC):
     def _forget_locations(self, name: TopicPartition) -> None:
         """Drop the index entries in memory, because a partition's batches may have moved."""
         self._journal.state.forget_places(name)
+        self.walks.runs.forget(name)
 
     def _log_loss(self, name: TopicPartition, error: Corrupt) -> None:
         """Log why a read fails, because a Fetch response has only an error code."""
@@ -355,6 +390,10 @@ class Reader(Locator, ABC):
         self, name: TopicPartition, timestamp_ms: int, from_offset: int
     ) -> RecordBatch | None:
         start = Offset(max(from_offset, self._partition(name).log_start_offset))
+        if known := self.walks.take_by_time(name, timestamp_ms, start):
+            # Its location may be outdated.
+            with suppress(Corrupt):
+                return await self._read_one(known)
         entry = await self.first(
             name,
             start,
@@ -389,6 +428,24 @@ class Reader(Locator, ABC):
             newest = max([newest, *index] if newest else index, key=_timestamp)
             offset = Offset(index[-1].last_offset + 1)
         return await self._read_one(newest) if newest else None
+
+    async def size_of_fetch(
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int, offset_count: int
+    ) -> int:
+        """Return the size of a fetch that ends once it has this many offsets. Read no records.
+
+        The offsets count from the first batch on. Its size may exceed `size_bytes_max`.
+
+        Raises:
+            UnknownTopicOrPartition, OffsetOutOfRange, Unavailable, Corrupt: See `fetch`.
+        """
+        locate = partial(
+            self._locate, name, offset, size_bytes_max, end_offset=offset + offset_count
+        )
+        if not (index := await self._with_retries(name, locate)):
+            return 0
+        end_offset = max(offset, index[0].base_offset) + offset_count
+        return size_of(index[: bisect_left(index, end_offset - 1, key=last_offset_of) + 1])
 
     async def bytes_before(self, name: TopicPartition, offset: Offset) -> int:
         """Return the total size of all batches before the batch at `offset`, even deleted ones.

@@ -1,6 +1,7 @@
 """Finds a partition's sections in the index pages, and caches them."""
 
 import asyncio
+from collections.abc import Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from tidings.core.pages import (
     IndexPredicate,
     Section,
     SectionRef,
+    Sections,
     Spine,
     decode_section,
     decode_whole_section,
@@ -18,11 +20,11 @@ from tidings.core.pages import (
     step_down,
 )
 from tidings.core.rewriting import call_own_blob
-from tidings.engine.journal import Journal
+from tidings.engine.journal import Journal, Missing
 from tidings.engine.read.cache import Cache, LoadingCache
 from tidings.engine.read.failures import Unreadable
 from tidings.engine.read.footprint import PASSED_SECTION_BYTES, section_footprint
-from tidings.engine.read.index_pages import Document, IndexPages, Sections
+from tidings.engine.read.index_pages import Document, IndexPages
 from tidings.engine.read.joining import join_section
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -31,7 +33,7 @@ ENTRIES_PER_TURN = 1024
 """The number of index entries to search before yielding to other tasks."""
 
 DECODED_BYTES_MAX = 4096
-"""A joined section of up to this size is decoded at once, instead of entry by entry."""
+"""A section of up to this size is decoded at once, instead of entry by entry."""
 
 
 class FoundSection(msgspec.Struct, frozen=True):
@@ -48,6 +50,41 @@ class FoundSection(msgspec.Struct, frozen=True):
         if self.own_blob is None:
             return list(entries)
         return [call_own_blob(self.own_blob, entry) for entry in entries]
+
+
+class LoadedPage(msgspec.Struct, frozen=True):
+    """A page whose sections can be looked up without waiting."""
+
+    number: int
+    sections: Sections | Mapping[TopicPartition, Section]
+    own_blob: str | None = None
+
+    def section_of(self, name: TopicPartition) -> FoundSection | None:
+        """Return the section of a partition, if there is one. It may be `Corrupt`."""
+        stored = self.sections.get(name)
+        if stored is None:
+            return None
+        section = stored if isinstance(stored, Section) else decoded(stored)
+        return FoundSection(self.number, section, self.own_blob)
+
+    def root_of(self, name: TopicPartition, tree: SectionRef) -> FoundSection:
+        """Return the section that a tree refers to, or raise `Corrupt`."""
+        return _checked(self.section_of(name), name, tree)
+
+
+def _checked(found: FoundSection | None, name: TopicPartition, tree: SectionRef) -> FoundSection:
+    if found is None:
+        # The section was released and the page rewritten before this read reached it.
+        raise Missing(f"page {tree.page} has no section of {name}")
+    if not tree.refers_to(found.section):
+        raise Missing(f"page {tree.page} has other records of {name}")
+    return found
+
+
+def decoded(stored: msgspec.Raw) -> Section:
+    """Decode a section in the way that is quickest for its size."""
+    is_small = len(stored) <= DECODED_BYTES_MAX
+    return decode_whole_section(stored) if is_small else decode_section(stored)
 
 
 class UnreadableSection(Unreadable):
@@ -67,13 +104,13 @@ class SectionFinder:
         self._journal = journal
         self._reads = reads
         self._pages: LoadingCache[Document, Sections] = LoadingCache(
-            pages.load_parts, cache_bytes * 7 // 8
+            pages.load_parts, cache_bytes * 13 // 16
         )
-        self._joined: Cache[tuple[Document, TopicPartition], Section] = Cache(cache_bytes * 3 // 32)
+        self._joined: Cache[tuple[Document, TopicPartition], Section] = Cache(cache_bytes * 9 // 64)
         # Each fetch passes the same few sections near the roots of a partition's trees, and needs
         # none of their entries.
         self._passed: Cache[tuple[Document, TopicPartition, SectionRef], Section] = Cache(
-            cache_bytes // 32
+            cache_bytes * 3 // 64
         )
         self._decoded_entries = 0
 
@@ -99,18 +136,9 @@ class SectionFinder:
                 tree = child
                 continue
             try:
-                found = await self.in_page(tree.page, name, joins=joins)
+                found = _checked(await self.in_page(tree.page, name, joins=joins), name, tree)
             except Corrupt as error:
                 raise UnreadableSection(str(error), document, tree) from error
-            if found is None:
-                # The section was released and the page rewritten before this read reached it.
-                raise UnreadableSection(
-                    f"page {tree.page} has no section of {name}", document, tree
-                )
-            if not tree.refers_to(found.section):
-                raise UnreadableSection(
-                    f"page {tree.page} has other records of {name}", document, tree
-                )
             child = step_down(found.section, reaches)
             if child is None:
                 return found
@@ -127,15 +155,28 @@ class SectionFinder:
         Raises:
             Missing, Unavailable, Corrupt: See `Reader.fetch`.
         """
-        unwritten = self._journal.state.unwritten.get(page)
-        if unwritten is not None:
-            sections = {part.partition: part.section for part in unwritten.sections}
-            return FoundSection(page, sections[name]) if name in sections else None
+        if page in self._journal.state.unwritten:
+            return (await self.page(page)).section_of(name)
         document = self._journal.state.collection.document_of(page)
         section = await self.in_document(document, name, joins=joins)
-        if section is None:
-            return None
-        return FoundSection(page, section, document.name if isinstance(document, InBlob) else None)
+        return None if section is None else FoundSection(page, section, _own_blob(document))
+
+    async def page(self, number: int) -> LoadedPage:
+        """Return a sealed page.
+
+        Raises:
+            Missing, Unavailable, Corrupt: See `Reader.fetch`.
+        """
+        if (unwritten := self._journal.state.unwritten.get(number)) is not None:
+            return LoadedPage(number, {one.partition: one.section for one in unwritten.sections})
+        document = self._journal.state.collection.document_of(number)
+        return LoadedPage(number, await self._sections_of(document), _own_blob(document))
+
+    async def _sections_of(self, document: Document) -> Sections:
+        if (sections := self._pages.get(document)) is not None:
+            return sections
+        async with self._reads:
+            return await self._pages.fetch(document)
 
     async def in_document(
         self, document: Document, name: TopicPartition, *, joins: bool
@@ -143,16 +184,11 @@ class SectionFinder:
         """Like `in_page`, for the page at a location."""
         if joins and (section := self._joined.get((document, name))):
             return section
-        if (sections := self._pages.get(document)) is None:
-            async with self._reads:
-                sections = await self._pages.fetch(document)
-        stored = sections.get(name)
+        stored = (await self._sections_of(document)).get(name)
         if stored is None:
             return None
         if joins:
-            stored = join_section(stored)
-            is_small = len(stored) <= DECODED_BYTES_MAX
-            section = decode_whole_section(stored) if is_small else decode_section(stored)
+            section = decoded(stored := join_section(stored))
             self._joined.put((document, name), section, section_footprint(stored, section.entries))
         else:
             section = decode_section(stored)
@@ -162,3 +198,7 @@ class SectionFinder:
             self._decoded_entries = 0
             await asyncio.sleep(0)
         return section
+
+
+def _own_blob(document: Document) -> str | None:
+    return document.name if isinstance(document, InBlob) else None

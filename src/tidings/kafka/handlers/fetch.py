@@ -20,12 +20,23 @@ transactions whose records it has to skip.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Container,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import asynccontextmanager
+from itertools import chain
+from operator import attrgetter
 
 import msgspec
 from kio.schema.errors import ErrorCode
 
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.remote.background_reads import BackgroundReads
@@ -37,10 +48,11 @@ from tidings.kafka.handlers.fetch_min_bytes import MinBytes
 from tidings.kafka.handlers.fetch_partition import check_topic, look_at, read_from
 from tidings.kafka.handlers.fetch_planning import (
     READING_S_MAX,
-    Queues,
+    Plan,
     ends_response,
     plan_next_fetch,
     read_order,
+    upcoming_fetches,
 )
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
@@ -91,6 +103,9 @@ So its requests wait for their reads, as all requests to a local store do.
 """
 
 
+_name_of = attrgetter("name")
+
+
 class _Turn(msgspec.Struct, frozen=True):
     """The state of one Fetch request: its partitions, their read order, and the limits."""
 
@@ -106,6 +121,12 @@ class _Turn(msgspec.Struct, frozen=True):
     """Accounts for the memory of the records that were read."""
     loading: set[TopicPartition]
     """The partitions that were left out because their records are read in the background."""
+    session: FetchSession | None = None
+    """The session, if its queue has further partitions than `wanted`."""
+
+    def unchecked(self) -> Iterator[SessionPartition]:
+        """Iterate over those further partitions, without an `await`."""
+        return self.session.queued(len(self.order)) if self.session else iter(())
 
     def places(self) -> list[int]:
         """Return all indexes of `wanted` in their read order."""
@@ -135,15 +156,15 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
     if redirects := await _redirects(broker, context, request, turn.wanted):
         return await _response(context, turn, turn.wanted, redirects, None)
     fetched = await _fetch_with_wait(broker.log, request, turn)
-    queues = await _plan_next(broker.log, request, turn, fetched)
+    plan = await _plan_next(broker.log, request, turn, fetched)
     opened = None
     if epoch == OPENS_SESSION:
         opened = await sessions.open(
             turn.wanted, fetched, is_committed=turn.is_committed, has_ids=has_ids
         )
-    context.turn.fetch_queue = {} if opened else queues.without_session
+    context.turn.fetch_queue = {} if opened else await plan.queue_without_session()
     if opened:
-        opened.queue = queues.in_session
+        plan.apply_to(opened, is_partial=False, is_loading=bool(turn.loading))
     return await _response(context, turn, turn.wanted, fetched, opened)
 
 
@@ -167,9 +188,15 @@ async def _fetch_changes(
         gone = ErrorCode.fetch_session_id_not_found if is_lost else ErrorCode.none
         return Encoded(encode(context.api_version, (), error_code=gone))
     due = session.due(broker.log.state)
-    turn = _turn(broker, context, request, due, await read_order(due, session.queue), held)
+    # The response lists the partitions by topic.
+    by_name = sorted(due, key=_name_of)
+    ranks = {item.name: rank for rank, item in enumerate(due)} if session.width else {}
+    turn = _turn(broker, context, request, by_name, await read_order(by_name, ranks), held)
+    if is_partial := len(due) < session.due_count:
+        turn = msgspec.structs.replace(turn, session=session)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
-    session.queue = (await _plan_next(broker.log, request, turn, fetched)).in_session
+    plan = await _plan_next(broker.log, request, turn, fetched)
+    plan.apply_to(session, is_partial=is_partial, is_loading=bool(turn.loading))
     changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
     items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
@@ -199,10 +226,15 @@ def _turn(
 
 async def _plan_next(
     log: Log, request: Entity, turn: _Turn, fetched: Sequence[FetchedPartition]
-) -> Queues:
+) -> Plan:
     results = ((turn.wanted[place], fetched[place]) for place in turn.places())
     return await plan_next_fetch(
-        log, results, turn.size_bytes_max, request.max_bytes, is_committed=turn.is_committed
+        log,
+        results,
+        turn.size_bytes_max,
+        request.max_bytes,
+        is_committed=turn.is_committed,
+        unchecked=turn.unchecked,
     )
 
 
@@ -272,6 +304,9 @@ def _minimum_of(log: Log, request: Entity, turn: _Turn) -> MinBytes:
     """Return how long a request waits after its first look, and for how many bytes."""
     wait_s = 0.0 if turn.context.has_waited else request.max_wait.total_seconds()
     min_bytes = min(request.min_bytes, max(turn.size_bytes_max, 1)) if wait_s > 0 else 0
+    if turn.session:
+        # More records wait in the queue than the previous response could take.
+        wait_s, min_bytes = 0.0, 0
     if turn.loading:
         wait_s, min_bytes = max(wait_s, READ_WAIT_S), max(min_bytes, 1)
     return MinBytes(log, min_bytes, wait_s, is_committed=turn.is_committed)
@@ -394,7 +429,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     announced = 0
     has_begun = False
     reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
-    loop = asyncio.get_running_loop()
+    loop, reader = asyncio.get_running_loop(), reader_of(log)
     deadline_s = loop.time() + READING_S_MAX
     for count, place in enumerate(places, 1):
         item = turn.wanted[place]
@@ -411,6 +446,8 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
+            if batches is None and reader.needs_party(item.name, item.offset, joins=True):
+                _form_party(log, turn, places, count - 1)
             if batches is None and reads and _is_in_range(log, item):
                 partition = _poll_one(
                     log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
@@ -432,7 +469,6 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                     partition,
                     turn.size_bytes_max - left_bytes,
                     len(turn.wanted),
-                    lacked_room=size_bytes < item.size_bytes_max,
                 )
             has_batch = has_batch or bool(partition.records)
             # The topic may have been deleted meanwhile.
@@ -442,6 +478,18 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             await asyncio.sleep(0)
             topic, paused_at_bytes = None, left_bytes
     return fetched
+
+
+def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> None:
+    """Let the partitions from `places[first]` on share their search of the index."""
+    items = chain(
+        map(turn.wanted.__getitem__, places[first:]),
+        turn.unchecked(),
+        map(turn.wanted.__getitem__, places[:first]),
+    )
+    allows = turn.context.allows_silently
+    readable = (item for item in items if allows(READ_TOPIC, item.name.topic))
+    reader_of(log).form_party(upcoming_fetches(readable), joins=True)
 
 
 def _is_in_range(log: Log, item: SessionPartition) -> bool:
@@ -509,7 +557,9 @@ async def _fetch_one(
     batches = held or ()
     if held is None and (size_bytes_max > 0 or may_exceed):
         try:
-            batches = await log.fetch(item.name, item.offset, size_bytes_max, joins=True)
+            batches = await log.fetch(
+                item.name, item.offset, size_bytes_max, joins=True, may_exceed=may_exceed
+            )
         except TidingsError as error:
             return FetchedPartition(item.name.partition, code_of(error))
     return _result_of(log, item, batches, size_bytes_max, may_exceed=may_exceed, turn=turn)

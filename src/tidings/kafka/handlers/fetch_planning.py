@@ -2,23 +2,27 @@
 
 Partitions are read in the order of the request. As on Kafka, a client that fills its own limit must
 change that order, so that no partition starves (KIP-74). The broker keeps a *queue* instead, in
-which the partitions that got their share go last, in two cases:
+which the partitions that got records go last, in three cases:
 
 - The client has a session, and so sends no order (KIP-227).
 - The broker left partitions out although the client's limit had room for them. The client has no
   reason to expect that.
+- The response had `RESPONSE_BYTES`. librdkafka fills its default limit, and then rotates its order
+  by only one partition.
 
 The partitions of a backlog thus advance together, and need the same index pages at the same time.
-The log prefetches the next response.
+The log prefetches the next response, and lets the next partitions share their search of the index.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import NamedTuple
 
 from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
+from tidings.engine.read.shared_walks import Upcoming
 from tidings.engine.settings import KIB, MIB
-from tidings.kafka.state.fetch_sessions import SessionPartition
+from tidings.kafka.state.fetch_sessions import FetchSession, SessionPartition
 from tidings.pacing import slices
 from tidings.protocol.wire.fetch_response import FetchedPartition
 from tidings.types import Offset, TopicPartition
@@ -34,18 +38,52 @@ BYTES_PER_PARTITION = 32 * KIB
 READING_S_MAX = 2.0
 """A response that waits for its reads ends after this time, or the client might keep timing out."""
 
-CONNECTION_QUEUE_MAX = 5000
+CONNECTION_QUEUE_MAX = 20_000
 """The maximum length of a queue without a session. Beyond it, the order of the request applies."""
 
 
-class Queues(NamedTuple):
-    """The partitions that the next request reads first, each with its rank."""
+WIDTH_MIN = 32
+WIDTH_GROWTH = 4
+"""A request in a session checks at least `WIDTH_MIN` partitions with records. If the response has
+room for all of them, the next request checks `WIDTH_GROWTH` times as many.
+"""
 
-    in_session: Mapping[TopicPartition, int]
-    without_session: Mapping[TopicPartition, int]
+LOADING_WIDTH = 2048
+"""How many it checks while it waits for a remote store, whose reads must run concurrently."""
 
 
-NO_QUEUES = Queues({}, {})
+class Plan(NamedTuple):
+    """The order of the next request."""
+
+    waiting: Sequence[TopicPartition] = ()
+    """The partitions that have records, and got none."""
+    served: Sequence[TopicPartition] = ()
+    """The partitions that go last."""
+    served_count: int = 0
+    is_full: bool = False
+    """Whether the limits of the response kept records out."""
+    is_client_full: bool = False
+    """Whether a small limit of the client did."""
+
+    async def queue_without_session(self) -> Mapping[TopicPartition, int]:
+        """Return the partitions that the next request reads first, each with its rank."""
+        queue: dict[TopicPartition, int] = {}
+        if self.waiting and not self.is_client_full:
+            async for names in slices([*self.waiting, *self.served]):
+                for name in names:
+                    queue.setdefault(name, len(queue))
+        return queue if len(queue) <= CONNECTION_QUEUE_MAX else {}
+
+    def apply_to(self, session: FetchSession, *, is_partial: bool, is_loading: bool) -> None:
+        """Order a session's queue. `is_partial` means that the request did not check all of it."""
+        session.requeue(self.served)
+        if self.waiting and self.served_count:
+            width_min = LOADING_WIDTH if is_loading and not self.is_full else WIDTH_MIN
+            session.width = max(width_min, 2 * self.served_count)
+        elif is_partial and session.width:
+            session.width *= WIDTH_GROWTH
+        else:
+            session.width = None
 
 
 async def read_order(
@@ -66,16 +104,11 @@ async def read_order(
     return [place for place in by_rank if place is not None] + others
 
 
-def ends_response(
-    result: FetchedPartition, size_bytes: int, partition_count: int, *, lacked_room: bool
-) -> bool:
-    """Whether a response of `size_bytes` is full after a partition's result.
-
-    `lacked_room` means that the response had less room than the partition's own limit.
-    """
+def ends_response(result: FetchedPartition, size_bytes: int, partition_count: int) -> bool:
+    """Whether a response of `size_bytes` is full after the result of a partition with a backlog."""
     if not result.records:
-        # Otherwise a batch of each remaining partition would be read and discarded.
-        return lacked_room and not result.error_code
+        # Its batch does not fit. It must begin the next response, before the others get more.
+        return not result.error_code
     is_large = size_bytes >= RESPONSE_BYTES and size_bytes >= BYTES_PER_PARTITION * partition_count
     return is_large and result.next_offset < result.last_stable_offset
 
@@ -91,6 +124,11 @@ def had_share(
     return bool(result.records) and (is_first or partition_bytes_max <= left_bytes)
 
 
+def upcoming_fetches(items: Iterable[SessionPartition]) -> Iterator[Upcoming]:
+    """Return the fetches of partitions for `Reader.form_party`."""
+    return (Upcoming(item.name, item.offset, item.size_bytes_max) for item in items)
+
+
 async def plan_next_fetch(
     log: Log,
     results: Iterable[tuple[SessionPartition, FetchedPartition]],
@@ -98,40 +136,62 @@ async def plan_next_fetch(
     client_bytes_max: int,
     *,
     is_committed: bool,
-) -> Queues:
-    """Prefetch the next response, and return the partitions with which it should begin.
+    unchecked: Callable[[], Iterable[SessionPartition]],
+) -> Plan:
+    """Prefetch the next response, and return the order of its partitions.
 
     `results` are in the order in which they were read. `size_bytes_max` was the limit of the
-    response, and `client_bytes_max` is the limit that the client has asked for.
+    response, and `client_bytes_max` is the limit that the client has asked for. `unchecked` returns
+    the partitions in the queue that have no result.
     """
-    served: list[tuple[SessionPartition, Offset]] = []
-    waiting: list[tuple[SessionPartition, Offset]] = []
+    reader = reader_of(log)
+    waiting: list[Upcoming] = []
+    short: list[Upcoming] = []
+    served: list[Upcoming] = []
+    finished: list[TopicPartition] = []
     sent_bytes = count = 0
-    is_client_full = False
+    is_client_full = has_exceeded = False
     async for chunk in slices(results):
         for item, result in chunk:
             offset = item.offset
             if result.records:
                 offset, count = Offset(result.next_offset), count + 1
-                reader_of(log).note_sent(item.name, item.offset, offset)
+                has_exceeded |= result.size_bytes > item.size_bytes_max
+                reader.note_sent(item.name, item.offset, offset)
             left_bytes = size_bytes_max - sent_bytes
             had_room = sent_bytes + item.size_bytes_max <= client_bytes_max
             sent_bytes += result.size_bytes
             if result.error_code or offset >= result.end_offset(is_committed=is_committed):
+                if result.error_code or result.records:
+                    finished.append(item.name)
                 continue
+            fetch = Upcoming(item.name, offset, min(item.size_bytes_max, size_bytes_max))
             if had_share(result, item.size_bytes_max, left_bytes, size_bytes_max):
-                served.append((item, offset))
+                served.append(fetch)
             else:
-                waiting.append((item, offset))
+                (short if result.records else waiting).append(fetch)
                 is_client_full |= not had_room
+    # The last partition goes before the others, or it could get the remainder in every round.
+    served = [*short[-1:], *served, *short[:-1]]
     # The next response is likely to hold as many partitions as this one.
-    async for upcoming in slices((waiting + served)[:count]):
-        for item, offset in upcoming:
-            reader_of(log).prefetch(item.name, offset, min(item.size_bytes_max, size_bytes_max))
-    if not waiting:
-        return NO_QUEUES
-    queue: dict[TopicPartition, int] = {}
-    async for queued in slices(waiting + served):
-        for item, _ in queued:
-            queue.setdefault(item.name, len(queue))
-    return Queues(queue, {} if is_client_full or len(queue) > CONNECTION_QUEUE_MAX else queue)
+    later = [*islice(upcoming_fetches(unchecked()), max(0, count - len(waiting)))]
+    async for upcoming in slices(enumerate([*waiting, *later, *served][:count])):
+        for place, fetch in upcoming:
+            if reader.needs_party(fetch.name, fetch.offset, joins=True):
+                order = waiting, upcoming_fetches(unchecked()), served
+                reader.form_party(_from_place(place, *order), joins=True)
+            reader.prefetch(*fetch)
+    return Plan(
+        [fetch.name for fetch in waiting],
+        [fetch.name for fetch in served] + finished,
+        count,
+        is_full=has_exceeded or 2 * sent_bytes >= size_bytes_max,
+        is_client_full=is_client_full and sent_bytes < RESPONSE_BYTES,
+    )
+
+
+def _from_place(place: int, *parts: Iterable[Upcoming]) -> Iterator[Upcoming]:
+    """Iterate over all parts from a place on, and then over the fetches before that place."""
+    fetches = chain(*parts)
+    earlier = [*islice(fetches, place)]
+    return chain(fetches, earlier)

@@ -19,7 +19,9 @@ from typing import Any
 import msgspec
 from kio.schema.errors import ErrorCode
 
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
+from tidings.engine.read.shared_walks import PARTY_MAX, PARTY_MIN
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
@@ -63,8 +65,7 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
     query = _Query(broker, context, twice, outage, is_committed, searched={})
-    if broker.log.background_reads:
-        await _search_concurrently(query, request.topics)
+    await _search_by_time(query, request.topics)
     return {
         "topics": (
             {
@@ -102,11 +103,15 @@ class _Query(msgspec.Struct, frozen=True):
     outage: TidingsError | None
     is_committed: bool
     searched: dict[tuple[str, int], dict[str, Any]]
-    """The results of `_search_concurrently`."""
+    """The results of `_search_by_time`."""
 
 
-async def _search_concurrently(query: _Query, topics: Iterable[Entity]) -> None:
-    """Search by time in advance, because one round trip after another could outlast a timeout."""
+async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
+    """Search by time in advance, so that partitions share the index pages that they need.
+
+    On a remote store, one round trip after another could also outlast a timeout.
+    """
+    log, allows = query.broker.log, query.context.allows_silently
 
     async def search(item: tuple[str, Entity]) -> None:
         topic, partition = item
@@ -114,13 +119,24 @@ async def _search_concurrently(query: _Query, topics: Iterable[Entity]) -> None:
         # A search that finds nothing may not have suspended.
         await asyncio.sleep(0)
 
+    by_time: list[tuple[str, Entity]] = []
     async for chunk in slices((topic.name, each) for topic in topics for each in topic.partitions):
-        by_time = [
+        by_time += [
             (topic, partition)
             for topic, partition in chunk
             if partition.timestamp >= 0 or partition.timestamp == MAX_TIMESTAMP
         ]
-        await run_concurrently(by_time, search, CONCURRENT_SEARCHES_MAX)
+    for first in range(0, len(by_time), PARTY_MAX):
+        party = by_time[first : first + PARTY_MAX]
+        if query.outage is None and len(party) >= PARTY_MIN:
+            await reader_of(log).walks.search_by_time(
+                (TopicPartition(topic, partition.partition_index), partition.timestamp)
+                for topic, partition in party
+                if partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic)
+            )
+        await run_concurrently(
+            party, search, CONCURRENT_SEARCHES_MAX if log.background_reads else 1
+        )
 
 
 async def _answers(query: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:

@@ -3,15 +3,18 @@
 A consumer of a thousand partitions fetches all of them several times a second, although most have
 nothing new. In a session, the request lists only the partitions whose fetch offset has changed, and
 the response lists only the partitions with new results. The broker checks only partitions that
-received records, so an idle partition costs nothing.
+received records, so an idle partition costs nothing. While responses are full, the broker checks
+only the first partitions in the session's queue, so a partition that waits for its turn costs
+nothing either.
 
 Sessions are in memory. A client whose session is gone gets an error, and lists all partitions
 again.
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from itertools import islice
 from random import Random
 from typing import NamedTuple
 
@@ -85,9 +88,9 @@ class FetchSession:
         self.used_s = _now_s()
         """The time of the last request."""
         self.wanted: dict[TopicPartition, SessionPartition] = {}
-        self.queue: Mapping[TopicPartition, int] = {}
-        """The partitions that the next request reads first; see `fetch_planning`."""
-        # The partitions that may have changed.
+        self.width: int | None = None
+        """How many partitions with records the next request checks; None if no partition waits."""
+        # The partitions that may have changed, in the order of their turns; see `fetch_planning`.
         self._due: dict[TopicPartition, None] = {}
         # High watermark and log start offset that the client knows; None after an error.
         self._last_sent: dict[TopicPartition, tuple[int, int] | None] = {}
@@ -123,18 +126,40 @@ class FetchSession:
             self._due[item.name] = None
 
     def due(self, state: State) -> list[SessionPartition]:
-        """Return the partitions to check now."""
+        """Return the partitions to check now, in the order of their turns."""
         now_s = _now_s()
-        self._due.update(self.watch.take())
+        self._due.update({name: None for name in self.watch.take() if name in self.wanted})
         if now_s - self._looked_s >= FULL_SCAN_INTERVAL_S:
             self._looked_s = now_s
             self._due.update(dict.fromkeys(self.wanted))
-        for item in [self.wanted[name] for name in self._due if name in self.wanted]:
+        items: list[SessionPartition] = []
+        room = self.width
+        for item in self.queued():
+            items.append(item)
+            if room and item.offset < state.end_offset(item.name) and not (room := room - 1):
+                break
+        for place, item in enumerate(items):
             if not item.topic.name and item.topic.topic_id in state.topic_ids:
                 topic = topic_of_id(state, item.topic.topic_id)
                 name = TopicPartition(topic.name, item.name.partition)
-                self._change([item._replace(topic=topic, name=name)], [item.name])
-        return self.woken(self._due)
+                items[place] = item._replace(topic=topic, name=name)
+                self._change([items[place]], [item.name])
+        return list({item.name: item for item in items}.values())
+
+    @property
+    def due_count(self) -> int:
+        """The number of partitions in the queue."""
+        return len(self._due)
+
+    def queued(self, skipped_count: int = 0) -> Iterator[SessionPartition]:
+        """Iterate over the queue. The session must not change meanwhile."""
+        return map(self.wanted.__getitem__, islice(self._due, skipped_count, None))
+
+    def requeue(self, names: Iterable[TopicPartition]) -> None:
+        """Move partitions to the end of the queue."""
+        for name in names:
+            if name in self._due:
+                self._due[name] = self._due.pop(name)
 
     async def wait(self) -> Mapping[TopicPartition, None]:
         """Wait for new records, and return the partitions that received them.

@@ -1,6 +1,7 @@
 """The reader of a local store."""
 
 from contextlib import suppress
+from functools import partial
 
 from tidings.core.entry import InBlob
 from tidings.core.partition import Partition
@@ -27,15 +28,25 @@ class LocalReader(Reader):
     ) -> None:
         super().__init__(journal, blobs, settings, is_intact)
         self.streams = LocalStreams(settings.read_ahead_bytes)
-        self._prefetcher = Prefetcher(self.streams, self._read)
+        self._prefetcher = Prefetcher(self.streams, partial(self._read, is_ahead=True))
         self._is_intact = is_intact
 
     async def run(self) -> None:
         """See `Reader`."""
         await self._prefetcher.run()
 
+    def _is_located(self, name: TopicPartition, offset: Offset) -> bool:
+        streams = self.streams.by_partition.get(name, ())
+        return any(stream.offset <= offset < stream.batches_end for stream in streams)
+
     async def _fetch(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool,
+        may_exceed: bool,
     ) -> list[RecordBatch]:
         if joins and (stream := self.streams.resume(name, offset)):
             await self._prefetcher.settle(stream)
@@ -43,11 +54,15 @@ class LocalReader(Reader):
         stream = self.streams.resume(name, offset) if joins else None
         end_offset = self._readable(name, offset).end_offset
         if not (stream and stream.batches):
-            return await self._read(name, offset, size_bytes_max, joins=joins)
+            return await self._read(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
         if batches := self._prefetcher.take(stream, size_bytes_max, end_offset):
             return batches
         batches, missing_bytes = stream.batches, stream.missing_bytes(size_bytes_max)
-        return batches + await self._read(name, stream.batches_end, missing_bytes)
+        return batches + await self._read(
+            name, stream.batches_end, missing_bytes, may_exceed=False, is_ahead=True
+        )
 
     async def _fetch_again(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool
@@ -58,9 +73,18 @@ class LocalReader(Reader):
         return await self._fetch_first(name, offset)
 
     async def _read(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = True
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = True,
+        may_exceed: bool = True,
+        is_ahead: bool = False,
     ) -> list[RecordBatch]:
-        index = await self._locate(name, offset, size_bytes_max, joins=joins)
+        index = await self._locate(
+            name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed, is_ahead=is_ahead
+        )
         await pause_after(len(index))
         batches: list[RecordBatch] = []
         if self._scattered is not None:

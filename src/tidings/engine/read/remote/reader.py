@@ -10,6 +10,7 @@ from tidings.core.pages import size_of
 from tidings.core.partition import Partition
 from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch, batches_of
+from tidings.engine.read.joining import CHOSEN_BYTES_MAX
 from tidings.engine.read.reader import Reader
 from tidings.engine.read.record_bytes import IsIntact
 from tidings.engine.read.remote.horizon import set_horizon
@@ -36,11 +37,19 @@ class RemoteReader(Reader):
     ) -> None:
         super().__init__(journal, blobs, settings, is_intact)
         self.streams = RemoteStreams(settings.read_ahead_bytes)
-        self.read_ahead = ReadAhead(journal, self.streams, self._bytes, self._locate, settings)
+        self.read_ahead = ReadAhead(
+            journal, self.streams, self._bytes, partial(self._locate, is_ahead=True), settings
+        )
 
     async def run(self) -> None:
         """See `Reader`."""
         await self.read_ahead.run()
+
+    def _is_located(self, name: TopicPartition, offset: Offset) -> bool:
+        return any(
+            stream.joins and stream.offset <= offset < max(stream.entries_end, stream.batches_end)
+            for stream in self.streams.by_partition.get(name, ())
+        )
 
     async def fetch_if(
         self, admit: Admit, name: TopicPartition, offset: Offset, size_bytes_max: int
@@ -56,6 +65,7 @@ class RemoteReader(Reader):
         size_bytes_max: int,
         *,
         joins: bool,
+        may_exceed: bool = True,
         admit: Admit | None = None,
     ) -> list[RecordBatch]:
         if offset == self._readable(name, offset).end_offset:
@@ -73,10 +83,15 @@ class RemoteReader(Reader):
         index = self.read_ahead.entries_of(stream, offset, size_bytes_max) if joins else []
         # Batches that were in the journal may have moved to a segment since.
         if not (index and isinstance(index[-1].where, InBlob)):
-            index = await self._locate(name, offset, size_bytes_max, joins=joins)
+            index = await self._locate(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
             if not is_fresh:
                 self.read_ahead.follow(stream, offset, index)
-        sharer = name if joins and not is_fresh else None
+        elif not may_exceed and index[0].where.size_bytes > max(size_bytes_max, CHOSEN_BYTES_MAX):
+            return []
+        shares_blocks = not is_fresh and (joins or self.walks.had_party(name.topic))
+        sharer = name if shares_blocks else None
         if sharer:
             index = self._bytes.window(index, stream.horizon_ms if admit else math.inf)
         if not index or (admit and not admit(size_of(index), is_live=bool(live))):

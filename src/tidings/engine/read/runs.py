@@ -1,0 +1,126 @@
+"""Keeps the index entries that a shared walk has found for the next fetches of its partitions."""
+
+from bisect import bisect_left
+from collections import OrderedDict
+from typing import Final
+
+import msgspec
+
+from tidings.core.documents import array_header
+from tidings.core.pages import covers, end_within
+from tidings.core.partition import Partition
+from tidings.engine.read.footprint import RUN_BYTES
+from tidings.engine.read.sections import FoundSection
+from tidings.types import Offset, TopicPartition
+
+PARTITION_RUNS_MAX: Final = 16
+"""The number of runs of one partition, for consumers at different offsets."""
+
+_encode = msgspec.msgpack.Encoder().encode
+
+
+class Run:
+    """Consecutive index entries of a partition, from any number of pages.
+
+    The entries are encoded, because decoded ones take six times the memory.
+    """
+
+    __slots__ = ("_count", "_data", "_end_bytes", "end", "name", "partition", "room_bytes", "start")
+
+    def __init__(
+        self, name: TopicPartition, partition: Partition, start: Offset, size_bytes_max: int
+    ) -> None:
+        self.name = name
+        self.partition = partition
+        """The run is valid only while the state has this object."""
+        self.start = self.end = start
+        self.room_bytes = size_bytes_max
+        """The size of the batches that may still be added. It is 0 once the run is complete."""
+        self._data = bytearray()
+        self._count = self._end_bytes = 0
+
+    @property
+    def size_bytes(self) -> int:
+        """The memory that the run takes."""
+        return RUN_BYTES + len(self._data)
+
+    def extend(self, found: FoundSection, count_max: int) -> int:
+        """Add the entries of a section that follow the run, and return their number."""
+        stored = found.section.entries
+        first = (
+            0 if stored[0].last_offset >= self.end else bisect_left(stored, 1, key=covers(self.end))
+        )
+        entries = found.entries(first, count_max)
+        if not entries:
+            return 0
+        head = entries[0]
+        head_bytes = head.where.size_bytes
+        # The section between them may be in a page that could not be read.
+        has_gap = self._count and (head.base_offset, head.end_bytes - head_bytes) != (
+            self.end,
+            self._end_bytes,
+        )
+        if has_gap or (self._count and head_bytes > self.room_bytes):
+            self.room_bytes = 0
+            return 0
+        count = end_within(entries, 0, self.room_bytes)
+        last = entries[count - 1]
+        self.room_bytes -= last.end_bytes - head.end_bytes + head_bytes
+        self.end, self._end_bytes = Offset(last.last_offset + 1), last.end_bytes
+        if count < len(entries) or self.room_bytes < 0 or self.end >= self.partition.start_offset:
+            self.room_bytes = 0
+        self._data += _encode(entries[:count])[len(array_header(count)) :]
+        self._count += count
+        return count
+
+    def as_section(self) -> msgspec.Raw:
+        """Return the entries as an encoded section without subtrees."""
+        entries = msgspec.Raw(array_header(self._count) + self._data)
+        return msgspec.Raw(_encode((entries, None, None)))
+
+
+class Runs:
+    """The runs of all readers, within a memory limit."""
+
+    def __init__(self, size_bytes_max: int) -> None:
+        self.size_bytes_max = size_bytes_max
+        self.size_bytes = 0
+        self._by_partition: dict[TopicPartition, list[Run]] = {}
+        # In the order of their eviction: those that were used up, and then the oldest.
+        self._order: OrderedDict[Run, None] = OrderedDict()
+
+    def find(self, name: TopicPartition, partition: Partition, offset: Offset) -> Run | None:
+        """Return the run that reaches furthest among those with the batch at an offset."""
+        found = None
+        for run in self._by_partition.get(name, ()):
+            is_further = found is None or found.end < run.end
+            if is_further and run.start <= offset < run.end and run.partition is partition:
+                found = run
+        return found
+
+    def add(self, run: Run) -> None:
+        """Keep a run, and evict others if necessary."""
+        if len(others := self._by_partition.get(run.name, [])) >= PARTITION_RUNS_MAX:
+            self._remove(others[0])
+        self._by_partition.setdefault(run.name, []).append(run)
+        self.size_bytes += run.size_bytes
+        while self.size_bytes > self.size_bytes_max and self._order:
+            self._remove(next(iter(self._order)))
+        self._order[run] = None
+
+    def note_used_up(self, run: Run) -> None:
+        """Evict a run before all others, because a lookup has reached its end."""
+        if run in self._order:
+            self._order.move_to_end(run, last=False)
+
+    def forget(self, name: TopicPartition) -> None:
+        """Drop the runs of a partition whose batches may have moved."""
+        for run in [*self._by_partition.get(name, ())]:
+            self._remove(run)
+
+    def _remove(self, run: Run) -> None:
+        del self._order[run]
+        self.size_bytes -= run.size_bytes
+        self._by_partition[run.name].remove(run)
+        if not self._by_partition[run.name]:
+            del self._by_partition[run.name]

@@ -1,0 +1,367 @@
+"""Lets the partitions of a reader share their walk through the index pages.
+
+With thousands of partitions, a page has a few batches of each, and one fetch of a partition spans
+more pages than any cache holds. A partition that walks alone loads a whole page for each of its
+small sections, and the next partition loads the same pages again.
+
+So a reader announces the fetches that it is about to make, as a *party*. The first of these fetches
+walks for the whole party, and leaves a *run* of index entries for each partition:
+
+1. The trees of all partitions are descended together. A child is always in an older page than its
+   parent, so going from the newest page to the oldest loads each page once. Every partition gets a
+   part of its first section, so none has to wait for the others.
+2. The pages from the oldest of those sections on are scanned, until the runs have used their
+   memory. The partitions that lag get the most, and so the party stays together.
+
+A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
+meets the error then.
+"""
+
+import asyncio
+import sys
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from heapq import heappop, heappush, nsmallest
+from itertools import islice
+from typing import Final, NamedTuple
+
+from tidings.core.pages import (
+    ENTRY_BYTES,
+    IndexEntry,
+    IndexPredicate,
+    SectionRef,
+    covers,
+    find_tree,
+    step_down,
+)
+from tidings.core.partition import Partition
+from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST
+from tidings.engine.journal import Journal
+from tidings.engine.read.cache import Cache
+from tidings.engine.read.footprint import RUN_BYTES
+from tidings.engine.read.runs import Run, Runs
+from tidings.engine.read.sections import FoundSection, LoadedPage, SectionFinder
+from tidings.engine.read.streams import now_s
+from tidings.engine.settings import KIB, MIB
+from tidings.errors import Corrupt, Unavailable
+from tidings.pacing import Pace, run_concurrently, slices
+from tidings.types import Offset, TopicPartition
+
+LARGE_SECTION_BYTES: Final = 256 * KIB
+"""A partition whose sections have this many bytes of records walks alone, which costs it little."""
+
+PARTY_MIN: Final = 2
+PARTY_MAX: Final = 2048
+"""The numbers of partitions in a party."""
+
+SECTION_BYTES_PER_MEMBER: Final = 16 * KIB
+"""A party needs a partition for this many bytes of its average section, or it would gain little."""
+
+PARTY_BYTES_MAX: Final = 32 * MIB
+"""The maximum size of the records in one section of each partition of a party."""
+
+EXPECTED_MAX: Final = 8 * PARTY_MAX
+"""The number of announced fetches and searches that are remembered."""
+
+FETCH_BYTES_MIN: Final = 64 * KIB
+"""A run may describe this many bytes of records even if its fetch is smaller."""
+
+WALKS_MAX: Final = 2
+"""The number of concurrent walks. Each holds a few pages, and the runs that it builds."""
+
+WALK_SHARE: Final = 0.25
+"""The share of the memory for runs that the entries of one walk may take."""
+
+SCANNED_PAGES_MIN: Final = 16
+MEMBERS_PER_PAGE: Final = 4
+"""A scan may load `SCANNED_PAGES_MIN` pages, and one more per `MEMBERS_PER_PAGE` partitions."""
+
+SCAN_S: Final = 1.0
+"""A scan ends after this time, or after as long as the descent took if that is longer.
+
+So a slow store does not delay the first records much further.
+"""
+
+EMPTY_PAGES_MAX: Final = 4
+"""After this many pages without a section for the party, a scan skips to the next first section."""
+
+LONE_PAGES_MAX: Final = 8
+PARTY_S: Final = 10.0
+"""For `PARTY_S` after a topic had a party, no partition is read ahead alone through more pages."""
+
+WORK_PER_TURN: Final = 2 * ENTRIES_PER_STEP
+"""The number of index entries that a walk handles before it lets other tasks run."""
+
+
+class Upcoming(NamedTuple):
+    """A fetch that a reader is about to make."""
+
+    name: TopicPartition
+    offset: Offset
+    size_bytes_max: int
+
+
+class _Party:
+    def __init__(self, fetches: list[Upcoming]) -> None:
+        self.fetches = fetches
+        self.lock = asyncio.Lock()
+        """Held by the task that walks. If that task is cancelled, the next one walks."""
+
+
+class _Search(NamedTuple):
+    name: TopicPartition
+    reaches: IndexPredicate
+    tree: SectionRef
+
+
+class SharedWalks:
+    """The walks of all readers of a node."""
+
+    def __init__(
+        self, journal: Journal, sections: SectionFinder, size_bytes_max: int, pages_at_once: int
+    ) -> None:
+        """`size_bytes_max` is the memory for runs, and a walk loads `pages_at_once` together."""
+        self._journal = journal
+        self._sections = sections
+        self._pages_at_once = pages_at_once
+        self.runs = Runs(size_bytes_max)
+        self._parties: Cache[tuple[TopicPartition, Offset], _Party] = Cache(EXPECTED_MAX)
+        self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
+            EXPECTED_MAX
+        )
+        self._party_times: Cache[str, float] = Cache(PARTY_MAX)
+        self._walks = asyncio.Semaphore(WALKS_MAX)
+
+    # Fetches ------------------------------------------------------------------------------------
+
+    def _partition_to_walk(self, name: TopicPartition, offset: Offset) -> Partition | None:
+        """Return a partition if the index entry of an offset is in one of its small sections."""
+        partition = self._journal.state.partitions.get(name)
+        if partition is None or not partition.log_start_offset <= offset < partition.start_offset:
+            return None
+        is_in_pages = partition.spine and offset >= partition.compacted_offset
+        return (
+            partition if is_in_pages and _section_bytes(partition) < LARGE_SECTION_BYTES else None
+        )
+
+    def needs_party(self, name: TopicPartition, offset: Offset) -> bool:
+        """Whether a fetch would walk alone, although it should share the walk with others."""
+        partition = self._partition_to_walk(name, offset)
+        return partition is not None and not (
+            self.runs.find(name, partition, offset) or self._parties.get((name, offset))
+        )
+
+    def expect(
+        self, fetches: Iterable[Upcoming], needs_party: Callable[[TopicPartition, Offset], bool]
+    ) -> None:
+        """Form a party from the first of a reader's next fetches."""
+        members: dict[TopicPartition, Upcoming] = {}
+        count = all_bytes = size_bytes = 0
+        # Even without entries, a run takes memory.
+        count_max = int(WALK_SHARE * self.runs.size_bytes_max) // RUN_BYTES
+        for fetch in islice(fetches, min(PARTY_MAX, max(PARTY_MIN, count_max))):
+            if partition := self._partition_to_walk(fetch.name, fetch.offset):
+                section_bytes = _section_bytes(partition)
+                count, all_bytes = count + 1, all_bytes + section_bytes
+                if needs_party(fetch.name, fetch.offset):
+                    members[fetch.name] = fetch
+                    size_bytes += section_bytes
+                    if size_bytes >= PARTY_BYTES_MAX:
+                        break
+        if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
+            party = _Party([*members.values()])
+            for name, offset, _ in party.fetches:
+                self._parties.put((name, offset), party, 1)
+            for topic in {name.topic: None for name in members}:
+                self._party_times.put(topic, now_s(), 1)
+
+    async def run_at(self, name: TopicPartition, offset: Offset) -> Run | None:
+        """Return a run with the batch at an offset. Walk first, if the fetch was announced."""
+        if party := self._parties.get((name, offset)):
+            async with party.lock:
+                if party.fetches:
+                    # If the store is down, each member reports that for itself.
+                    with suppress(Unavailable):
+                        async with self._walks:
+                            await self._walk(party.fetches)
+                    for fetch in party.fetches:
+                        self._parties.drop((fetch.name, fetch.offset))
+                    party.fetches = []
+        partition = self._journal.state.partitions.get(name)
+        if partition is None or offset < partition.compacted_offset:
+            return None
+        return self.runs.find(name, partition, offset)
+
+    def had_party(self, topic: str) -> bool:
+        """Whether many partitions of a topic were read together in the last `PARTY_S`."""
+        party_s = self._party_times.get(topic)
+        return party_s is not None and now_s() < party_s + PARTY_S
+
+    def may_go_ahead(self, name: TopicPartition, offset: Offset, size_bytes: int) -> bool:
+        """Whether a partition without a run may be read ahead, or must wait for its next party."""
+        partition = self._partition_to_walk(name, offset) if self.had_party(name.topic) else None
+        return partition is None or size_bytes <= LONE_PAGES_MAX * _section_bytes(partition)
+
+    async def _walk(self, fetches: Sequence[Upcoming]) -> None:
+        runs: dict[TopicPartition, Run] = {}
+        async for chunk in slices(fetches):
+            for name, offset, size_bytes in chunk:
+                if partition := self._partition_to_walk(name, offset):
+                    runs[name] = Run(name, partition, offset, max(size_bytes, FETCH_BYTES_MIN))
+        room = max(1, int(WALK_SHARE * self.runs.size_bytes_max) // ENTRY_BYTES)
+        share = max(1, room // max(1, 2 * len(runs)))
+        by_first_page: dict[int, list[Run]] = {}
+
+        def begin(name: TopicPartition, found: FoundSection) -> None:
+            nonlocal room
+            room -= runs[name].extend(found, share)
+            if runs[name].room_bytes:
+                by_first_page.setdefault(found.page, []).append(runs[name])
+
+        begun_s = now_s()
+        await self._descend(
+            {name: (run.partition, covers(run.start)) for name, run in runs.items()}, begin
+        )
+        await self._scan(by_first_page, room, now_s() + max(SCAN_S, now_s() - begun_s))
+        # The first partitions are needed first, so they must be the last to be evicted.
+        async for built in slices(reversed(runs.values())):
+            for run in built:
+                if run.end > run.start:
+                    self.runs.add(run)
+
+    async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
+        """Extend runs with the sections of consecutive pages, by about `room` entries in all."""
+        starts = sorted(by_first_page, reverse=True)
+        growing: list[Run] = []
+        number = empty_count = 0
+        width = 1
+        pages_left = SCANNED_PAGES_MIN + sum(map(len, by_first_page.values())) // MEMBERS_PER_PAGE
+        while room > 0 and pages_left > 0 and (growing or starts) and now_s() < end_s:
+            if not growing or empty_count >= EMPTY_PAGES_MAX:
+                if not starts:
+                    return
+                growing, number, empty_count, width = [], starts[-1], 0, 1
+            end = min(number + width, self._journal.state.open_page)
+            if end <= number:
+                return
+            pages = await self._load(range(number, end))
+            for each in range(number, end):
+                if starts and starts[-1] == each:
+                    growing += by_first_page[starts.pop()]
+                    empty_count = -1
+                added = await self._extend(growing, pages[each]) if each in pages else 0
+                growing = [run for run in growing if run.room_bytes]
+                room, empty_count = room - added, 0 if added else empty_count + 1
+                if room <= 0:
+                    return
+            pages_left -= end - number
+            number, width = end, min(2 * width, self._pages_at_once)
+
+    async def _extend(self, runs: Sequence[Run], page: LoadedPage) -> int:
+        added = work = 0
+        for run in runs:
+            try:
+                found = page.section_of(run.name)
+                count = run.extend(found, sys.maxsize) if found else 0
+            except Corrupt:
+                count = run.room_bytes = 0
+            added += count
+            work += count + SECTION_COST if count else 1
+            if work >= WORK_PER_TURN:
+                work = 0
+                await asyncio.sleep(0)
+        return added
+
+    # Searches by time ---------------------------------------------------------------------------
+
+    async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
+        """Find the first batch with a timestamp in each partition, for `take_by_time`."""
+        partitions, times_ms = self._journal.state.partitions, dict(islice(searches, PARTY_MAX))
+        wanted = {
+            name: (partition, _reaches_time(time_ms))
+            for name, time_ms in times_ms.items()
+            if (partition := partitions.get(name))
+            and partition.log_start_offset < partition.start_offset
+            and not partition.extents
+        }
+
+        def keep(name: TopicPartition, found: FoundSection) -> None:
+            partition, reaches = wanted[name]
+            (entry,) = found.entries(bisect_left(found.section.entries, 1, key=reaches), 1)
+            self._by_time.put((name, times_ms[name]), (partition, entry), 1)
+
+        if len(wanted) >= PARTY_MIN:
+            with suppress(Unavailable):
+                async with self._walks:
+                    await self._descend(wanted, keep)
+
+    def take_by_time(self, name: TopicPartition, time_ms: int, start: int) -> IndexEntry | None:
+        """Return the first batch from `start` on with this or a later timestamp, if it is known."""
+        known = self._by_time.get((name, time_ms))
+        if known is None:
+            return None
+        self._by_time.drop((name, time_ms))
+        partition, entry = known
+        is_current = self._journal.state.partitions.get(name) is partition and not partition.extents
+        is_match = entry.last_offset >= start and entry.max_timestamp_ms >= time_ms
+        return entry if is_current and is_match else None
+
+    # Pages --------------------------------------------------------------------------------------
+
+    async def _descend(
+        self,
+        wanted: Mapping[TopicPartition, tuple[Partition, IndexPredicate]],
+        on_found: Callable[[TopicPartition, FoundSection], None],
+    ) -> None:
+        """Do `SectionFinder.search` for many partitions. Leave out those whose search fails."""
+        by_page: dict[int, list[_Search]] = {}
+        newest_first: list[int] = []
+        pace = Pace()
+
+        def enqueue(name: TopicPartition, reaches: IndexPredicate, tree: SectionRef) -> None:
+            if tree.page not in by_page:
+                heappush(newest_first, -tree.page)
+            by_page.setdefault(tree.page, []).append(_Search(name, reaches, tree))
+
+        async for chunk in slices(wanted.items()):
+            for name, (partition, reaches) in chunk:
+                if tree := find_tree(partition.spine, reaches):
+                    enqueue(name, reaches, tree)
+        while newest_first:
+            numbers = [-negated for negated in nsmallest(self._pages_at_once, newest_first)]
+            pages = await self._load(numbers)
+            while newest_first and -newest_first[0] in numbers:
+                number = -heappop(newest_first)
+                searches = by_page.pop(number)
+                for name, reaches, tree in searches if number in pages else ():
+                    with suppress(Corrupt):
+                        found = pages[number].root_of(name, tree)
+                        if child := step_down(found.section, reaches):
+                            enqueue(name, reaches, child)
+                        else:
+                            on_found(name, found)
+                        await pace.add(
+                            len(found.section.entries) + SECTION_COST, per_turn=WORK_PER_TURN
+                        )
+
+    async def _load(self, numbers: Sequence[int]) -> dict[int, LoadedPage]:
+        """Return those of these pages that can be read."""
+        pages: dict[int, LoadedPage] = {}
+
+        async def load(number: int) -> None:
+            with suppress(Corrupt):
+                pages[number] = await self._sections.page(number)
+
+        await run_concurrently(numbers, load, len(numbers))
+        return pages
+
+
+def _section_bytes(partition: Partition) -> int:
+    """Estimate the size of the records in one section of a partition."""
+    size_bytes = partition.spine[0].end_bytes - partition.start_bytes
+    return size_bytes // sum([tree.weight for tree in partition.spine])
+
+
+def _reaches_time(time_ms: int) -> IndexPredicate:
+    return lambda part: part.highest_ms >= time_ms

@@ -1,0 +1,77 @@
+"""A broker with a backlog, whose pages and caches are about a thirtieth of their usual size."""
+
+import asyncio
+from collections import Counter
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from unittest import mock
+
+import msgspec
+
+from tests.support.kafka import backlogs
+from tests.support.kafka.single_broker import single_broker
+from tidings.core.pages import IN_SEGMENTS
+from tidings.deployment.shared import ENGINE
+from tidings.deployment.standalone import FOLDER_ENGINE
+from tidings.engine import log as log_module
+from tidings.engine.settings import KIB
+from tidings.errors import Unavailable
+from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+
+PAGES = msgspec.structs.replace(IN_SEGMENTS, batches_max=256)
+SMALL = {"page_cache_bytes": 512 * KIB, "entry_cache_bytes": 1, "fresh_blob_bytes": 0}
+STORES = {
+    "local": replace(FOLDER_ENGINE, **SMALL, checkpoint_pages=1, index_entries_max=0),
+    "remote": replace(ENGINE, **SMALL, checkpoint_pages=1, index_entries_max=0),
+}
+
+
+class Counted(MemoryBlobStore):
+    """Counts the loads of index pages, and the reads of ranges."""
+
+    is_down = False
+    delay_s = 0.001
+
+    def __init__(self):
+        super().__init__()
+        self.counts = Counter()
+
+    async def _read(self, name):
+        await asyncio.sleep(self.delay_s)
+        if self.is_down:
+            raise Unavailable("the store is down")
+        return self._blobs.get(name)
+
+    async def get(self, name):
+        self.counts["pages"] += name.startswith("index/")
+        return await self._read(name)
+
+    async def get_range(self, name, position, size_bytes):
+        data = await self._read(name)
+        data = None if data is None else data[position : position + size_bytes]
+        self.counts.update(ranges=1, range_bytes=len(data or b""))
+        return data
+
+
+class Disk(Counted):
+    async def get_ranges(self, spans):
+        parts = [await self.get_range(*span) for span in spans]
+        return None if None in parts else bytearray().join(parts)
+
+
+@asynccontextmanager
+async def written(store, shape, **settings):
+    """Yield a broker with empty caches, what it holds, and its blob store."""
+    blobs = Disk() if store == "local" else Counted()
+    log_settings = replace(STORES[store], **settings)
+    stores = {"order": MemoryOrderStore(), "blobs": blobs, "log_settings": log_settings}
+    with mock.patch.object(log_module, "IN_SEGMENTS", PAGES):
+        async with single_broker(**stores) as broker:
+            backlog = await backlogs.write(await backlogs.connection_to(broker), shape)
+            await asyncio.sleep(1)
+        async with single_broker(**stores, seed="reader") as broker:
+            await broker.log.wait_until_recovered()
+            # Upkeep drops the recovered index entries from memory.
+            await asyncio.sleep(1)
+            blobs.counts.clear()
+            yield broker, backlog, blobs
