@@ -197,6 +197,10 @@ class SharePartitions:
         """Return the stored document of a partition."""
         return self._log.state.shared.by_name.get(key.document)
 
+    def loaded(self, key: ShareKey) -> LiveSharePartition | None:
+        """Return a partition if it is in memory. It may be outdated."""
+        return self._live.get(key)
+
     async def find(
         self, key: ShareKey, rules: SharingRules, first_offset: "FirstOffset"
     ) -> LiveSharePartition:

@@ -4,7 +4,7 @@ With a session, a client need not name all partitions in each request. The epoch
 request, so that lost requests are detected.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -33,16 +33,18 @@ class ShareSession:
         self.client = client
         # The epoch that the next request must have.
         self.next_epoch = 1
+        # In the order in which the next fetch reads them.
         self.partitions: dict[TopicIdPartition, None] = {}
         self.used_ms = 0
-        # Not the epoch, which acknowledgements raise too.
-        self._fetch_count = 0
 
-    def rotated(self, names: Sequence[TopicIdPartition]) -> Sequence[TopicIdPartition]:
-        """Return the read order of a fetch. It changes each time, so that no partition starves."""
-        first = self._fetch_count % len(names) if names else 0
-        self._fetch_count += 1
-        return [*names[first:], *names[:first]]
+    def requeue(self, served: Collection[TopicIdPartition]) -> None:
+        """Let the next fetch begin after the partitions that were served, so that none starves."""
+        names = [*self.partitions]
+        if last := next((name for name in reversed([*served]) if name in self.partitions), None):
+            place = names.index(last)
+            # The last one goes before the others, or it could get the remainder in every round.
+            for name in last, *names[:place]:
+                self.partitions[name] = self.partitions.pop(name)
 
     def advance(self) -> None:
         """Increment the expected epoch."""

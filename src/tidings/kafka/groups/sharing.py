@@ -8,8 +8,9 @@ import asyncio
 import logging
 import math
 from bisect import bisect_left
-from collections.abc import Callable, Mapping, Sequence
-from itertools import chain
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from itertools import chain, islice
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -19,16 +20,19 @@ from kio.schema.errors import ErrorCode
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
+from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
-from tidings.errors import Conflict, InvalidRequest, OffsetOutOfRange, TidingsError
+from tidings.engine.read.shared_walks import PARTY_MAX, Upcoming
+from tidings.errors import Conflict, InvalidRequest, TidingsError
 from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.errors import code_of
 from tidings.kafka.groups.exhausted_records import ExhaustedRecords
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_partitions import LiveSharePartition, SharePartitions
+from tidings.kafka.groups.share_reads import read_records
 from tidings.kafka.groups.share_sessions import SessionKey, ShareSessions
-from tidings.pacing import slices
+from tidings.pacing import ITEMS_PER_SLICE, slices
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.record_times import record_times
@@ -44,6 +48,9 @@ CLEANUP_INTERVAL_S = 600.0
 
 GAP_OFFSETS_MAX = 100
 """A batch is acquired without decoding it if at most this many of its offsets have no record."""
+
+FEW_PARTITIONS = 32
+"""Every fetch checks all partitions of a member that has at most this many."""
 
 SESSION_SWEEP_INTERVAL_MS = 5_000
 """The interval between sweeps for idle sessions."""
@@ -81,6 +88,16 @@ class FetchedShare(msgspec.Struct, frozen=True):
     def size_bytes(self) -> int:
         """The size of the batches."""
         return sum(len(batch.data) for batch in self.batches)
+
+
+class _NeedsAll(Exception):
+    """A partition must be loaded, or has an error."""
+
+
+class _Queued(NamedTuple):
+    name: TopicIdPartition
+    live: LiveSharePartition
+    topic_partition: TopicPartition
 
 
 class Sharing:
@@ -256,6 +273,7 @@ class Sharing:
             for name in live
             if (topic_partition := self.name_of(name)) is not None
         }
+        queue = [_Queued(name, live[name], partitions[name]) for name in partitions]
         end_ms = loop_now_ms() + limits.wait_ms
         with self._log.watch(list(partitions.values())) as watch:
             for name, topic_partition in partitions.items():
@@ -267,7 +285,7 @@ class Sharing:
                     now_ms = loop_now_ms()
                     if now_ms >= end_ms or self._has_enough(live, partitions, limits, settings):
                         fetched |= await self._acquire_all(
-                            session_key, live, partitions, limits, settings
+                            session_key, len(queue), queue.__getitem__, limits, settings
                         )
                     if fetched:
                         return fetched
@@ -282,6 +300,34 @@ class Sharing:
             finally:
                 for name in partitions:
                     del live[name].watches[watch]
+
+    async def fetch_backlog(
+        self,
+        session_key: SessionKey,
+        names: Sequence[TopicIdPartition],
+        limits: FetchLimits,
+        may_read: Callable[[TopicIdPartition], bool],
+    ) -> dict[TopicIdPartition, FetchedShare]:
+        """Like `fetch`, but check only the partitions up to those that fill the response.
+
+        The result is empty if the member needs `fetch`, which waits, and reports all errors.
+        """
+        if len(names) <= FEW_PARTITIONS or limits.min_bytes > 1:
+            return {}
+
+        def queued_at(place: int) -> _Queued | None:
+            name = names[place]
+            live = self.partitions.loaded(ShareKey(session_key.group_id, *name))
+            if live is None or (topic_partition := self.name_of(name)) is None:
+                raise _NeedsAll
+            if live.partition.start_offset >= self._log.state.end_offset(topic_partition):
+                return None
+            if live.is_outdated or not (self._leads(topic_partition) and may_read(name)):
+                raise _NeedsAll
+            return _Queued(name, live, topic_partition)
+
+        settings = self._configs.of(session_key.group_id)
+        return await self._acquire_all(session_key, len(names), queued_at, limits, settings)
 
     def _has_enough(
         self,
@@ -346,22 +392,43 @@ class Sharing:
     async def _acquire_all(
         self,
         session_key: SessionKey,
-        live: Mapping[TopicIdPartition, LiveSharePartition],
-        partitions: Mapping[TopicIdPartition, TopicPartition],
+        count: int,
+        queued_at: Callable[[int], _Queued | None],
         limits: FetchLimits,
         settings: GroupSettings,
     ) -> dict[TopicIdPartition, FetchedShare]:
-        """Acquire records partition by partition until the request's limits are reached."""
+        """Acquire records from a queue of `count` partitions, until the limits are reached."""
         results: dict[TopicIdPartition, FetchedShare] = {}
         remaining = limits
         deadline_ms = loop_now_ms() + 1000 * limits.reading_s_max
-        for name, topic_partition in partitions.items():
+
+        def upcoming(first: int) -> Iterator[Upcoming]:
+            with suppress(_NeedsAll):
+                for place in islice(chain(range(first, count), range(first)), PARTY_MAX):
+                    if queued := queued_at(place):
+                        offset = queued.live.partition.first_available(settings.sharing)
+                        if offset is not None:
+                            yield Upcoming(queued.topic_partition, Offset(offset), 0)
+
+        for place in range(count):
+            if not (place + 1) % ITEMS_PER_SLICE:
+                await asyncio.sleep(0)
+            try:
+                if (queued := queued_at(place)) is None:
+                    continue
+            except _NeedsAll:
+                break
             is_overdue = bool(results) and loop_now_ms() > deadline_ms
             if is_overdue or remaining.records_max <= 0 or remaining.bytes_max <= 0:
                 break
+            name, live, topic_partition = queued
+            offset = live.partition.first_available(settings.sharing)
+            reader = reader_of(self._log)
+            if offset is not None and reader.needs_party(topic_partition, Offset(offset)):
+                reader.form_party(upcoming(place))
             try:
                 fetched = await self._acquire(
-                    session_key, live[name], topic_partition, remaining, settings
+                    session_key, live, topic_partition, remaining, settings
                 )
             except TidingsError as error:
                 fetched = FetchedShare(_error_code(error))
@@ -399,7 +466,13 @@ class Sharing:
             offset = partition.first_available(rules)
             if offset is None or offset >= end or offset == tried_offset:
                 return FetchedShare()
-            stored = await self._read(topic_partition, Offset(offset), limits.bytes_max)
+            # The records up to the share partition's end offset may be locked by other members.
+            record_count = (
+                min(limits.records_max, rules.records_max) + partition.end_offset - offset
+            )
+            stored = await read_records(
+                self._log, topic_partition, Offset(offset), limits.bytes_max, record_count
+            )
             batches = [batch for batch in stored if batch.base_offset < end]
             aborted: Sequence[AbortedTransaction] = ()
             if is_committed and batches:
@@ -435,15 +508,6 @@ class Sharing:
         return (
             is_current and self._log.state.topic_ids.get(live.key.topic_id) == topic_partition.topic
         )
-
-    async def _read(
-        self, topic_partition: TopicPartition, offset: Offset, size_bytes_max: int
-    ) -> list[RecordBatch]:
-        try:
-            return await self._log.fetch(topic_partition, offset, size_bytes_max)
-        except OffsetOutOfRange:
-            # The offset was just deleted. The next attempt starts at the new log start offset.
-            return []
 
 
 async def _save(live: LiveSharePartition) -> ErrorCode:

@@ -9,6 +9,7 @@ import sys
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from kio.schema.errors import ErrorCode
@@ -63,9 +64,6 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     if request.share_session_epoch == ENDS:
         broker.sharing.end_session(session_key)
     elif not field(request, "is_renew_ack", default=False):
-        allowed: list[TopicIdPartition] = []
-        async for names in slices(list(session.partitions)):
-            allowed += [name for name in names if _may_read(broker, context, name)]
         limits = FetchLimits(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
@@ -74,14 +72,33 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
             reading_s_max=READING_S_MAX,
         )
-        refused = dict.fromkeys(
-            session.partitions, FetchedShare(ErrorCode.topic_authorization_failed)
-        )
-        shares = await broker.sharing.fetch(session_key, session.rotated(allowed), limits)
-        for name in allowed:
-            del refused[name]
-        shares = {**added, **refused, **shares}
+        names = [*session.partitions]
+        if not added:
+            may_read = partial(_may_read, broker, context)
+            shares = await broker.sharing.fetch_backlog(session_key, names, limits, may_read)
+        shares = shares or await _fetch_all(broker, context, session_key, names, limits)
+        session.requeue([name for name, share in shares.items() if share.acquired])
+        shares = {**added, **shares}
     return await _answer(broker, context, request, outcomes=outcomes, handed=shares)
+
+
+async def _fetch_all(
+    broker: Broker,
+    context: Context,
+    session_key: SessionKey,
+    names: Sequence[TopicIdPartition],
+    limits: FetchLimits,
+) -> dict[TopicIdPartition, FetchedShare]:
+    """Check every partition of a session, and wait for records if necessary."""
+    allowed: list[TopicIdPartition] = []
+    refused: dict[TopicIdPartition, FetchedShare] = {}
+    async for chunk in slices(names):
+        for name in chunk:
+            if _may_read(broker, context, name):
+                allowed.append(name)
+            else:
+                refused[name] = FetchedShare(ErrorCode.topic_authorization_failed)
+    return refused | await broker.sharing.fetch(session_key, allowed, limits)
 
 
 async def share_acknowledge(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:

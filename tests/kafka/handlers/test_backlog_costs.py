@@ -1,0 +1,136 @@
+"""The cost of reading a backlog follows its size, whatever its shape is."""
+
+from unittest import mock
+
+import pytest
+
+from tests.support.engine.small_backlogs import STORES, written
+from tests.support.kafka import backlogs
+from tests.support.kafka.backlogs import TOPIC, Shape, connection_to, longest_wait
+from tests.support.virtual_time import on_virtual_time
+from tidings.embedded.lifetime import Lifetime
+from tidings.embedded.reader import Reading
+from tidings.embedded.topic_source import LogSource
+from tidings.engine.settings import KIB, MIB
+from tidings.kafka.groups.share_partitions import SharePartitions
+from tidings.kafka.handlers import fetch as fetch_module
+
+on_both_stores = pytest.mark.parametrize("store", STORES)
+
+
+async def consumer(broker, backlog, **limits):
+    return await backlogs.consume(await connection_to(broker), backlog, **limits)
+
+
+async def small_responses(broker, backlog):
+    return await consumer(broker, backlog, max_bytes=8 * KIB)
+
+
+async def without_session(broker, backlog):
+    return await consumer(broker, backlog, has_session=False)
+
+
+async def share_consumer(broker, backlog):
+    return await backlogs.share(await connection_to(broker), backlog, "workers", max_records=100)
+
+
+async def lookup_by_time(broker, backlog):
+    await backlogs.look_up(await connection_to(broker), backlog)
+    return []
+
+
+async def query(broker, backlog):
+    source, positions = LogSource(broker.log, Lifetime()), dict.fromkeys(backlog.ends, 0)
+    assert await source.offsets_at(TOPIC, backlog.middle_ms) == backlog.middles
+    while positions:
+        for part in await source.read(TOPIC, positions, MIB):
+            assert int.from_bytes(part.data[:8]) == positions[part.partition]
+            positions[part.partition] = part.stop
+        positions = {n: offset for n, offset in positions.items() if offset < backlog.ends[n]}
+    return []
+
+
+async def library(broker, backlog):
+    offsets = dict.fromkeys(backlog.ends, 0)
+    reading = Reading(
+        broker.log, Lifetime(), TOPIC, starts=offsets, ends=backlog.ends, committed=False
+    )
+    async for record in reading:
+        assert record.offset == offsets[record.partition]
+        offsets[record.partition] += 1
+    assert offsets == backlog.ends
+    return []
+
+
+@on_both_stores
+@pytest.mark.parametrize(
+    "read", [consumer, small_responses, without_session, share_consumer, query, library]
+)
+@on_virtual_time
+async def test_partitions_share_the_pages_that_they_load(store, read):
+    async with written(store, Shape(200, 8000, 20, "random")) as (broker, backlog, blobs):
+        responses = await read(broker, backlog)
+        # A partition that walks alone loads a page for each of its sections.
+        section_count = sum(
+            tree.weight for one in broker.log.state.partitions.values() for tree in one.spine
+        )
+        assert blobs.counts["pages"] < section_count / 10
+        assert blobs.counts["range_bytes"] < 1.1 * backlog.size_bytes
+        assert store == "local" or blobs.counts["ranges"] < section_count / 10
+        assert longest_wait(responses) <= 1
+
+
+@on_both_stores
+@on_virtual_time
+async def test_lookup_by_time_loads_each_page_at_most_once(store):
+    shape = Shape(300, 8000, 20, "random")
+    async with written(store, shape, page_cache_bytes=1) as (broker, backlog, blobs):
+        await lookup_by_time(broker, backlog)
+        assert 0 < blobs.counts["pages"] <= broker.log.state.durable_pages
+
+
+@on_both_stores
+@pytest.mark.parametrize(
+    "limits",
+    [
+        {"partition_bytes": 100_000},
+        {"partition_bytes": 100_000, "has_session": False},
+        {"max_bytes": 200_000},
+        {"max_bytes": 8 * KIB},
+    ],
+)
+@on_virtual_time
+async def test_batch_that_does_not_fit_into_a_response_is_read_once(store, limits):
+    async with written(store, Shape(40, 80, 150_000)) as (broker, backlog, blobs):
+        responses = await consumer(broker, backlog, **limits)
+        assert blobs.counts["range_bytes"] < 1.1 * backlog.size_bytes
+        assert longest_wait(responses) == 1
+
+
+@on_both_stores
+@on_virtual_time
+async def test_share_consumer_makes_the_broker_read_only_what_it_can_acquire(store):
+    async with written(store, Shape(2, 400, 5000), blob_cache_bytes=1) as (broker, backlog, blobs):
+        await backlogs.share(await connection_to(broker), backlog, "workers", max_records=10)
+        assert blobs.counts["range_bytes"] == backlog.size_bytes
+
+
+@pytest.mark.parametrize(
+    ("read", "owner", "check"),
+    [(small_responses, fetch_module, "look_at"), (share_consumer, SharePartitions, "find")],
+)
+@on_virtual_time
+async def test_full_responses_do_not_check_every_partition(read, owner, check):
+    async with written("local", Shape(1000, 4000, 1000)) as (broker, backlog, _):
+        with mock.patch.object(
+            owner, check, autospec=True, side_effect=getattr(owner, check)
+        ) as checked:
+            responses = await read(broker, backlog)
+        assert checked.call_count < len(responses) * len(backlog.ends) / 10
+
+
+def test_longest_wait_counts_the_turns_of_another_partition():
+    assert longest_wait([[0, 1], [0, 1]]) == 0
+    assert longest_wait([[0], [1], [0], [1]]) == 1
+    assert longest_wait([[0], [0], [0], [1]]) == 3
+    assert longest_wait([[0, 1], [0], [2], [0], [1]]) == 2
