@@ -152,6 +152,7 @@ bench: setup  ## Run every benchmark that the manual cites (two hours; needs idl
 	$(BIN)/python benchmarks/cluster --stores etcd --scenarios zones
 	$(BIN)/python benchmarks/producer_waits.py
 	$(BIN)/python benchmarks/postgres_cost.py
+	$(BIN)/python -m benchmarks.backlogs --stores folder postgres s3
 	$(BIN)/python -m benchmarks.replays
 	$(BIN)/python -m benchmarks.replays --density 0.3 --blobs 420
 	$(BIN)/python -m benchmarks.replays --memory --blobs 100

@@ -1,12 +1,15 @@
 """Starts the brokers that a benchmark measures."""
 
+import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.servers import brokers, old_versions
 from tests.support.servers.brokers import Broker
+from tidings.client.metrics_client import ask_page
+from tidings.errors import Unavailable
 
 TIDINGS = "Tidings"
 
@@ -47,6 +50,17 @@ def tidings(*options: str, timeout_s: float | None = None) -> Iterator[Tidings]:
     port = brokers.free_port()
     with brokers.tidings(*options, "--metrics-port", str(port), timeout_s=timeout_s) as broker:
         yield Tidings(broker, port)
+
+
+def await_ready(broker: Tidings, timeout_s: float) -> None:
+    """Wait until a broker has loaded its journal."""
+    deadline_s = time.perf_counter() + timeout_s
+    while time.perf_counter() < deadline_s:
+        with suppress(Unavailable):
+            if ask_page(broker.metrics_url.replace("/metrics", "/readyz")).is_ok:
+                return
+        time.sleep(0.1)
+    raise TimeoutError(f"{broker.address} was not ready within {timeout_s} s")
 
 
 def tidings_on(

@@ -53,6 +53,7 @@ SHORT_RUNS = {
     "growth.py": "benchmarks/growth.py --batches 1000 --data {folder}/data",
     "kafka_copy.py": "benchmarks/kafka_copy.py --pause --topics 2 --groups 2",
     "producer_waits.py": "benchmarks/producer_waits.py --seconds 1",
+    "backlogs.py": "-m benchmarks.backlogs --readers SQL 2:10:100",
     "replays.py": "-m benchmarks.replays --blobs 10 --partitions 4",
     "tables.py": "benchmarks/tables.py --records 1000 --rounds 0",
     "trouble_speed.py": "-m benchmarks.trouble_speed --only guide --runs 2",
