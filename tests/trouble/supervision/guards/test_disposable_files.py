@@ -7,14 +7,20 @@ import pytest
 from tidings.trouble.supervision.guards.written_files import WrittenFiles
 
 LOGS = """app.log app.log.1 app.log.2027-01-05.0.gz app-2027-01-05.log log20270105.txt nohup.out
-access_log logs/app.json state/LOG state/LOG.old.17 app.pid RUNNING_PID app.log.lck .app.lock"""
+access_log logs/app.json state/LOG state/LOG.old.17 app.pid RUNNING_PID app.log.lck .app.lock
+logs/connect.log.2027-01-05-11 logs/kafkaServer.out logs/localhost_access_log.2027-01-05.txt
+log/production.log.0 logs/billing/error-2027-01-05.json.gz logs/worker.err.1"""
 
 TOOLS = """__pycache__/a.nbi node_modules/.cache/a target/classes/A.class ../home/.m2/repository/a
 ../home/.cache/go-build/ab/c ../home/.config/go/telemetry/local/a.count tagged/a tmp/cache/a
-../home/.cache/pip/a app.tsbuildinfo"""
+../home/.cache/pip/a app.tsbuildinfo tmp/cache/bootsnap/load-path-cache tmp/pids/puma.state
+tmp/restart.txt tmp/main temp/upload.tmp"""
 
 DATA = """balances.json catalog.json blog changelog.md audit_log.csv login.txt state/000003.log
-build/a dist/a bin/run data/a.csv .cache/a ../balances.json ../home/balances.json uv.lock"""
+build/a dist/a bin/run data/a.csv .cache/a ../balances.json ../home/balances.json uv.lock
+tmp/balances.json temp/balances.json .tmp/state/a tmp/storage/a tmp/cache.json ../tmp/balances.json
+logs/ledger.db logs/ledger.jsonl log/orders-2027-01-05.csv logs/catalog.json logs/payout.json
+logs/orders-0/00000000000000000000.log logs/app.db app.json cache/a"""
 
 
 @pytest.mark.parametrize(
@@ -35,6 +41,14 @@ def test_only_listed_files_may_change(monkeypatch, tmp_path, name: str, may_chan
     monkeypatch.setenv("HOME", str(project.parent / "home"))
     monkeypatch.delenv("XDG_CACHE_HOME", raising=False)
     assert WrittenFiles().may_change(path, is_removal=True) == may_change
+
+
+@pytest.mark.parametrize("name", ["tmp", "logs"])
+def test_folder_with_data_may_not_be_moved_away(monkeypatch, tmp_path: Path, name: str) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path(name).mkdir()
+    Path(name, "balances.json").touch()
+    assert not WrittenFiles().may_change(Path.cwd() / name, is_removal=True)
 
 
 def test_file_is_new_only_if_the_service_has_created_it(monkeypatch, tmp_path: Path) -> None:

@@ -27,6 +27,18 @@ _LOG = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 _LOG_FOLDERS = ("log", "logs")
+_LOG_IN_FOLDER = re.compile(
+    r"""(?: (?:.*[._-])? (?:out|err|errors?|exceptions|warn|info|debug|trace|access|combined)
+        | .*[_-]logs? | app | application | server | service | current
+    ) [\d._-]* (?:\.(?:txt|json|jsonl|gz|zip|\d+))*
+    """,
+    re.VERBOSE | re.IGNORECASE,
+)
+"""Such a name is a log only in one of `_LOG_FOLDERS`, where users keep other files too."""
+
+_PROJECT_TEMPORARY_FOLDERS = ("tmp", ".tmp", "temp")
+_PROJECT_TEMPORARY_ENTRY = re.compile(r"cache|pids|sockets|restart\.txt|main|.*\.tmp")
+"""What Rails, Go's `air` and others keep in such a folder. Anything else may be the user's data."""
 
 _PID_FILE = re.compile(r"(?:.*\.)?pid|RUNNING_PID")
 _LOCK_FILE = re.compile(r".*\.(?:lock|lck)")
@@ -83,21 +95,26 @@ class DisposableFiles:
 
     def is_byproduct(self, path: Path) -> bool:
         """Whether a file is a log, a pid file or a lock."""
+        if os.path.isdir(path):  # noqa: PTH112 -- it never raises
+            return False  # A folder named `logs` may have other files.
         if _LOG.fullmatch(path.name) or _PID_FILE.fullmatch(path.name):
             return True
         with suppress(OSError):
             if _LOCK_FILE.fullmatch(path.name) and path.stat().st_size <= LOCK_BYTES_MAX:
                 return True
-        return any(folder.name.lower() in _LOG_FOLDERS for folder in self._folders(path))
+        is_in_folder = any(folder.name.lower() in _LOG_FOLDERS for folder in self._folders(path))
+        return is_in_folder and bool(_LOG_IN_FOLDER.fullmatch(path.name))
 
     def is_temporary(self, path: Path) -> bool:
         """Whether a file is in a temporary folder, and not in a project or a home within it."""
-        for entry in (path, *path.parents):
-            is_users = self._project.is_relative_to(entry) or self._home.is_relative_to(entry)
-            if is_users or (entry == path and entry.parent == self._project):
+        for entry in self._folders(path):
+            if self._home.is_relative_to(entry) or path.parent == self._project:
                 return False
-            if entry.parent in self._temporary_folders or entry.name in ("tmp", ".tmp", "temp"):
+            if entry.parent in self._temporary_folders:
                 return True
+            is_known = _PROJECT_TEMPORARY_ENTRY.fullmatch(entry.name)
+            if is_known and entry.parent.name in _PROJECT_TEMPORARY_FOLDERS:
+                return not self._project.is_relative_to(entry.parent)
         return False
 
     def _folders(self, path: Path) -> list[Path]:
