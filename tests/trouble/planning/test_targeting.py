@@ -143,7 +143,7 @@ def test_one_run_has_fetches_that_end_at_each_kind_of_gap() -> None:
     assert any(names >= {"small batches", *wanted} for names in runs)
 
 
-@pytest.mark.parametrize("run_count", [9, 14, 19])
+@pytest.mark.parametrize("run_count", range(9, 22, 2))
 def test_one_run_takes_the_only_partition_away_before_late_input(run_count: int) -> None:
     run = consumer_moments()
     runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), run_count)]
@@ -269,6 +269,15 @@ def test_no_failed_request_can_reject_the_write_of_a_zombie(run_count: int) -> N
     paused = [events for events in runs if "paused instance" in names(events)]
     assert paused
     assert not any(isinstance(kind, FailedRequest) for events in paused for _, kind in events)
+
+
+@pytest.mark.parametrize("step", ["select", "insert"])
+def test_zombie_gets_a_run_without_other_faults_at_each_frequent_step(step: str) -> None:
+    pings = [Moment(At.DEPENDENCY, "DB", 1, 1, shape=RequestShape(f"ping {n}")) for n in "abc"]
+    run = [*pings, *moments()]
+    runs = [events_of(plan, run) for plan in plan_runs(*baseline(run), 19)]
+    events = [[(class_of(moment).shape, kind.name) for moment, kind in run] for run in runs]
+    assert [(step, "paused instance")] in events
 
 
 def test_application_that_assigns_its_partitions_gets_no_more() -> None:

@@ -2,6 +2,9 @@
 
 A round of `targeting` combines faults freely, so it would reach these states only by luck:
 
+- **A zombie.** An instance stands still after a request for its first record, while another
+  instance does that record's work. Nothing else happens: after a redelivery the request would be
+  for a finished record, and a restart would end the pause early.
 - **A rebalance amid records.** The application loses partitions and gets them back. Then it gets a
   backlog, and a rebalance that moves nothing happens while it holds those records. One run has
   that rebalance at a write or a commit, and another run at a fetch. They cannot share a run,
@@ -17,6 +20,7 @@ from typing import NamedTuple
 
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.kinds import Kind
+from tidings.trouble.kinds.dependencies import PausedAtRequest
 from tidings.trouble.kinds.inputs import LateBacklog, MorePartitions
 from tidings.trouble.kinds.rebalances import (
     EmptyRebalanceAmidRecords,
@@ -30,6 +34,9 @@ from tidings.trouble.planning.pairs import Pair
 BACKLOG_POSITION_MIN = MorePartitions.extra_count + 3
 """The second position after the records that precede a `LateBacklog`."""
 
+ZOMBIE_RUNS_MAX = 3
+"""How many of the most frequent steps get a run with a zombie. Other steps share their runs."""
+
 
 class DirectedRun(NamedTuple):
     """A run whose targets are fixed."""
@@ -41,6 +48,10 @@ class DirectedRun(NamedTuple):
 
 def directed_runs(pairs: Sequence[Pair]) -> Iterator[DirectedRun]:
     """Yield the runs that are possible with the pairs of a baseline."""
+    pauses = [p for p in of_type(pairs, PausedAtRequest) if not p.observed.identity.is_startup]
+    pauses.sort(key=lambda pair: -pair.observed.occurrences[-1].last)
+    for pause in pauses[:ZOMBIE_RUNS_MAX]:
+        yield DirectedRun(frozenset([first_target(pause)]), [pause])
     backlog = of_type(pairs, LateBacklog)
     rebalances = of_type(pairs, EmptyRebalanceAmidRecords)
     commits = of_type(pairs, EmptyRebalanceAtCommit)

@@ -229,8 +229,10 @@ def _round(
                 draft.add(of_type(pairs, SingleRecords, SplitRedelivery))
         if draft.early_failure is None:  # Otherwise paced input could leave nothing to lose.
             draft.add([pair for pair in layouts if rng.random() < LAYOUT_CHANCE])
-    for draft in [draft for draft in drafts if not draft.has(MorePartitions)][-1:]:
+    plain = [draft for draft in drafts if not draft.has(MorePartitions)]
+    for draft in (plain or list(filter(_suits_one_partition, drafts)))[-1:]:
         # If there is only one partition, this leaves the application without any for a while.
+        draft.pairs = [pair for pair in draft.pairs if not isinstance(pair.kind, MorePartitions)]
         draft.add(of_type(pairs, SecondMemberJoinsIdleGroup, LateInput))
     return [
         frozenset(
@@ -267,6 +269,11 @@ def _distribute(pairs: Sequence[Pair], runs_max: int) -> list[_Draft]:
                 draft.early_failure = next(early_failures, None)
             draft.pairs.append(pair)
     return [draft for draft in drafts if draft.pairs]
+
+
+def _suits_one_partition(draft: _Draft) -> bool:
+    needs_more = draft.early_failure or draft.has(EmptyRebalance) or draft.has(ReturningPartition)
+    return not needs_more and draft.pairs[0].kind.role is not KindRole.ALONE
 
 
 def _prevents_commit(pair: Pair) -> bool:
