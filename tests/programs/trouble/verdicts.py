@@ -41,7 +41,6 @@ KNOWN_MISSES = {
 }
 
 NEED_SUGGESTED_OPTIONS = {
-    ("frameworks", "quix sound"),
     ("frameworks", "spring-retry sound"),
     ("learned", "soft-deletes sound"),
     ("learned", "heartbeats sound"),

@@ -660,3 +660,28 @@ def test_longer_wait_is_not_suggested_for_a_record_that_was_given_up(state, is_s
     verdict = judge(promise("orders", "invoices", "order_id"), history.events)
     verdict.note_timeout(60, "--idle-timeout")
     assert ("--idle-timeout" in str(verdict)) is is_suggested
+
+
+@pytest.mark.parametrize(
+    ("topic", "last_count", "is_accepted"),
+    [
+        ("changelog__billing--orders--default", 3, True),
+        ("changelog__billing--repartition.orders--default", 3, True),
+        ("changelog__billing--repartition.orders--default", 4, False),
+        ("counts", 3, False),
+    ],
+)
+def test_state_is_compared_whatever_the_layout(topic: str, last_count: int, is_accepted) -> None:
+    def history(topic: str, last_count: int, offset: int) -> list[Event]:
+        headers = (("__processed_tp_offsets__", json.dumps({"orders": offset})),)
+        state = (Content("c0", "3", headers), Content("c1", str(last_count), headers))
+        return [
+            *run({"invoices": ORDERS}),
+            Event(at=9, what=What.COMPACTED, topic=topic),
+            Event(at=9, what=What.PRODUCED, topic=topic, first=0, last=1, records=state),
+        ]
+
+    lesson = learn(LEARNED, [history("changelog__billing--orders--default", 3, 5)] * 2, Rules())
+    verdict = verdict_of(lesson.promise, history(topic, last_count, 2))
+    assert not verdict.violations
+    assert (not verdict.doubts) == is_accepted

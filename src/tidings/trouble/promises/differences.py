@@ -60,6 +60,7 @@ class Differences:
         self._baseline = baseline = flow.promise.baseline
         self._rules = baseline.rules
         self.results = results = Results(flow, baseline.rules)
+        self._renamed = self._renamed_changelogs()
         self.letters = list(find_dead_letters(results, baseline))
         self._outputs = {output.name: self._in_layout(output) for output in baseline.outputs}
         self._letter_locations = {entry.letter.location for entry in self.letters}
@@ -74,6 +75,17 @@ class Differences:
         digest = baseline.input_digest and digest_of(results.inputs, baseline.generated_fields)
         self.has_other_input = digest != baseline.input_digest
         self.all = list(self._find()) if baseline.outputs else []
+
+    def _renamed_changelogs(self) -> dict[str, str]:
+        """Map the baseline's changelog topics that this run lacks to those that only it has.
+
+        A stream processor names a changelog after its topology, which may depend on the number of
+        partitions: Quix Streams does not repartition a topic that has only one.
+        """
+        before, now = set(self._baseline.names), set(self.results.rows)
+        old = sorted(filter(names.is_internal, before - now))
+        new = sorted(filter(names.is_internal, (now - before) & self._flow.topics.compacted))
+        return dict(zip(old, new, strict=True)) if len(old) == len(new) else {}
 
     def _in_layout(self, output: Output) -> Output:
         """Exclude the partition and offset columns of an output, if this run has moved records.
@@ -95,7 +107,8 @@ class Differences:
 
     def _actual(self, name: str) -> list[Row]:
         records, letters = self.results.records, self._letter_locations
-        return [row for row in self.results.rows[name] if records[id(row)].location not in letters]
+        rows = self.results.rows[self._renamed.get(name, name)]
+        return [row for row in rows if records[id(row)].location not in letters]
 
     def _inputs_of(self, output: Output, row: Row) -> list[LoggedRecord]:
         link = output.link
@@ -117,6 +130,7 @@ class Differences:
                 yield from self._rows_without_input(output)
         # A topic that the application consumes, such as one for retries, is judged by its results.
         known = {*self._baseline.names, *self.results.read, *self._flow.promise.sinks}
+        known.update(self._renamed.values())
         for name in () if self._flow.has_bad_records else list(self.results.rows):
             for row in self._actual(name)[:1] if name not in known else ():
                 sentence = f"{name} has {describe(Output(name=name), row)}"

@@ -20,6 +20,9 @@ from tidings.trouble.promises.rows import Row, rows_of, rows_without
 
 _IDEMPOTENCY_KEY = f"{HEADER}idempotency-key"
 
+_PROCESSED_OFFSETS = f"{HEADER}__processed_tp_offsets__"
+"""Quix Streams adds the offsets of its input to each change of its state."""
+
 _LAST_NUMBER = re.compile(r"(\d{1,19})$")
 
 _ENVELOPES = ("", "payload.")
@@ -138,11 +141,13 @@ def digest_of(records: Iterable[LoggedRecord], generated: Collection[str] = ()) 
 
 
 def without_log_position(row: Row) -> Row:
-    """Return a change event of Debezium without the columns that say how it was captured.
+    """Return a change event of Debezium or Quix Streams without the place at which it arose.
 
     An event's place in the database's log depends on connections, rollbacks and the server's own
-    work. Any other row is returned as it is.
+    work, and a place in a topic on the layout of the input. Any other row is returned as it is.
     """
+    if _PROCESSED_OFFSETS in row:
+        return {column: row[column] for column in row if column != _PROCESSED_OFFSETS}
     for prefix in _ENVELOPES:
         if all(prefix + mark in row for mark in _MARKS):
             capture = f"{prefix}source.", f"{prefix}transaction."
