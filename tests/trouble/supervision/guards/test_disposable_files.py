@@ -1,5 +1,6 @@
 """Which existing files a service may change without an option."""
 
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -59,3 +60,13 @@ def test_file_is_new_only_if_the_service_has_created_it(monkeypatch, tmp_path: P
     other.touch()  # by one of the user's programs, during the search
     files.note(other)
     assert [files.may_change(path, is_removal=False) for path in (own, other)] == [True, False]
+
+
+def test_new_temporary_file_is_listed_unless_its_name_is_generated(monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    files = WrittenFiles()
+    paths = [tmp_path.resolve() / name for name in ("state.json", "librocksdbjni18189672249.so")]
+    for path in paths:
+        files.note(path)
+        path.write_text("content")
+    assert files.take_new() == paths[:1]

@@ -40,6 +40,8 @@ _PROJECT_TEMPORARY_FOLDERS = ("tmp", ".tmp", "temp")
 _PROJECT_TEMPORARY_ENTRY = re.compile(r"cache|pids|sockets|restart\.txt|main|.*\.tmp")
 """What Rails, Go's `air` and others keep in such a folder. Anything else may be the user's data."""
 
+_GENERATED_NAME = re.compile(r"\d{4}|[0-9a-f]{8}|^\w{8}$|^tmp\w{6}|^etilqs_")
+
 _PID_FILE = re.compile(r"(?:.*\.)?pid|RUNNING_PID")
 _LOCK_FILE = re.compile(r".*\.(?:lock|lck)")
 
@@ -71,6 +73,12 @@ def temporary_folders() -> set[Path]:
     """Return the system's folders for temporary files."""
     names = tempfile.gettempdir(), "/tmp", "/var/tmp", "/dev/shm"  # noqa: S108 -- the JVM ignores TMPDIR
     return {Path(name).resolve() for name in names}
+
+
+def generated_entry(path: Path, folders: set[Path]) -> Path | None:
+    """Return the entry of one of `folders` that has a path, if that entry's name seems random."""
+    entry = next((entry for entry in (path, *path.parents) if entry.parent in folders), None)
+    return entry if entry and _GENERATED_NAME.search(entry.name) else None
 
 
 class DisposableFiles:

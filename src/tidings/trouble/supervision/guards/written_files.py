@@ -15,7 +15,11 @@ from pathlib import Path
 
 from tidings.trouble.databases.existing_files import COMPANION, FILES_MAX
 from tidings.trouble.promises.verdict import and_more
-from tidings.trouble.supervision.guards.disposable_files import DisposableFiles
+from tidings.trouble.supervision.guards.disposable_files import (
+    DisposableFiles,
+    generated_entry,
+    temporary_folders,
+)
 
 FILES_SHOWN_MAX = 20
 
@@ -99,7 +103,10 @@ class WrittenFiles:
             self.inherited = sorted(filter(_version, self._written))
 
     def take_new(self) -> list[Path]:
-        """Return the files that have changed, except allowed ones and those returned before."""
+        """Return the files that have changed, except allowed ones and those returned before.
+
+        Temporary files with generated names are left out too.
+        """
         with self._lock:
             changed = {
                 _database_of(path)
@@ -109,6 +116,9 @@ class WrittenFiles:
             }
             new = sorted(filter(self._may_have_state, changed - self._written))
             self._written.update(new)
+            # No later run looks for a random name, such as that of a library that a JVM unpacks.
+            folders = temporary_folders()
+            new = [path for path in new if generated_entry(path, folders) not in self._new]
         return [path for path in new if not self.is_allowed(path)]
 
     def _may_have_state(self, path: Path) -> bool:

@@ -26,7 +26,7 @@ from tidings.system.fence import (
     WriteLock,
 )
 from tidings.system.local_ports import is_local, is_taken
-from tidings.trouble.supervision.guards.disposable_files import temporary_folders
+from tidings.trouble.supervision.guards.disposable_files import generated_entry, temporary_folders
 
 OWN_PORTS = range(10_000, 20_000)
 """The ports that stand in for fixed ports. The system never picks them for a connection."""
@@ -40,8 +40,6 @@ _STATELESS = re.compile(
     r"|^(/var)?/run/(nscd|nslcd|avahi-daemon|samba/winbindd|systemd/(journal|resolve|userdb))/"
     r"|^/var/lib/sss/pipes/nss$"
 )
-
-_GENERATED_NAME = re.compile(r"\d{4}|[0-9a-f]{8}|^\w{8}$|^tmp\w{6}|^etilqs_")
 
 
 def is_stateless(path: Path) -> bool:
@@ -93,11 +91,7 @@ class Footprints:
             return True
         if path in self._temporary_folders:  # It creates a file without a name.
             return True
-        entries = (
-            entry for entry in (path, *path.parents) if entry.parent in self._temporary_folders
-        )
-        entry = next(entries, None)
-        if entry is None or not _GENERATED_NAME.search(entry.name):
+        if (entry := generated_entry(path, self._temporary_folders)) is None:
             return False
         with self._lock:
             has_room = len(self._owners) < TEMPORARY_NAMES_MAX
