@@ -23,6 +23,7 @@ class Restarts:
         self._deployment = wiring.deployment
         self._guard = wiring.guard
         self._work = work
+        self._is_paced = run.role.variation is not None and run.role.variation.is_paced
         self._futile_exits = 0
         self._progress_at_start: dict[int, tuple[int, int]] = {}
         self.count = 0
@@ -64,9 +65,9 @@ class Restarts:
     def _needs_restart(self, number: int, status: int | None) -> bool:
         """Whether to restart an instance that exited by itself."""
         has_trouble = bool(self._thread.trouble.events)
-        if not self._application.is_restarted or not (
-            has_trouble or self._thread.has_had_clients()
-        ):
+        # A batch job may end because a baseline withholds its input, which is no fault of the job.
+        may_restart = self._application.is_restarted or (self._is_paced and not status)
+        if not may_restart or not (has_trouble or self._thread.has_had_clients()):
             return False
         is_futile = self._progress_at_start[number] == self._progress_counts()
         self._futile_exits = self._futile_exits + 1 if is_futile else 0
