@@ -278,3 +278,35 @@ def test_producer_that_is_stuck_at_a_sequence_gap_is_not_called_slow(monkeypatch
         )
     assert "aiokafka producer leaves a gap in its sequence numbers" in result.output, result.output
     assert "raise --time-limit" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_explained"),
+    [
+        ({"security.protocol": "SSL"}, True),
+        ({"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}, True),
+        ({}, False),
+    ],
+    ids=["TLS", "SASL", "plain text"],
+)
+def test_failed_start_says_if_the_client_needs_sasl_or_tls(settings, is_explained: bool) -> None:
+    script = f"""import os, confluent_kafka
+servers = {{"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}}
+login = {{"sasl.username": "ada", "sasl.password": "secret"}}
+confluent_kafka.Producer(servers | login | {settings}).list_topics(timeout={3 if settings else 60})
+raise SystemExit(1)"""
+    Path("orders").write_text("1\n")
+    arguments = ["--input=orders", "--output=runs", sys.executable, "-c", script]
+    output = CliRunner().invoke(main, ["trouble", *arguments]).output
+    assert "It fails without trouble." in output
+    assert ("neither SASL nor TLS" in output) == is_explained, output
+
+
+@pytest.mark.extended
+def test_batch_job_may_exit_while_a_baseline_withholds_its_input() -> None:
+    is_at_end = (
+        "order.offset() + 1 == consumer.get_watermark_offsets(TopicPartition('orders', 0))[1]"
+    )
+    step = f"is_last = {is_at_end}; {CORRECT_STEP}; is_last and stops.append(1)"
+    result = run_trouble(*TABLE_OPTIONS, "--no-restart", "--seed=0", step=step)
+    assert result.exit_code == 0, result.output

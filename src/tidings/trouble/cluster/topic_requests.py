@@ -19,6 +19,11 @@ class TopicRequests:
         """When the latest topic appeared; None if all preceded the application's first request."""
         self._topic_count = 0
 
+    @property
+    def has_only_handshakes(self) -> bool:
+        """Whether the application has not got past connecting, as if it needed SASL or TLS."""
+        return self.apis <= {"api_versions", "sasl_handshake"}
+
     def note(
         self, request: ClientRequest, topics: Collection[str], now_s: float, *, is_working: bool
     ) -> None:

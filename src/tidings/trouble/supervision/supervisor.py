@@ -44,6 +44,10 @@ _STALLED = (
     "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
     "assign no partitions until max.poll.interval.ms has passed."
 )
+_NEEDS_PLAINTEXT = (
+    "A client connected to the broker, but never asked for a topic. The broker has neither SASL "
+    "nor TLS, so set the application's security protocol to PLAINTEXT."
+)
 _WRITTEN_AT_STOP = "The application wrote these outputs only when it was stopped."
 
 
@@ -139,6 +143,9 @@ class Supervisor:
             result = result._replace(history=thread.history())
         if not result.failure and end is not End.CANCELLED:
             wiring.guard.finish()
+        is_watched = self._role.variation is not None and result.failure and result.had_clients
+        if is_watched and thread.trouble.cluster.topic_requests.has_only_handshakes:
+            hints.append(_NEEDS_PLAINTEXT)
         libraries = thread.trouble.cluster.libraries
         bugs = libraries.known_bugs(result.history) if result.failure else []
         hints += [f"This may be a known bug of the client library: {bug}." for bug in bugs]
