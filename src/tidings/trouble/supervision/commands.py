@@ -54,13 +54,7 @@ from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.supervisor import Supervisor
-from tidings.trouble.supervision.task import (
-    FOLDER_VARIABLE,
-    RUN_VARIABLE,
-    Application,
-    ServiceTask,
-    Task,
-)
+from tidings.trouble.supervision.task import FOLDER_VARIABLE, RUN_VARIABLE, Application, Task
 from tidings.trouble.supervision.work import has_records
 
 _RunShell = Callable[[str], list[str]]
@@ -85,7 +79,7 @@ class CommandRunner:
             brokers, task.application.instance_count, is_automatic=is_automatic
         )
         self.scheduler = Scheduler(self.neighbors, self._attempt)
-        learner = ServiceBaselines if isinstance(task, ServiceTask) else Baselines
+        learner = ServiceBaselines if task.is_service else Baselines
         self.baselines = learner(task, resources, self.scheduler.run_baselines)
         self.examiner = Examiner(self.baselines, self.scheduler)
         self.queue = PlanQueue(self.examiner, self.scheduler, self.neighbors)

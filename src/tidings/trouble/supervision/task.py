@@ -1,7 +1,7 @@
 """The immutable specification of a search.
 
-A `Task` runs a test suite. A `ServiceTask` provides the input of a service, and compares all
-results with those of baselines. Both may have a stated promise.
+A `Task` runs a test suite, or provides the input of a service and compares all results with those
+of baselines. Both may have a stated promise.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -72,7 +72,7 @@ class UnknownSources(NamedTuple):
 
 @dataclass(frozen=True)
 class Task:
-    """A command that must exit successfully, such as a test suite, and the set-up of each run."""
+    """A test suite or a service, and the set-up of each run."""
 
     application: Application
     folder: Path
@@ -97,6 +97,8 @@ class Task:
     """Whether the application is restarted if `setup` writes its input."""
     rules: Rules | None = None
     """How results are compared with the results of baselines; None for a test suite."""
+    unknown_sources: UnknownSources | None = None
+    """Set if a first start has to show the sources, which have placeholder names until then."""
 
     @property
     def is_service(self) -> bool:
@@ -126,28 +128,14 @@ class Task:
 
     def input_topics(self, read_topics: Sequence[str]) -> Sequence[str]:
         """Return the topics that will get the input, given those that the application reads."""
-        del read_topics
-        return [source.topic for source in self.input.topics]
-
-
-@dataclass(frozen=True)
-class ServiceTask(Task):
-    """A service, whose results are learned from several baselines before the first fault."""
-
-    promise: Promise = field()
-    rules: Rules = field(kw_only=True)
-    unknown_sources: UnknownSources | None = None
-    """Set if a first start has to show the sources, which have placeholder names until then."""
-
-    def input_topics(self, read_topics: Sequence[str]) -> Sequence[str]:
-        """See `Task`."""
         if self.unknown_sources is None:
-            return super().input_topics(read_topics)
+            return [source.topic for source in self.input.topics]
         return read_topics if len(read_topics) == 1 else self.unknown_sources.file_names
 
     def with_sources(self, sources: Sequence[str]) -> Self:
         """Return the task with real topics instead of the placeholders for unknown sources."""
         assert self.unknown_sources is not None
+        assert self.promise is not None
         names = dict(zip(self.promise.sources, sources, strict=True))
         counts = self.unknown_sources.partition_counts
         inputs = [

@@ -28,7 +28,6 @@ from tidings.trouble.supervision import commands, phases
 from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.shell import Shell
-from tidings.trouble.supervision.task import ServiceTask
 
 pytestmark = pytest.mark.real
 
@@ -274,7 +273,7 @@ def test_suite_gets_outages_only_on_request(options: list[str], outage_s: float)
 )
 def test_any_input_makes_the_command_a_service(options: str, is_service: bool) -> None:
     task, _ = task_of_arguments([*options.split(), "--output=runs", "true"])
-    assert (isinstance(task, ServiceTask), task.is_service) == (is_service, is_service)
+    assert (task.rules is not None, task.is_service) == (is_service, is_service)
 
 
 @pytest.mark.parametrize(

@@ -2,10 +2,10 @@
 
 import os
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple
 
 import click
 from msgspec.structs import replace
@@ -22,7 +22,6 @@ from tidings.cli.settings.topics import TopicCounts
 from tidings.embedded import NewRecord
 from tidings.errors import InvalidRequest
 from tidings.system import extras
-from tidings.trouble.cluster.scope import Scope
 from tidings.trouble.environment import BROKER_VARIABLES, REGISTRY_VARIABLES
 from tidings.trouble.injection.input_writer import Input
 from tidings.trouble.promises import Promise
@@ -35,12 +34,7 @@ from tidings.trouble.supervision.inputs.direct import DirectInput
 from tidings.trouble.supervision.inputs.records import RecordInput
 from tidings.trouble.supervision.inputs.source import InputSource
 from tidings.trouble.supervision.resources import Resources
-from tidings.trouble.supervision.task import (
-    Application,
-    ServiceTask,
-    Task,
-    UnknownSources,
-)
+from tidings.trouble.supervision.task import Application, Task, UnknownSources
 
 
 class TaskOptions(NamedTuple):
@@ -147,10 +141,10 @@ def _suite_task(options: TaskOptions) -> Task:
             raise click.UsageError(f"{name} needs --input, --input-command or --source-command.")
     if options.idle_timeout and not promise:
         raise click.UsageError("--idle-timeout needs --source and --sink.")
-    return Task(promise=promise, **_shared_fields(options, promise))
+    return _task(options, promise)
 
 
-def _service_task(options: TaskOptions) -> ServiceTask:
+def _service_task(options: TaskOptions) -> Task:
     stated, files, unknown_sources = options.stated, options.files, None
     if not stated.source:  # The first start will reveal the names.
         count = len(files.input_paths) or 1
@@ -160,12 +154,7 @@ def _service_task(options: TaskOptions) -> ServiceTask:
     promise = _service_promise(options, stated)
     if options.direct:
         promise = options.direct.applied_to(promise)
-    return ServiceTask(
-        promise=promise,
-        rules=_rules(options, promise),
-        unknown_sources=unknown_sources,
-        **_shared_fields(options, promise),
-    )
+    return _task(options, promise, _rules(options, promise), unknown_sources)
 
 
 def _service_promise(options: TaskOptions, stated: PromiseOptions) -> Promise:
@@ -219,32 +208,25 @@ def _rules(options: TaskOptions, promise: Promise) -> Rules:
     )
 
 
-class _SharedFields(TypedDict):
-    application: Application
-    folder: Path
-    scope: Scope
-    input: InputSource
-    topics: Mapping[str, int]
-    listings: Mapping[str, str]
-    setup: str
-    check: str
-    schemas: Sequence[NewRecord]
-    registry_variables: Sequence[str]
-    learns_sinks: bool
-    restarts_if_set_up: bool
-
-
-def _shared_fields(options: TaskOptions, promise: Promise | None) -> _SharedFields:
-    """Read the input, create the output directory, and return the fields that every task has."""
+def _task(
+    options: TaskOptions,
+    promise: Promise | None,
+    rules: Rules | None = None,
+    unknown_sources: UnknownSources | None = None,
+) -> Task:
+    """Read the input, create the output directory, and return the task."""
     contents = options.files.read(options.input_topics(promise) if promise else [])
     inputs = [_topic_input(options, name, records) for name, records in contents.records.items()]
     scope = options.faults.scope(has_input=bool(inputs), has_promise=promise is not None)
     folder = options.output or Path(tempfile.mkdtemp(prefix="tidings-trouble-"))
     folder.mkdir(0o700, parents=True, exist_ok=True)  # Logs and reports contain records.
     has_several_sinks = promise is not None and len(promise.destinations) > 1
-    return _SharedFields(
+    return Task(
         application=_application(options),
         folder=folder,
+        promise=promise,
+        rules=rules,
+        unknown_sources=unknown_sources,
         scope=scope,
         input=options.direct or _input_of(inputs, options.input_command),
         topics=_empty_topics(options, promise, inputs),

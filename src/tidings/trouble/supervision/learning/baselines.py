@@ -96,11 +96,9 @@ class Baselines:
         if not self.learned.samples:
             return True
         lesson = self._adopt_samples()
-        self._check_relearned(lesson)
+        if not all(self._depends_on_order(conflict.output) for conflict in lesson.conflicts):
+            raise NotRun  # A search with this lesson would have needed other baselines.
         return self._can_judge(lesson, self.learned.samples[0].details)
-
-    def _check_relearned(self, lesson: Lesson) -> None:
-        """Raise NotRun if a search with this lesson would have needed other baselines."""
 
     def _can_judge(self, lesson: Lesson, plain: Result) -> bool:
         baseline = lesson.promise.baseline

@@ -4,14 +4,12 @@ from dataclasses import replace
 
 from tidings.trouble.history import What
 from tidings.trouble.planning.plan import BASELINE
-from tidings.trouble.promises.habits import Lesson
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.inputs.records import NO_INPUT
 from tidings.trouble.supervision.learning import sources
 from tidings.trouble.supervision.learning.baselines import (
     BaselineFailed,
     Baselines,
-    NotRun,
     require_usable,
 )
 from tidings.trouble.supervision.learning.learned import Learned
@@ -19,7 +17,6 @@ from tidings.trouble.supervision.learning.orders import order_of_files
 from tidings.trouble.supervision.learning.variations import PACED, PLAIN, Role, Variation
 from tidings.trouble.supervision.result import Result, amended, rejudged
 from tidings.trouble.supervision.scheduling.experiment import Experiment
-from tidings.trouble.supervision.task import ServiceTask
 
 NOTHING_STABLE = (
     "Nothing is left to compare: the application has no output that is the same in all baselines. "
@@ -34,8 +31,6 @@ _OTHER_INPUT = (
 
 class ServiceBaselines(Baselines):
     """Finds a service's sources, and requires its first baselines to agree."""
-
-    task: ServiceTask
 
     def begin(self) -> None:
         """Find the sources, and run the first baseline.
@@ -105,10 +100,6 @@ class ServiceBaselines(Baselines):
         order = order_of_files(task.input.selectable)
         self._learn(promise=task.promise, stated=task.promise, stages=others, order=order)
         return others
-
-    def _check_relearned(self, lesson: Lesson) -> None:
-        if not all(self._depends_on_order(conflict.output) for conflict in lesson.conflicts):
-            raise NotRun
 
     def _note(self, result: Result) -> None:
         if not self.learned.stages:
