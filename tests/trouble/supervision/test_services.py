@@ -12,6 +12,7 @@ from tests.support.trouble.forced_trouble import forced, kind_named
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
     TABLE_OPTIONS,
+    expect_no_delayed_outputs,
     run_trouble,
     service,
     shorten_runs,
@@ -310,3 +311,21 @@ def test_batch_job_may_exit_while_a_baseline_withholds_its_input() -> None:
     step = f"is_last = {is_at_end}; {CORRECT_STEP}; is_last and stops.append(1)"
     result = run_trouble(*TABLE_OPTIONS, "--no-restart", "--seed=0", step=step)
     assert result.exit_code == 0, result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("reaction", "status"), [("pass", 1), ("sys.exit(1)", 0)])
+def test_write_to_an_unforeseen_dead_letter_topic_fails_too(monkeypatch, reaction, status) -> None:
+    expect_no_delayed_outputs(monkeypatch)
+    step = f"""producer, errors = Producer(common), []
+        for topic in ("invoices", "dead-letters"):
+            producer.produce(topic, order.value(), on_delivery=lambda e, _: errors.append(e))
+            producer.flush()
+            if not errors[-1]:
+                break
+        else:
+            {reaction}
+        commit(order)"""
+    result = run_trouble("--only=failed-delivery", "--runs=2", "--no-shrink", step=step)
+    assert result.exit_code == status, result.output
+    assert any("of dead-letters was rejected" in log.read_text() for log in Path().glob("*/*.log"))

@@ -20,16 +20,18 @@ from tidings.cli.applications.trouble.transcript import Forecast, Transcript
 from tidings.cli.output import counted
 from tidings.errors import TidingsError
 from tidings.trouble.environment import BROKER_VARIABLES
-from tidings.trouble.history import What
-from tidings.trouble.history.events import has_client
+from tidings.trouble.history.events import What, has_client
 from tidings.trouble.injection.injector import TroubleEvent
+from tidings.trouble.kinds.produce import FailedDelivery
 from tidings.trouble.passwords import shell_line
+from tidings.trouble.planning.error_paths import ErrorPaths
 from tidings.trouble.planning.last_input import last_input_plans
 from tidings.trouble.planning.pairs import pairs_of
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.planning.retries import RETRIES_MAX, Retries, retry_budget
 from tidings.trouble.promises.judge import topics_with
 from tidings.trouble.promises.losses import SHARED_ROWS
+from tidings.trouble.promises.names import is_internal
 from tidings.trouble.promises.order import UNSORTED_LISTING
 from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
 from tidings.trouble.report import write_report
@@ -151,9 +153,11 @@ class Session:
                 early = len(plans) // 4 + 1  # Only the most promising runs come first.
                 plans[early:early] = self._additional
             budget = retry_budget(run_count)
+            foreseen = [step.identity.subject for step in baseline.classes if step.is_foreseen]
+            paths = ErrorPaths((*foreseen, *_written_topics(baseline.details)))
             for retries_left in reversed(range(1 + RETRIES_MAX)):
                 plans = self._run_round(
-                    plans, baseline, budget if retries_left else 0, keep_going=keep_going
+                    plans, baseline, paths, budget if retries_left else 0, keep_going=keep_going
                 )
                 budget -= len(plans)
         self._protection.list_files()
@@ -167,7 +171,13 @@ class Session:
         return self._report_success(baseline)
 
     def _run_round(
-        self, plans: Sequence[Plan], baseline: Run[Result], budget: int, *, keep_going: bool
+        self,
+        plans: Sequence[Plan],
+        baseline: Run[Result],
+        paths: ErrorPaths,
+        budget: int,
+        *,
+        keep_going: bool,
     ) -> list[Plan]:
         """Run some plans; return up to `budget` plans for the faults that have had no chance."""
         retries = Retries(pairs_of(baseline.classes, baseline.opportunities))
@@ -185,6 +195,8 @@ class Session:
                 if may_retry and not run.has_failed:
                     has_fired = not retries.has_missed_all(run.plan, run.names)
                     self._is_tested[run.plan.seed] |= has_fired
+                    if FailedDelivery.name not in self._task.scope.excluded_kinds:
+                        paths.note(run.plan, run.names, _written_topics(run.details))
                     if _is_starved(run.details, baseline.details):
                         after_starved.append(retries.after_starved(run.plan, run.names))
                         # Later faults have met only the requests that were bound to fail.
@@ -197,7 +209,7 @@ class Session:
                 missed = (retries.after_missed(plan, names, covered) for plan, names in finished)
                 further = retries.most_valuable(filter(None, (*after_starved, *missed)), budget)
                 self._forecast.retry_count = len(further)
-        return further
+        return [*paths.take_plans(), *further][:budget]
 
     def replay(self, plan: Plan) -> int:
         """Run one plan."""
@@ -476,6 +488,11 @@ def describe_obstacle(obstacle: str, *, allows_jobs: bool = True) -> str:
     """Say why runs do not overlap."""
     remedy = " If they cannot affect each other, add --jobs 2." if allows_jobs else ""
     return f"Runs wait for each other, because {obstacle}.{remedy}"
+
+
+def _written_topics(result: Result) -> set[str]:
+    topics = {e.topic for e in result.history if e.what is What.PRODUCED and has_client(e)}
+    return {topic for topic in topics if not is_internal(topic)}
 
 
 def _is_starved(run: Result, baseline: Result) -> bool:
