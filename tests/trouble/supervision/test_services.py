@@ -329,3 +329,19 @@ def test_write_to_an_unforeseen_dead_letter_topic_fails_too(monkeypatch, reactio
     result = run_trouble("--only=failed-delivery", "--runs=2", "--no-shrink", step=step)
     assert result.exit_code == status, result.output
     assert any("of dead-letters was rejected" in log.read_text() for log in Path().glob("*/*.log"))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("attempts", "outcome"), [(10**6, "hung in a rebalance"), (5, "ok")])
+def test_member_that_retries_a_refused_commit_forever_hangs(attempts: int, outcome: str) -> None:
+    step = f"""orders = [order, *consumer.consume(3, 0.5)]
+        for order in orders:
+            insert(order)
+        for _ in range({attempts}):
+            with suppress(KafkaException):
+                if stops or consumer.commit(order, asynchronous=False):
+                    break
+            time.sleep(0.2)"""
+    options = "--only=lost-commit", "--runs=2", "--no-shrink", "--idle-timeout=15"
+    run_trouble(*TABLE_OPTIONS, *options, step=step)
+    assert re.findall(r"(?m)^seed 1.* s: (.*)", Path("runs/search.log").read_text()) == [outcome]

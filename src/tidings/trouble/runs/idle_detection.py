@@ -66,6 +66,20 @@ def longest_pause_s(promises: Sequence[Promise], events: Sequence[Event]) -> flo
     return longest_s
 
 
+def keeps_repeating_commit(events: Sequence[Event], now_s: float) -> bool:
+    """Whether a member still retries a refused commit, instead of rejoining its group.
+
+    Such a member may have written all outputs, but it would never read another record.
+    """
+    recoveries = What.COMMITTED, What.JOINED, What.LEFT, What.RESTARTED
+    times_s: set[float] = set()
+    for event in takewhile(lambda event: event.what not in recoveries, reversed(events)):
+        if event.what is What.REFUSED and event.words.startswith("OffsetCommit"):
+            times_s.add(event.at)
+    first_s, last_s = min(times_s, default=0.0), max(times_s, default=0.0)
+    return now_s - last_s < min(PAUSES_PER_TIMEOUT * (last_s - first_s), COMMIT_TIMEOUT_S)
+
+
 def restless_outputs(promise: Promise, events: Sequence[Event], now_s: float) -> list[str]:
     """Return the outputs that keep changing, although the application has no input left."""
     first_times_s = {

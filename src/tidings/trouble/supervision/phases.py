@@ -23,6 +23,7 @@ from tidings.trouble.runs.idle_detection import (
     SETTLE_S,
     WORK_TIMEOUT_S,
     Waiter,
+    keeps_repeating_commit,
     restless_outputs,
 )
 from tidings.trouble.supervision.feeder import READER_WAIT_S
@@ -96,7 +97,8 @@ class Phases:
             yield End.SKIPPED_INPUT  # A later stage may have begun to read only now.
         timeout_s = self._application.idle_timeout_s or self._run.work_timeout_s
         deadline_s = self._now_s() + (timeout_s or WORK_TIMEOUT_S)
-        while self._thread.trouble.is_rejoin_overdue:
+        trouble, recorder = self._thread.trouble, self._thread.record()
+        while trouble.is_rejoin_overdue or keeps_repeating_commit(recorder.events, recorder.now()):
             yield None if self._now_s() < deadline_s else End.STALLED
         yield End.FINISHED
 

@@ -41,8 +41,8 @@ LOG_SIZES_MAX = 100_000
 """How often the growth of the log is noted, to find the lines of a period later."""
 
 _STALLED = (
-    "A member was told to rejoin its group, but kept repeating its commit instead. The group can "
-    "assign no partitions until max.poll.interval.ms has passed."
+    "A member was told to rejoin its group, but kept repeating its commit instead. It reads no "
+    "further records, and can block the group until max.poll.interval.ms has passed."
 )
 _NEEDS_PLAINTEXT = (
     "A client connected to the broker, but never asked for a topic. The broker has neither SASL "
