@@ -674,11 +674,13 @@ def test_longer_wait_is_not_suggested_for_a_record_that_was_given_up(state, is_s
 def test_state_is_compared_whatever_the_layout(topic: str, last_count: int, is_accepted) -> None:
     def history(topic: str, last_count: int, offset: int) -> list[Event]:
         headers = (("__processed_tp_offsets__", json.dumps({"orders": offset})),)
-        state = (Content("c0", "3", headers), Content("c1", str(last_count), headers))
+        changes = [("c0", str(offset)), ("c0", "3"), ("c1", str(last_count))]
+        changes += [(f"c{offset}", "1"), (f"c{offset}", None)]
+        state = tuple(Content(key, value, headers) for key, value in changes)
         return [
             *run({"invoices": ORDERS}),
             Event(at=9, what=What.COMPACTED, topic=topic),
-            Event(at=9, what=What.PRODUCED, topic=topic, first=0, last=1, records=state),
+            Event(at=9, what=What.PRODUCED, topic=topic, first=0, last=4, records=state),
         ]
 
     lesson = learn(LEARNED, [history("changelog__billing--orders--default", 3, 5)] * 2, Rules())

@@ -15,6 +15,7 @@ from tidings.trouble.history.keys import HEADER
 from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.promises.baseline import Rules
 from tidings.trouble.promises.flow import Flow
+from tidings.trouble.promises.names import is_internal
 from tidings.trouble.promises.records import LoggedRecord
 from tidings.trouble.promises.rows import Row, rows_of, rows_without
 
@@ -64,6 +65,11 @@ class Results:
         if name in self.flow.promise.sinks:  # Other applications may write to a stated sink.
             matched = (chain(*match.outputs, match.surplus) for match in self.flow.matches)
             records = [record for record in chain(*matched) if record.topic == name]
+        elif name in self.flow.topics.compacted and is_internal(name):
+            # A changelog skips the values between two checkpoints. The state is in the last ones.
+            valid = sorted((r for r in records if not r.is_withdrawn), key=lambda r: r.event)
+            latest = {record.content.key: record for record in valid}.values()
+            records = [record for record in latest if record.content.value is not None]
         # A dependency applies only the first request with an idempotency key.
         first: dict[str, LoggedRecord] = {}
         is_request = medium_of(name) is Medium.REQUESTS
