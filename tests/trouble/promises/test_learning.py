@@ -494,6 +494,23 @@ def test_dead_letter_has_all_of_its_results_or_none(has_row: bool, has_event: bo
     assert (verdict.is_kept, verdict.doubts) == (has_row == has_event, {})
 
 
+@pytest.mark.parametrize(
+    "stated", [LEARNED, promise("orders", ["invoices", "orders-dlt"], "order_id")]
+)
+def test_copy_in_a_retry_topic_is_no_result_of_a_dead_letter(stated: Promise) -> None:
+    def history(**outputs: Sequence[object]) -> list[Event]:
+        last = len(outputs["again"]) - 1
+        return [
+            *run({name.replace("_", "-"): rows for name, rows in outputs.items()}),
+            Event(at=9, what=What.FETCHED, topic="again", first=0, last=last),
+            Event(at=9, what=What.COMMITTED, group="retries", topic="again", first=last + 1),
+        ]
+
+    learned = learn(stated, [history(again=ORDERS[1:5], invoices=ORDERS)] * 2, Rules()).promise
+    failed = history(again=ORDERS[1:], invoices=ORDERS[:5], orders_dlt=ORDERS[5:])
+    assert not verdict_of(learned, failed).violations
+
+
 def test_dead_letter_without_its_row_must_not_be_in_the_totals() -> None:
     full = {TABLE: invoices(), "table totals": balances(36, 39)}
     lesson = learn(LEARNED, [run(full)] * 2, Rules())

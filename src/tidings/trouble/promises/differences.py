@@ -67,6 +67,7 @@ class Differences:
         handled = {
             record.content
             for output in baseline.outputs
+            if output.name not in flow.transit.topics  # A retry is no result.
             for row in (self._actual(output.name) if output.is_per_record else ())
             for record in self._inputs_of(output, row)
         }
