@@ -22,6 +22,7 @@ class EncodedList(Sequence[T]):
     items: list[msgspec.Raw]
     decode: Callable[[bytes], list[T]]
     """Decodes an array of items."""
+    decode_item: Callable[[msgspec.Raw], T]
 
     def __len__(self) -> int:
         return len(self.items)
@@ -34,8 +35,6 @@ class EncodedList(Sequence[T]):
 
     def __getitem__(self, index: int | slice) -> T | list[T]:
         if isinstance(index, slice):
-            return self._decoded(self.items[index])
-        return self._decoded([self.items[index]])[0]
-
-    def _decoded(self, items: list[msgspec.Raw]) -> list[T]:
-        return self.decode(b"".join([array_header(len(items)), *items]))
+            items = self.items[index]
+            return self.decode(b"".join([array_header(len(items)), *items]))
+        return self.decode_item(self.items[index])

@@ -29,9 +29,10 @@ page reads.
     S2  weights strictly increase along a spine, except that the first two may be equal.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from operator import attrgetter
 from typing import Protocol, TypeVar
 
@@ -251,6 +252,12 @@ def covers(offset: Offset) -> IndexPredicate:
     return lambda part: part.last_offset >= offset
 
 
+def first_reaching(entries: Sequence[IndexEntry], reaches: IndexPredicate) -> int:
+    """Return the index of the first matching entry of a section, or the number of its entries."""
+    # A reader enters most sections at their start, and each step of a search decodes an entry.
+    return 0 if reaches(entries[0]) else bisect_left(entries, 1, 1, key=reaches)
+
+
 def find_tree(spine: Spine, reaches: IndexPredicate) -> SectionRef | None:
     """Return the tree that contains the first matching entry, or None."""
     return next((tree for tree in reversed(spine) if reaches(tree)), None)
@@ -296,7 +303,6 @@ _parts_decoder = msgspec.msgpack.Decoder(_Parts)
 _name_decoder = msgspec.msgpack.Decoder(TopicPartition)
 _section_decoder = msgspec.msgpack.Decoder(_SectionParts)
 _whole_section_decoder = msgspec.msgpack.Decoder(Section)
-_entries_decoder = msgspec.msgpack.Decoder(list[IndexEntry])
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -419,9 +425,10 @@ def decode_section(stored: msgspec.Raw) -> Section:
             raises this on access.
     """
     parts = _decode_with(_section_decoder, stored)
-    entries = EncodedList(parts.entries, _decode_entries)
+    entries = EncodedList(parts.entries, _decode_entries, _decode_entry)
     # The collector needs only these two, and can skip a section that fails here.
-    _first, _last = entries[:1], entries[-1:]
+    if parts.entries:
+        _first, _last = entries[0], entries[-1]
     return Section(entries, parts.newer, parts.older)
 
 
@@ -430,12 +437,12 @@ def decode_whole_section(stored: msgspec.Raw) -> Section:
     return _decode_with(_whole_section_decoder, stored)
 
 
-def _decode_entries(data: bytes) -> list[IndexEntry]:
-    return _decode_with(_entries_decoder, data)
-
-
 def _decode_with(decoder: "msgspec.msgpack.Decoder[T]", data: bytes | msgspec.Raw) -> T:
     try:
         return decoder.decode(data)
     except msgspec.MsgspecError as error:
         raise Corrupt(f"section is malformed: {error}") from error
+
+
+_decode_entries = partial(_decode_with, msgspec.msgpack.Decoder(list[IndexEntry]))
+_decode_entry = partial(_decode_with, msgspec.msgpack.Decoder(IndexEntry))

@@ -144,7 +144,8 @@ async def test_records_that_move_after_a_walk_are_found_again(store):
         await asyncio.sleep(4000)
         assert entry.where.name not in blobs._blobs
         assert (await log.batch_for_time(kept[2], FIRST_MS)).base_offset == 0
-        assert await offsets_of(log, kept[1]) == [*range(END)]
+        assert (await log.fetch(kept[1], 0, MIB))[0].base_offset == 0
+        assert len(await log.fetch(kept[1], 1, MIB)) > 1, "only a retry reads a single batch"
         for name in kept:
             log._reader.walks.runs.forget(name)
         # The entries of a rewritten page refer to the page's own blob.

@@ -5,7 +5,6 @@ The newest index entries are in memory, and the rest are in index pages and exte
 
 import asyncio
 import math
-from bisect import bisect_left
 from collections.abc import Callable
 from typing import cast
 
@@ -17,6 +16,7 @@ from tidings.core.pages import (
     Page,
     covers,
     end_within,
+    first_reaching,
     size_of,
 )
 from tidings.core.partition import Partition
@@ -265,7 +265,7 @@ def _entries_from(
     found: FoundSection, reaches: IndexPredicate, count_max: int, size_bytes_max: int | None
 ) -> list[IndexEntry]:
     entries = found.section.entries
-    first = bisect_left(entries, 1, key=reaches)
+    first = first_reaching(entries, reaches)
     if size_bytes_max is not None and len(entries) - first > SEARCHED_ENTRIES_MIN:
         count_max = min(count_max, end_within(entries, first, size_bytes_max) + 1 - first)
     return found.entries(first, count_max)

@@ -1,13 +1,12 @@
 """Keeps the index entries that a shared walk has found for the next fetches of its partitions."""
 
-from bisect import bisect_left
 from collections import OrderedDict
 from typing import Final
 
 import msgspec
 
 from tidings.core.documents import array_header
-from tidings.core.pages import covers, end_within
+from tidings.core.pages import covers, end_within, first_reaching
 from tidings.core.partition import Partition
 from tidings.engine.read.footprint import RUN_BYTES
 from tidings.engine.read.sections import FoundSection
@@ -46,11 +45,7 @@ class Run:
 
     def extend(self, found: FoundSection, count_max: int) -> int:
         """Add the entries of a section that follow the run, and return their number."""
-        stored = found.section.entries
-        first = (
-            0 if stored[0].last_offset >= self.end else bisect_left(stored, 1, key=covers(self.end))
-        )
-        entries = found.entries(first, count_max)
+        entries = found.entries(first_reaching(found.section.entries, covers(self.end)), count_max)
         if not entries:
             return 0
         head = entries[0]

@@ -19,7 +19,6 @@ meets the error then.
 
 import asyncio
 import sys
-from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush, nsmallest
@@ -33,6 +32,7 @@ from tidings.core.pages import (
     SectionRef,
     covers,
     find_tree,
+    first_reaching,
     step_down,
 )
 from tidings.core.partition import Partition
@@ -288,7 +288,7 @@ class SharedWalks:
 
         def keep(name: TopicPartition, found: FoundSection) -> None:
             partition, reaches = wanted[name]
-            (entry,) = found.entries(bisect_left(found.section.entries, 1, key=reaches), 1)
+            (entry,) = found.entries(first_reaching(found.section.entries, reaches), 1)
             self._by_time.put((name, times_ms[name]), (partition, entry), 1)
 
         if len(wanted) >= PARTY_MIN:

@@ -1,5 +1,6 @@
 """Reads batches from a store that needs no cache, with one call for many batches."""
 
+from operator import attrgetter
 from typing import Final
 
 from tidings.core.entry import InBlob
@@ -13,11 +14,20 @@ from tidings.ports import BlobSpan, ScatteredBlobStore
 CALL_BYTES_MAX: Final = MIB
 """The maximum size of the batches that share a call, and are verified in one step."""
 
+_timestamp_of = attrgetter("max_timestamp_ms")
+
 
 async def read_directly(
-    store: ScatteredBlobStore, index: list[IndexEntry], is_intact: IsIntact | None, *, joins: bool
+    store: ScatteredBlobStore,
+    index: list[IndexEntry],
+    is_intact: IsIntact | None,
+    *,
+    joins: bool,
+    is_dense: bool,
 ) -> tuple[list[RecordBatch], list[IndexEntry]]:
     """Return the leading batches that can be read from blobs, and the remaining index entries.
+
+    `is_dense` means that the offsets of the batches are known to have no gaps.
 
     Raises:
         Unavailable: The store did not respond.
@@ -33,7 +43,9 @@ async def read_directly(
         if not locations or (data := await store.get_ranges(_spans_of(locations))) is None:
             break
         verify_batches(data, locations, is_intact)
-        batches += _batches_in(data, index[: len(locations)], joins=joins and IS_COMPILED)
+        batches += _batches_in(
+            data, index[: len(locations)], joins=joins and IS_COMPILED, is_dense=is_dense
+        )
         index = index[len(locations) :]
     return batches, index
 
@@ -52,11 +64,19 @@ def _spans_of(locations: list[InBlob]) -> list[BlobSpan]:
     return spans
 
 
-def _batches_in(data: bytes, index: list[IndexEntry], *, joins: bool) -> list[RecordBatch]:
+def _batches_in(
+    data: bytes, index: list[IndexEntry], *, joins: bool, is_dense: bool
+) -> list[RecordBatch]:
     """Split the bytes of index entries into batches; with `joins`, only at gaps in the offsets."""
+    first, last = index[0], index[-1]
+    if joins and is_dense:
+        highest_ms = max(map(_timestamp_of, index))
+        return [
+            RecordBatch(first.base_offset, last.last_offset, last.appended_ms, data, highest_ms)
+        ]
     batches: list[RecordBatch] = []
     view, start, end = memoryview(data), 0, 0
-    base, highest_ms = index[0].base_offset, index[0].max_timestamp_ms
+    base, highest_ms = first.base_offset, first.max_timestamp_ms
     for entry, following in zip(index, [*index[1:], None], strict=True):
         end += entry.where.size_bytes
         if entry.max_timestamp_ms > highest_ms:  # noqa: PLR1730 -- `max` is a slow call

@@ -85,11 +85,13 @@ class LocalReader(Reader):
         index = await self._locate(
             name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed, is_ahead=is_ahead
         )
+        # Only extents have gaps (P1). A compaction during the search raises this offset.
+        is_dense = offset >= self._partition(name).compacted_offset
         await pause_after(len(index))
         batches: list[RecordBatch] = []
         if self._scattered is not None:
             batches, index = await read_directly(
-                self._scattered, index, self._is_intact, joins=joins
+                self._scattered, index, self._is_intact, joins=joins, is_dense=is_dense
             )
         if index:
             data = await self._bytes.load(index, None, is_live=False)
