@@ -100,10 +100,19 @@ async def test_another_member_takes_over_a_cancelled_walk(store):
 
 @on_virtual_time
 async def test_scan_of_a_slow_store_ends_early(store):
-    async with written(store, SHAPE, page_cache_bytes=100 * MIB) as (broker, _, blobs):
+    async with written(store, Shape(40, 12_000, 20), page_cache_bytes=100 * MIB) as (
+        broker,
+        _,
+        blobs,
+    ):
         form_party(broker.log)
         blobs.delay_s = SCAN_S
-        assert 0 < len(await broker.log.fetch(NAMES[0], 0, MIB)) < END / 2
+        slow = await broker.log.fetch(NAMES[0], 0, MIB)
+        blobs.delay_s = 0
+        for name in NAMES:
+            broker.log._reader.walks.runs.forget(name)
+        form_party(broker.log)
+        assert 0 < len(slow) < len(await broker.log.fetch(NAMES[0], 0, MIB))
 
 
 @on_virtual_time
