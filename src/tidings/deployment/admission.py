@@ -123,7 +123,10 @@ class Admission:
     async def _start(self) -> None:
         stores = self._stores
         await refuse_older_brokers(stores.order)
-        evidence = await gather_evidence(stores, self._page_format, Proof.PENDING)
+        generation = await read_generation(stores.order) if self._is_joint else None
+        evidence = await gather_evidence(
+            stores, self._page_format, Proof.PENDING, generation=generation
+        )
         if enforce(evidence) is Verdict.WAIT:
             try:
                 await self._confirm()
@@ -134,12 +137,10 @@ class Admission:
             return
         if evidence.claim is Claim.NONE:
             await write_claim(stores, stores.user.order)
-        elif evidence.address is Address.JOINT and evidence.claim is Claim.OURS:
+        elif evidence.claim is Claim.OURS and generation and JOINT in generation.blob_addresses:
             # One database needs no proof, and the evidence for a join has just been gathered.
-            generation = await read_generation(stores.order)
-            if JOINT in generation.blob_addresses:
-                self._begin(generation, Finding(generation))
-                return
+            self._begin(generation, Finding(generation))
+            return
         for timeout_s in (STARTUP_WAIT_S, SILENCE_S):
             with suppress(TimeoutError, Unavailable):
                 async with asyncio.timeout(timeout_s):

@@ -16,7 +16,7 @@ from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.cells import update_cell
 from tidings.deployment.contents import Contents, holds_blobs, inspect_contents
 from tidings.deployment.decision import Address, Blobs, Claim, Evidence, Proof, Verdict, decide
-from tidings.deployment.generation import read_generation
+from tidings.deployment.generation import Generation, read_generation
 from tidings.deployment.location import JOINT, ClusterLocation, without_credentials
 from tidings.errors import Corrupt, InvalidRequest, Unavailable
 from tidings.ports import BlobStore, OrderStore
@@ -143,11 +143,14 @@ async def check_owner(order: _Cells, blobs: _Blobs, user: Owner) -> None:
     enforce(evidence._replace(address=Address.FOLDER))
 
 
-async def read_address(stores: StorePair) -> Address:
-    """Return whether the cluster's brokers have last used the blob store at this address."""
+async def read_address(stores: StorePair, generation: Generation | None = None) -> Address:
+    """Return whether the cluster's brokers have last used the blob store at this address.
+
+    `generation` saves a round trip if the caller has just read it.
+    """
     if not stores.address:
         return Address.NEW if stores.user.store else Address.FOLDER
-    generation = await read_generation(stores.order)
+    generation = generation or await read_generation(stores.order)
     if generation.id:
         is_familiar = stores.address in generation.blob_addresses
     else:
@@ -159,7 +162,12 @@ async def read_address(stores: StorePair) -> Address:
 
 
 async def gather_evidence(
-    stores: StorePair, page_format: PageFormat, proof: Proof, answer: str = ""
+    stores: StorePair,
+    page_format: PageFormat,
+    proof: Proof,
+    answer: str = "",
+    *,
+    generation: Generation | None = None,
 ) -> Evidence:
     """Add what the stores hold to the result of a proof, without writing to either store."""
     order, blobs, user, _ = stores
@@ -167,7 +175,7 @@ async def gather_evidence(
         ownership = await read_ownership(order, blobs, user)
         claim, *_, details = claim_evidence(user, *ownership)
         details = {**details, "address": stores.address, "answer": answer}
-        evidence = Evidence(claim, await read_address(stores), proof, details=details)
+        evidence = Evidence(claim, await read_address(stores, generation), proof, details=details)
         # An inspection reads the journal, so it is skipped unless it can change the decision.
         if len({decide(evidence._replace(blobs=kind)) for kind in Blobs}) == 1:
             return evidence
@@ -182,6 +190,7 @@ async def gather_evidence(
         is_refused = decide(evidence).verdict is Verdict.REFUSE
         if not is_refused or await read_ownership(order, blobs, user) == ownership:
             return evidence
+        generation = None
 
 
 async def check_store(stores: StorePair, page_format: PageFormat = IN_SEGMENTS) -> None:

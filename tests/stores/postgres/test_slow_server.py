@@ -173,7 +173,7 @@ def test_restart_checks_both_stores_over_one_connection(server) -> None:
                 async with open_shared(url, url) as storage:
                     assert storage.admission.generation_id
             assert network.connection_count == 1
-            assert network.round_trip_count <= 17
+            assert network.round_trip_count <= 16
 
     run_real(main())
 
