@@ -4,6 +4,7 @@
     retained  shows the size of an idle folder whose topic has `retention.bytes`
     erase     deletes marked records beside a large kept topic, runs one erasure pass, and searches
               every file for the marks
+    compact   writes many keys, and times their compaction
 
 FOLDER must be empty, and for `full` on a small file system of its own. `full` and `erase` end by
 reading every kept record, and fail if one is missing.
@@ -25,7 +26,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from confluent_kafka import TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
     AlterConfigOpType,
@@ -227,6 +228,31 @@ def erase(broker: Broker, options: argparse.Namespace) -> str:
     )
 
 
+def compact(broker: Broker, options: argparse.Namespace) -> str:
+    """Measure how long it takes until the value is gone that the last of many records replaces."""
+    broker.create("keys", 1, {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "1"})
+    client = {"bootstrap.servers": f"127.0.0.1:{broker.port}", "log_level": 0}
+    producer = Producer({**client, "linger.ms": 100})
+    for number in (*range(options.keys), 0):
+        producer.produce("keys", bytes(20), b"%d" % number)
+        if number % 50_000 == 0:
+            producer.flush(TIMEOUT_S)
+    change = AlterConfigOpType.SET
+    entry = ConfigEntry("max.compaction.lag.ms", "1", incremental_operation=change)
+    resource = ConfigResource("topic", "keys", incremental_configs=[entry])
+    broker.admin.incremental_alter_configs([resource])[resource].result()
+    begun_s, consumer = time.perf_counter(), Consumer({**client, "group.id": "readers"})
+    while True:
+        consumer.assign([TopicPartition("keys", 0, 0)])
+        if (record := consumer.poll(TIMEOUT_S)) and record.offset():
+            break
+        consumer.unassign()
+        time.sleep(1)
+    consumer.close()
+    duration_s = time.perf_counter() - begun_s
+    return f"{options.keys:,} keys in {duration_s:.0f} s: {options.keys / duration_s:,.0f} keys/s"
+
+
 def set_lag(broker: Broker, lag_ms: int) -> None:
     """Change the dynamic config."""
     change = AlterConfigOpType.SET
@@ -255,7 +281,7 @@ def count_marks(folder: Path) -> int:
 
 def main() -> None:
     """Run one measurement."""
-    measurements = {function.__name__: function for function in (full, retained, erase)}
+    measurements = {function.__name__: function for function in (full, retained, erase, compact)}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
@@ -266,6 +292,7 @@ def main() -> None:
     add("--mib", type=int, default=1024, help="retained, erase: the size of the records written")
     add("--shared", type=float, default=1.0, help="erase: the fraction of requests with marks")
     add("--overdue", action="store_true", help="erase: a pass without pauses, as with a short lag")
+    add("--keys", type=int, default=5_000_000, help="compact: the number of keys")
     add("--by-offset", action="store_true", help="full: move start offsets, and keep all topics")
     add("--wait", type=float, default=12.0, help="full: seconds before the deletion")
     add("--kills", type=int, default=0, help="the number of kills during the recovery or the pass")

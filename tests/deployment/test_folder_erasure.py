@@ -10,7 +10,7 @@ from tests.support.stores.real_loop import run_real
 from tidings.core.pages import PageFormat
 from tidings.deployment.standalone import FOLDER_ENGINE, in_folder
 from tidings.engine.log import NewBatch
-from tidings.engine.upkeep import erasure
+from tidings.engine.upkeep import delete_delay
 from tidings.maintenance.copy.folders import FolderView
 from tidings.maintenance.verify.folder import verify_folder
 from tidings.stores.files import pack_cleaner, packs
@@ -27,7 +27,7 @@ def stored(folder):
 
 @pytest.mark.parametrize("has_holes", [True, False])
 def test_pass_removes_small_and_large_records_from_all_files(tmp_path, monkeypatch, has_holes):
-    monkeypatch.setattr(erasure, "LOOKUP_S", 0)
+    monkeypatch.setattr(delete_delay, "LOOKUP_S", 0)
     for module in () if has_holes else (packs, pack_cleaner):
         monkeypatch.setattr(module, "punch_hole", lambda *_: False)
     options = {

@@ -25,7 +25,7 @@ from tidings.core.steps import run_steps
 from tidings.engine.journal import Jumped
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
-from tidings.engine.write.sizes import ALL_IN_BLOB
+from tidings.engine.upkeep.copier import COPIED
 from tidings.errors import Corrupt
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.types import Offset, Slot
@@ -94,16 +94,20 @@ def extent_of(values: list[bytes], topic_id: bytes) -> CompactRecords:
     return CompactRecords(A, topic_id, Offset(0), Offset(len(values)), [], blob, len(data), 0, 0)
 
 
+async def submit_copy(log: Log, extent: CompactRecords) -> str:
+    lane = log._parts.executor.copier.lane(COPIED)
+    return await lane.submit_copy(lambda: asyncio.sleep(0, extent))
+
+
 @on_virtual_time
 async def test_stale_compaction_cannot_overwrite_records_written_after_rollback() -> None:
     store, blobs, peers = MemoryOrderStore(), MemoryBlobStore(), RecordingPeers("n1", ("n1",))
     stale = make_log(store, blobs, peers=peers, page_format=IN_SEGMENTS)
-    lane = stale._parts.compactor._lane
     async with asyncio.timeout(60), asyncio.TaskGroup() as tasks:
         stale_task = tasks.create_task(run_until_corrupt(stale))
         await stale.append(A, b"kept", create_topic=True)
         # Reserve blob numbers before the rollback; the wrong topic id makes this a no-op.
-        await lane.submit([extent_of([b"kept"], b"another topic")], ALL_IN_BLOB)
+        await submit_copy(stale, extent_of([b"kept"], b"another topic"))
         await stale.append(A, b"lost")
         roll_back(store, 1)
         async with single_node.running(
@@ -115,7 +119,7 @@ async def test_stale_compaction_cannot_overwrite_records_written_after_rollback(
             peers.send = lambda _, message: restarted.handle_message("n1", message)
             assert not stale_task.done(), "the stale node has already noticed the rollback"
             extent = extent_of([b"kept", b"lost"], stale.state.topics[A.topic].topic_id)
-            compacting = tasks.create_task(lane.submit([extent], ALL_IN_BLOB))
+            compacting = tasks.create_task(submit_copy(stale, extent))
             await stale_task
             compacting.cancel()
             assert await read_all(restarted) == [b"kept", b"next"]
@@ -194,7 +198,7 @@ async def failover():
         await stale.append(A, b"kept", create_topic=True)
         # Reserve blob numbers before the rollback; the wrong topic id makes this a no-op.
         no_op = extent_of([b"kept"], b"another topic")
-        await stale._parts.compactor._lane.submit([no_op], ALL_IN_BLOB)
+        await submit_copy(stale, no_op)
         await stale.append(A, b"lost")
         link.may_read.clear()
         roll_back(store, 1)
@@ -214,7 +218,7 @@ async def append_new(log: Log, count: int) -> list[bytes]:
 async def compact_lost_record(stale: Log) -> None:
     extent = extent_of([b"kept", b"lost"], stale.state.topics[A.topic].topic_id)
     with stale.journal.same_history():
-        await stale._parts.compactor._lane.submit([extent], ALL_IN_BLOB)
+        await submit_copy(stale, extent)
 
 
 async def delete_lost_record(stale: Log) -> None:

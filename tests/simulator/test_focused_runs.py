@@ -18,7 +18,7 @@ EVENTS = {
         "produce error kafka_storage_error",
         "transaction committed",
     ),
-    ERASURE: ("erasure judged", "section purged", "disk filled"),
+    ERASURE: ("erasure judged", "section purged", "disk filled", "pass waited"),
     LIVENESS: ("call-rejected", "connection vanished", "garbage deleted", "requests compared"),
     PUBLISHING: ("append-rejected", "append unsettled", "send fail", "submission dropped"),
     SLOWNESS: SLOWNESS_EXPECTED,

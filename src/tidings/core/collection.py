@@ -4,8 +4,8 @@ A page is needed while one of its sections may be read. A section is *dead* once
 below its partition's log start offset, or its topic was deleted; it is *released* once a
 `ReleaseSections` operation has been applied to it. A page whose sections are all released is dead:
 its blobs are deleted, and then it is forgotten. The state holds only a section count for each
-remaining page. The collector reads the sections from the pages, partition by partition, and resumes
-where the previous collector stopped.
+remaining page. A node reads the sections from the pages, and resumes where the previous release
+of each partition ended.
 
 A single live section would keep all of its page's blobs alive, so a page that is mostly dead
 is rewritten (see `core.rewriting`): another document replaces it, and the blobs that it no longer

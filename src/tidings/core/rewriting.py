@@ -65,11 +65,16 @@ def unreleased_sections(state: State, page: Page) -> list[PageSection]:
         state: The state that records which sections are released.
         page: The current version of the stored page.
     """
+    # The offset below which each partition's sections are released. If absent, all are.
     ends: dict[TopicPartition, Offset] = {}
+    # Topics with the same name never overlap in time, so their pages do not either.
+    for condemned in state.collection.condemned.values():
+        if condemned.created_page <= page.number <= condemned.spine[0].page:
+            ends.setdefault(condemned.name, condemned.collected_offset)
     for name in (part.partition for part in page.sections):
-        end = _released_end(state, name, page.number)
-        if end is not None:
-            ends[name] = end
+        topic = state.topics.get(name.topic)
+        if topic is not None and topic.created_page <= page.number and name in state.partitions:
+            ends[name] = state.partitions[name].collected_offset
     kept = [
         part
         for part in page.sections
@@ -78,18 +83,6 @@ def unreleased_sections(state: State, page: Page) -> list[PageSection]:
     count = state.collection.live_sections.get(page.number, 0)
     assert len(kept) == count, f"T2: {count} sections of page {page.number} live, not {len(kept)}"
     return kept
-
-
-def _released_end(state: State, name: TopicPartition, page: int) -> Offset | None:
-    """Return the offset below which a partition's sections are released; None if all are."""
-    topic = state.topics.get(name.topic)
-    if topic is not None and topic.created_page <= page and name in state.partitions:
-        return state.partitions[name].collected_offset
-    # Topics with the same name never overlap in time, so their pages do not either.
-    for condemned in state.collection.condemned.values():
-        if condemned.name == name and condemned.created_page <= page <= condemned.spine[0].page:
-            return condemned.collected_offset
-    return None
 
 
 def trim(

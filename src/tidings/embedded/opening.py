@@ -31,7 +31,7 @@ from tidings.deployment.stored_retention import (
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
 from tidings.embedded.topic_source import LogSource
-from tidings.engine.calls.base import eraser_of
+from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.engine.log import Log
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.file_permissions import make_private
@@ -56,6 +56,9 @@ TIDY_S_MAX = 1.0
 
 Without this wait, short-lived programs would never delete anything.
 """
+
+ERASE_S_MAX = 10.0
+"""How long to wait on close for a due erasure pass. The next run continues a longer one."""
 
 
 @asynccontextmanager
@@ -164,6 +167,9 @@ async def _running(
                 with suppress(TimeoutError):
                     async with asyncio.timeout(TIDY_S_MAX):
                         await log.tidied()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(ERASE_S_MAX):
+                        await executor_of(log).erased()
             for task in reversed(background):
                 task.cancel()
     except BaseExceptionGroup as group:

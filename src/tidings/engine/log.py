@@ -19,6 +19,7 @@ from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.engine.upkeep.delete_delay import ConfirmingBlobStore
+from tidings.engine.upkeep.planner import Event
 from tidings.inputs.topic_configs import TopicConfig
 from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
@@ -97,9 +98,7 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
 
         Short-lived programs should call this. Otherwise garbage accumulates with each run.
         """
-        await self._parts.retention.has_looked.wait()
-        await self._parts.compactor.has_looked.wait()
-        await self._parts.collector.has_looked.wait()
+        await self._parts.executor.tidied()
 
     @property
     def is_exclusive(self) -> bool:
@@ -122,6 +121,7 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
     def set_topic_defaults(self, configs: Mapping[str, str]) -> None:
         """Set the configs of topics that do not override them, on this node."""
         self._parts.topic_defaults.update(configs)
+        self._parts.executor.wake(Event.CONFIGS_CHANGED)
 
     def config_of(self, topic: Topic) -> TopicConfig:
         """Return the effective config of a topic."""
@@ -133,23 +133,24 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
 
     def set_compaction_interval(self, interval_s: float | None) -> None:
         """Set how often this node looks for partitions to compact. None restores the setting."""
-        self._parts.compactor.set_interval(interval_s)
+        self._parts.executor.set_compaction_interval(interval_s)
 
     @property
     def delete_delay_s(self) -> float:
         """How long this node keeps a blob after it has become garbage."""
-        return self._parts.delete_delay.current_s
+        return self._parts.executor.delay.current_s
 
     def set_delete_delay(self, delay_s: float) -> None:
         """Set how long this node keeps garbage in shared stores. The default is 0."""
-        self._parts.delete_delay.configured_s = delay_s
+        self._parts.executor.delay.configured_s = delay_s
 
     def hold_records(self, hold: Callable[[TopicPartition], Offset | None]) -> None:
         """Protect records that are still needed from retention and compaction on this node.
 
         `hold` returns the lowest offset that must be retained in a partition, or None for no limit.
         """
-        self._parts.retention.hold = self._parts.compactor.hold = hold
+        workers = self._parts.executor.workers
+        workers.retention.hold = workers.compactor.hold = hold
 
     async def first_retained_offset(self, name: TopicPartition) -> Offset:
         """Return the offset to which retention would move a partition's start now, without holds.
@@ -157,7 +158,7 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         Raises:
             Unavailable, Corrupt: The index cannot be read.
         """
-        deletion = await self._parts.retention.find_expired(name)
+        deletion = await self._parts.executor.workers.retention.find_expired(name)
         return deletion.before_offset if deletion else self.state.log_start_offset(name)
 
     async def remove_empty_batches(
@@ -171,7 +172,7 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
             OffsetOutOfRange, Corrupt: The records were deleted meanwhile, or cannot be read.
         """
         (last,) = await self._reader.find(name, covers(offset))
-        await self._parts.gatherer.gather(name, last, batch_format)
+        await self._parts.executor.workers.compactor.gather(name, last, batch_format)
 
     async def check_space(self, size_bytes: int) -> None:
         """Check that storing `size_bytes` more in blobs leaves enough disk space for deletions.

@@ -3,11 +3,9 @@
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 
-from tidings.core.extents import GATHERED
 from tidings.core.pages import PageFormat
-from tidings.core.rewriting import MERGED
 from tidings.engine.journal import Journal, Jumped
 from tidings.engine.read.readers import new_reader
 from tidings.engine.read.remote.background_reads import BackgroundReads
@@ -15,23 +13,11 @@ from tidings.engine.read.remote.reader import RemoteReader
 from tidings.engine.read.watch import Watchers
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.collector import Collector
 from tidings.engine.upkeep.compaction import BatchFormat
-from tidings.engine.upkeep.compactor import Compactor
-from tidings.engine.upkeep.delete_delay import DeleteDelay
-from tidings.engine.upkeep.eraser import Eraser
-from tidings.engine.upkeep.erasure import Tools
-from tidings.engine.upkeep.extent_purger import ExtentPurger
-from tidings.engine.upkeep.gatherer import Gatherer
-from tidings.engine.upkeep.merger import Merger
-from tidings.engine.upkeep.orphans import Orphans
-from tidings.engine.upkeep.padding import Padding
+from tidings.engine.upkeep.executor import Executor
+from tidings.engine.upkeep.planner import Track
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry
-from tidings.engine.upkeep.reclaimer import Reclaimer
-from tidings.engine.upkeep.retention import Retention
-from tidings.engine.upkeep.rewriter import Rewriter
 from tidings.engine.upkeep.trimming import Upkeep
-from tidings.engine.upkeep.workspace import Workspace
 from tidings.engine.write.blob_gossip import BlobGossip
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, incarnation_of
@@ -103,7 +89,6 @@ class Parts:
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)
         lanes = [lane(f".{number}") for number in range(settings.lanes)]
-        rewriting_lane, compaction_lane = lane(f".{len(lanes)}"), lane(f".{len(lanes) + 1}")
         reserve = self.reserve = Reserve(store)
         self.refused_batches = RefusedBatches(journal, clock)
         topic_defaults = self.topic_defaults = TopicDefaults(
@@ -115,7 +100,7 @@ class Parts:
         submitter = self.submitter = Submitter(
             journal,
             lanes,
-            new_upload_lane=lambda number: lane(f".{len(lanes) + 2 + number}"),
+            new_upload_lane=lambda number: lane(f".{len(lanes) + number}"),
             peers=peers,
             writer=blob_writer,
             reserve=reserve,
@@ -126,99 +111,34 @@ class Parts:
         self.gossip.on_handover = submitter.handovers.handle
 
         # Upkeep.
-        delay = self.delete_delay = DeleteDelay(journal, reserve)
-        orphans = Orphans(journal, blobs, clock, settings, incarnation, delay=delay)
-        self.trimming = Upkeep(
+        self.executor = Executor(
+            incarnation,
+            journal,
+            reader,
+            blobs,
+            clock,
+            submitter=submitter,
+            new_lane=lane,
+            preference=preference,
+            reserve=reserve,
+            topic_defaults=topic_defaults,
+            batch_format=batch_format,
+            request_checkpoint=lambda: self.trimming.request_checkpoint(),  # noqa: PLW0108 -- set below
+            settings=settings,
+        )
+        self.trimming: Upkeep = Upkeep(
             incarnation,
             journal,
             blobs,
-            orphans,
+            self.executor,
             submitter=submitter,
             gossip=self.gossip,
-            preference=preference,
-            settings=settings,
-        )
-        self.retention = Retention(
-            journal,
-            reader,
-            clock,
-            topic_defaults,
-            submitter=submitter,
             preference=preference,
             settings=settings,
         )
         self.producer_expiry = ProducerExpiry(
             journal, clock, submitter=submitter, preference=preference
         )
-        workspace = Workspace(reserve, blobs, delay, settings)
-        self.compactor = Compactor(
-            journal,
-            reader,
-            clock,
-            compaction_lane,
-            topic_defaults,
-            workspace=workspace,
-            batch_format=batch_format,
-            preference=preference,
-            settings=settings,
-        )
-        self.gatherer = Gatherer(
-            journal,
-            reader,
-            lane(GATHERED),
-            workspace,
-            batch_format=batch_format,
-            preference=preference,
-            settings=settings,
-        )
-        self.merger = Merger(
-            journal,
-            reader,
-            Rewriter(
-                journal, reader, blobs, lane(MERGED), settings, delay=delay, workspace=workspace
-            ),
-            clock,
-            topic_defaults,
-            preference=preference,
-            settings=settings,
-        )
-        rewriter = Rewriter(
-            journal, reader, blobs, rewriting_lane, settings, delay=delay, workspace=workspace
-        )
-        extents = ExtentPurger(
-            journal,
-            reader,
-            blobs,
-            workspace,
-            compacted_lane=rewriting_lane,
-            gathered_lane=cache(partial(lane, f".purged{GATHERED}")),
-            batch_format=batch_format,
-        )
-        padding = Padding(journal, reserve, submitter, settings, self.trimming.request_checkpoint)
-        self.collector = Collector(
-            journal,
-            reader,
-            blobs,
-            orphans,
-            rewriter,
-            delay=delay,
-            padding=padding,
-            reclaimer=Reclaimer(
-                journal,
-                reader,
-                rewriter,
-                extents,
-                delay=delay,
-                reserve=reserve,
-                workspace=workspace,
-                settings=settings,
-            ),
-            submitter=submitter,
-            preference=preference,
-            settings=settings,
-        )
-        tools = Tools(journal, blobs, padding, rewriter, extents, self.collector, delay, settings)
-        self.eraser = Eraser(tools, clock, submitter, preference)
 
     @property
     def tasks(self) -> dict[str, Callable[[], Coroutine[None, None, None]]]:
@@ -238,13 +158,14 @@ class Parts:
             "read-ahead": self.reader.run,
             **({"background reads": self.background_reads.run} if self.background_reads else {}),
             "upkeep": self.trimming.run,
-            "retention": partial(self._restart_at_jumps, self.retention.run),
             "producer expiry": self.producer_expiry.run,
-            "collector": partial(self._restart_at_jumps, self.collector.run),
-            "compactor": partial(self._restart_at_jumps, self.compactor.run),
-            "gatherer": partial(self._restart_at_jumps, self.gatherer.run),
-            "merger": partial(self._restart_at_jumps, self.merger.run),
-            "eraser": partial(self._restart_at_jumps, self.eraser.run),
+            "upkeep timers": self.executor.run_timers,
+            **{
+                f"upkeep of {track.name.lower()}": partial(
+                    self._restart_at_jumps, partial(self.executor.run, track)
+                )
+                for track in Track
+            },
         }
 
     async def _restart_at_jumps(self, run: Callable[[], Coroutine[None, None, None]]) -> None:

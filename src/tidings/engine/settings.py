@@ -174,8 +174,8 @@ class Settings:
     compaction_interval_s: float = 15.0
     """The interval between scans for partitions to compact."""
     compaction_keys_max: int = 250_000
-    """The maximum number of keys in memory per compaction (about 50 MB). Remaining keys wait for
-    the next run."""
+    """The maximum number of keys in memory per compaction (about 50 MB). Another compaction for the
+    remaining keys follows at once."""
     extent_bytes_max: int = 16 * MIB
     """The maximum size of the records in an extent. Two extents are held in memory at a time."""
     extent_batches_max: int = 8192
@@ -190,14 +190,14 @@ class Settings:
     """The interval between garbage collections, if the stores support deletion. Collection runs
     continuously while garbage remains.
     """
-    collect_partitions_max: int = 1000
-    """The maximum number of partitions scanned per garbage collection round."""
-    collect_sections_max: int = 1000
-    """The maximum number of sections released per garbage collection round."""
+    collect_partitions_max: int = 10_000
+    """The maximum number of partitions whose dead sections one job releases."""
+    collect_sections_max: int = 50_000
+    """The maximum number of sections that one job releases, but at least one per partition."""
     collect_pages_max: int = 200
-    """The maximum number of pages deleted per garbage collection round."""
+    """Three times this many pages and groups of blobs are deleted per garbage collection round."""
     collect_blobs_max: int = 1000
-    """The maximum number of orphaned blobs deleted per garbage collection round."""
+    """The maximum number of reservations of blob numbers that one round dooms."""
     rewrite_live_share: float = 0.5
     """A page is rewritten only if at most this fraction of it is live."""
     rewrite_dead_bytes_min: int = 32 * KIB

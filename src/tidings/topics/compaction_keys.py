@@ -175,11 +175,15 @@ class KeyedBatches:
             kept = [record for record in kept if record[2]]
         if not kept:
             return None
-        if horizon_ms is None and not all(has_value for _, _, has_value in kept):
+        has_tombstones = not all(has_value for _, _, has_value in kept)
+        if horizon_ms is None and has_tombstones:
             horizon_ms = min(expiry.now_ms + expiry.retention_ms, _TIME_MS_MAX)
+            left = _rewrite(data, header, bytes(plain), kept, horizon_ms)
         elif len(kept) == header.record_count:
-            return whole
-        return _rewrite(data, header, bytes(plain), kept, horizon_ms)
+            left = whole
+        else:
+            left = _rewrite(data, header, bytes(plain), kept, horizon_ms)
+        return left._replace(horizon_ms=horizon_ms) if has_tombstones else left
 
     def empty(self, data: bytes) -> bytes:
         """See `BatchFormat`. Control batches are kept: some clients cannot skip an empty batch."""

@@ -21,6 +21,7 @@ from tests.support.engine.compacted_topic import (
     read,
     write_in_transaction,
 )
+from tests.support.engine.erasure import erase
 from tests.support.engine.single_node import A, running
 from tests.support.sweeps import sample
 from tests.support.virtual_time import on_virtual_time
@@ -28,6 +29,7 @@ from tidings.core.entry import CompactRecords, InTransaction, Operation, Produce
 from tidings.core.results import Done, Result
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.upkeep.compaction import Compaction
+from tidings.engine.upkeep.jobs import CompactPartition, Outcome
 from tidings.engine.write.lane import Lane
 from tidings.errors import OffsetOutOfRange
 from tidings.protocol.batches.record_batch import Compression
@@ -77,6 +79,7 @@ async def test_compaction_matches_kafka_model(rounds, compression, retention_s, 
             await asyncio.sleep(ROUND_S)
             if appended:
                 model.compact(LoopClock().now_ms() - 1000 * AFTER_CHECK_S)
+            model.expire_tombstones(LoopClock().now_ms() - 1000 * AFTER_CHECK_S)
             assert await read(log) == model.records
             for start in range(log.state.end_offset(A)):
                 expected = [record for record in model.records if record.offset >= start]
@@ -200,16 +203,16 @@ async def test_concurrent_compaction_on_several_nodes_loses_and_leaks_nothing() 
 async def test_compaction_stops_after_losing_race_to_another_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    submit = Lane.submit
+    settle = Lane.settle
     start_offsets: list[Offset] = []
 
-    async def lose_race(lane: Lane, operations: list[Operation], *rest: int) -> list[Result]:
+    async def lose_race(lane: Lane, operations: list[Operation], *rest: object) -> list[Result]:
         if isinstance(operations[0], CompactRecords):
             start_offsets.append(operations[0].from_offset)
             return [Done(changed=False)]
-        return await submit(lane, operations, *rest)
+        return await settle(lane, operations, *rest)
 
-    monkeypatch.setattr(Lane, "submit", lose_race)
+    monkeypatch.setattr(Lane, "settle", lose_race)
     log = Stores().log(extent_batches_max=1)
     async with running(log):
         await log.create_topic("a", configs=EAGER_COMPACTION)
@@ -549,16 +552,65 @@ async def test_compaction_stops_when_its_topic_is_recreated() -> None:
         await log.create_topic("a", configs=EAGER_COMPACTION)
         await write_rounds(log, 3)
         await asyncio.sleep(AFTER_CHECK_S)
-        compactor = log._parts.compactor
-        original_plan = compactor._plan
+        workers = log._parts.executor.workers
+        original_plan = workers.compactor._due_plan
 
-        async def plan_then_recreate(name: TopicPartition) -> object:
-            result = await original_plan(name)
+        async def plan_then_recreate(target: object) -> object:
+            result = await original_plan(target)
             assert result is not None, "nothing to compact"
             await log.delete_topic("a")
             await log.create_topic("a", configs=EAGER_COMPACTION)
             return result
 
-        compactor._plan = plan_then_recreate
-        await compactor._compact(A)
+        workers.compactor._due_plan = plan_then_recreate
+        assert (await workers.run(CompactPartition(A))).outcome is Outcome.WAITING
         assert await read(log) == []
+
+
+@on_virtual_time
+async def test_compaction_does_not_sleep_while_more_keys_are_due_than_fit_into_memory() -> None:
+    async with running(log := Stores().log(compaction_keys_max=2)):
+        await log.create_topic("a", configs=EAGER_COMPACTION)
+        for key in [*range(20), 19]:
+            await append(log, (b"%d" % key, b"value"))
+        await asyncio.sleep(ROUND_S)
+        assert [record.offset for record in await read(log)] == [*range(19), 20]
+
+
+@pytest.mark.parametrize("situation", ["running", "restarted with a deadline", "pass"])
+@on_virtual_time
+async def test_expired_tombstone_leaves_a_quiet_topic(situation) -> None:
+    stores, configs = Stores(), {**EAGER_COMPACTION, "delete.retention.ms": "100000"}
+    if situation == "restarted with a deadline":
+        configs["max.compaction.lag.ms"] = "1000"
+
+    async def keys_after(log: Log, wait_s: float) -> list[bytes | None]:
+        await asyncio.sleep(wait_s)
+        return [record.key for record in await read(log)]
+
+    async with running(log := stores.log()):
+        await log.create_topic("a", configs=configs)
+        for record in (b"ben", b"Oslo"), (b"ada", b"Lyon"), (b"ada", None):
+            await append(log, record)
+        assert await keys_after(log, 90) == [b"ben", b"ada"]
+        if situation == "running":
+            assert await keys_after(log, 150) == [b"ben"]
+    async with running(log := stores.log()):
+        if situation == "pass":
+            assert await keys_after(log, 150) == [b"ben", b"ada"]
+            await erase(log)
+        assert await keys_after(log, 45) == [b"ben"]
+        request_count = stores.blobs.count("put get get_range")
+        await asyncio.sleep(10 * ROUND_S)
+        assert stores.blobs.count("put get get_range") == request_count
+
+
+@on_virtual_time
+async def test_expired_tombstone_stays_while_a_table_has_not_read_it() -> None:
+    async with running(log := Stores().log()):
+        await log.create_topic("a", configs={**EAGER_COMPACTION, "delete.retention.ms": "30000"})
+        await append(log, (b"ada", None))
+        await asyncio.sleep(ROUND_S)
+        log.hold_records(lambda _: 0)
+        await asyncio.sleep(10 * ROUND_S)
+        assert [record.key for record in await read(log)] == [b"ada"]

@@ -2,9 +2,11 @@
 
 import asyncio
 from dataclasses import replace
+from itertools import groupby
 
 import pytest
 
+from tests.support.engine.compacted_topic import Stores
 from tests.support.engine.single_node import (
     A,
     WatchedBlobs,
@@ -160,3 +162,24 @@ async def test_fetch_from_damaged_page_raises_but_other_pages_stay_readable() ->
         with pytest.raises(Corrupt, match=r"index/0-\w+ is damaged"):
             await log.fetch(A, Offset(0), 1)
         assert await log._reader.sections.search(A, spine, covers(Offset(30)))
+
+
+@on_virtual_time
+async def test_pages_are_read_a_few_times_however_many_partitions_share_them() -> None:
+    stores, partition_count, page_count = Stores(), 200, 10
+    async with running(log := stores.log(rewrite_dead_bytes_min=10**9)):
+        await log.create_topic("a", partition_count)
+        batches = [NewBatch(TopicPartition("a", n), b"x") for n in range(partition_count)]
+        while log.state.open_page < page_count:
+            await log.append_all(batches)
+        await asyncio.sleep(5)
+        lookups = []
+        in_page = log._reader.sections.in_page
+        log._reader.sections.in_page = lambda page, name: (
+            lookups.append(page) or in_page(page, name)
+        )
+        await log.delete_topic("a")
+        await asyncio.sleep(5)
+        assert not log.state.collection.live_sections
+        visit_count = len(list(groupby(lookups)))
+        assert visit_count <= 3 * page_count

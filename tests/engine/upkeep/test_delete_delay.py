@@ -36,13 +36,14 @@ def batch(size_bytes: int) -> bytes:
     return encode_batch([RecordFields(0, b"key", bytes(size_bytes), ())], Compression.NONE)
 
 
-def new_log(order: MemoryOrderStore, blobs: MemoryBlobStore) -> Log:
+def new_log(order: MemoryOrderStore, blobs: MemoryBlobStore, life=0, clock_error_s=0) -> Log:
+    loop = asyncio.get_running_loop()
     log = Log(
         order,
         blobs,
         peers=RecordingPeers(),
-        clock=SimClock(asyncio.get_running_loop().time),
-        rng=Random(0),
+        clock=SimClock(lambda: loop.time() + clock_error_s),
+        rng=Random(life),
         settings=SETTINGS,
         page_format=PAGES,
         batch_format=KeyedBatches(),
@@ -122,7 +123,7 @@ async def test_v6_delay_starts_again_after_a_jump_to_a_checkpoint() -> None:
     """The node cannot know when the item became garbage in the checkpoint's history."""
     order, blobs = MemoryOrderStore(), MemoryBlobStore()
     lagging = new_log(order, blobs)
-    ages = GarbageAges[str](lagging._parts.delete_delay)
+    ages = GarbageAges[str](lagging._parts.executor.delay)
     assert ages.due(["page"]) == []
     async with running(log := new_log(order, blobs)):
         await fill(log)
@@ -148,3 +149,39 @@ async def test_v6_deletion_after_a_failure_waits_for_the_order_store(failing) ->
         order.is_down = False
         await log.blobs.delete("garbage")
         assert await blobs.get("garbage") is None
+
+
+@pytest.mark.parametrize("clock_step_s", [0, 10**6, -(10**6)])
+@on_virtual_time
+async def test_v6_frequent_restarts_neither_stop_nor_shorten_the_delay(clock_step_s) -> None:
+    order, blobs, loop = MemoryOrderStore(), MemoryBlobStore(), asyncio.get_running_loop()
+    async with running(log := new_log(order, blobs)):
+        await fill(log)
+        replica, purged_s = MemoryStores(deepcopy(order), blobs), loop.time()
+        await purge(log)
+    for life in range(1, 21):
+        log = new_log(order, blobs, life, life * clock_step_s)
+        async with running(log):
+            await asyncio.sleep(10)
+        if loop.time() - purged_s <= DELAY_S:
+            assert verify_stores(replica, PAGES).is_sound
+    assert not any(name.startswith("segment/0-") for name in blobs._blobs)
+
+
+@on_virtual_time
+async def test_v6_new_garbage_does_not_inherit_the_saved_age_of_older_garbage() -> None:
+    order, blobs = MemoryOrderStore(), MemoryBlobStore()
+    async with running(log := new_log(order, blobs)):
+        await fill(log)
+    async with running(log := new_log(order, blobs, 1)):
+        await log.delete_records(A, 15)
+        await asyncio.sleep(DELAY_S - 10)
+        assert "garbage-ages" in log.state.shared.by_name
+        older, *_ = log.state.collection.dead_pages
+        await purge(log)
+        await asyncio.sleep(2)
+        *_, newer = log.state.collection.dead_pages
+    async with running(log := new_log(order, blobs, 2)):
+        await asyncio.sleep(DELAY_S - 5)
+        assert older not in log.state.collection.dead_pages
+        assert newer in log.state.collection.dead_pages

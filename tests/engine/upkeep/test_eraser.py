@@ -21,9 +21,9 @@ from tests.support.engine.erasure import erase, mark, marks_in
 from tests.support.engine.single_node import A, RecordingPeers, WatchedBlobs, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import ProducerStamp
-from tidings.engine.calls.base import eraser_of
+from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.engine.log import NewBatch
-from tidings.engine.upkeep import erasure
+from tidings.engine.upkeep import erasure_pass
 from tidings.errors import Corrupt
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
@@ -217,7 +217,7 @@ async def test_segment_that_was_stored_again_is_erased():
 
 @on_virtual_time
 async def test_pass_copies_only_blobs_with_deleted_bytes_at_a_bounded_rate(monkeypatch):
-    monkeypatch.setattr(erasure, "COPIED_BYTES_PER_S", 100)
+    monkeypatch.setattr(erasure_pass, "COPIED_BYTES_PER_S", 100)
     stores = new_stores(rewrite_copied_bytes_max=2000)
     async with running(log := stores.log()):
         await fill(log)
@@ -375,3 +375,51 @@ async def test_purged_section_is_released_although_a_newer_page_is_lost():
         await log.delete_topic("kept")
         await asyncio.sleep(30)
         assert not log.state.collection.live_sections
+
+
+@on_virtual_time
+async def test_pass_yields_to_other_work_unless_somebody_waits_for_it():
+    async def duration_s(*, is_hurried):
+        stores, loop = new_stores(), asyncio.get_running_loop()
+        async with running(log := stores.log(checkpoint_pages=1)):
+            await fill(log)
+            await log.delete_topic("a")
+            await asyncio.sleep(10)
+        stores.blobs.delay("put", 2)
+        async with running(log := stores.log()):
+            await asyncio.sleep(1)
+            begun_s = loop.time()
+            eraser_of(log).set_max_lag(10**9)
+            if is_hurried:
+                await executor_of(log).erased()
+            while stored(stores):  # noqa: ASYNC110 -- nothing signals a deletion
+                await asyncio.sleep(1)
+            return loop.time() - begun_s
+
+    assert await duration_s(is_hurried=False) > 3 * await duration_s(is_hurried=True)
+
+
+@pytest.mark.parametrize("delay_s", [0, 30])
+@on_virtual_time
+async def test_short_runs_continue_one_pass_although_each_adds_records(delay_s):
+    stores = new_stores()
+    async with running(log := stores.log()):
+        await fill(log)
+        await log.delete_topic("a")
+    await asyncio.sleep(1000)
+    stores.blobs.delay("get", 1.2)
+    life_s, starts_ms = 1.5 * delay_s + 5, []
+    for _ in range(12):
+        log = stores.log()
+        log.set_delete_delay(delay_s)
+        eraser_of(log).set_max_lag(2_000_000)
+        eraser_of(log).is_hurried = True
+        async with running(log):
+            starts_ms.append(LoopClock().now_ms())
+            await log.append_all([marked(KEPT, 0)])
+            await asyncio.sleep(life_s)
+        if eraser_of(log).last_pass.started_ms >= starts_ms[0]:
+            break
+    assert len(starts_ms) > 1
+    assert starts_ms[0] <= eraser_of(log).last_pass.started_ms < starts_ms[1]
+    assert not stored(stores)

@@ -17,7 +17,7 @@ from tests.support.sweeps import combinations
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.extents import Extent
 from tidings.engine.log import Log
-from tidings.engine.upkeep.workspace import AMPLE_RESERVES
+from tidings.engine.upkeep.free_space import AMPLE_RESERVES
 from tidings.engine.write.reserve import RESERVE_BYTES
 from tidings.ports import Room
 from tidings.types import Offset, TopicPartition

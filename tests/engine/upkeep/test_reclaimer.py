@@ -17,8 +17,8 @@ from tests.support.engine.compacted_topic import (
 from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.log import NewBatch
-from tidings.engine.upkeep.purging import LOOKUP_S
-from tidings.engine.upkeep.workspace import JOURNAL_SHARE
+from tidings.engine.upkeep.delete_delay import LOOKUP_S
+from tidings.engine.upkeep.free_space import JOURNAL_SHARE
 from tidings.engine.write import reserve
 from tidings.errors import Unavailable
 from tidings.ports import Room
@@ -253,3 +253,95 @@ async def test_compacted_batches_are_purged_only_after_lookups_have_had_their_ti
         assert not log.state.collection.rewritten
         await asyncio.sleep(ROUND_S)
         assert 0 not in log.state.collection.live_sections or log.state.collection.rewritten
+
+
+@pytest.mark.parametrize("limit", ["set before", "lowered", "default lowered"])
+@on_virtual_time
+async def test_full_disk_applies_retention_without_waiting_for_its_check(limit):
+    disk, configs = Disk(), {"retention.bytes": str(5 * BLOB_BYTES)}
+    async with running(log := disk.log(retention_interval_s=300)):
+        await log.create_topic("a", configs=configs if limit == "set before" else {})
+        await fill(log, 50, 100)
+        await asyncio.sleep(40)
+        disk.leave_free()
+        with pytest.raises(Unavailable, match="nearly full"):
+            await fill(log, 1, 100)
+        if limit == "lowered":
+            await log.alter_topic("a", configs)
+        elif limit == "default lowered":
+            log.set_topic_defaults(configs)
+        await asyncio.sleep(2)
+        await fill(log, 1, 100)
+        assert log.state.log_start_offset(A) == 45
+
+
+@on_virtual_time
+async def test_full_disk_does_not_apply_default_retention_right_after_a_start():
+    disk = Disk()
+    async with running(log := disk.log()):
+        await fill(log, 50, 100)
+    disk.leave_free()
+    async with running(log := disk.log(retention_interval_s=300, retention_bytes=BLOB_BYTES)):
+        await asyncio.sleep(25)
+        assert not log.state.log_start_offset(A)
+        await asyncio.sleep(15)
+        assert not log.is_short_of_space
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [list(range(30)) * 4, [*range(30), *[30] * 90]],
+    ids=["keys in turns", "first keys are never replaced"],
+)
+@on_virtual_time
+async def test_full_disk_is_compacted_although_the_first_keys_have_no_duplicates(keys):
+    disk = Disk()
+    async with running(log := disk.log(compaction_keys_max=25)):
+        await fill_one_section(log, keys)
+        await log.alter_topic("a", EAGER_COMPACTION)
+        disk.leave_free()
+        await asyncio.sleep(60)
+        newest = {b"%d" % key: offset for offset, key in enumerate(keys)}
+        assert {record.key: record.offset for record in await read(log)} == newest
+        assert len(await read(log)) == len(newest)
+        assert not log.is_short_of_space
+        assert disk.lowest_free_bytes > JOURNAL_SHARE * RESERVE_BYTES
+
+
+@on_virtual_time
+async def test_recovery_goes_on_when_space_was_briefly_scarce():
+    disk = Disk()
+    disk.order.inline_bytes_max = -1
+    async with running(log := disk.log()):
+        # Small batches make the index so large that a small copy does not pay for it.
+        batches = [NewBatch(name, batch_of([(None, bytes(1900))])) for name in [KEPT] * 4 + [A]]
+        for _ in range(40):
+            await log.append_all(batches * 10, create_topics=True)
+        while log.state.open_batches:
+            await log.create_topic("a")
+        await log.delete_topic("a")
+        disk.leave_free(330_000)
+        await asyncio.sleep(60)
+        assert log.is_short_of_space
+        disk.leave_free()
+        await asyncio.sleep(10)
+        assert not log.is_short_of_space
+
+
+@on_virtual_time
+async def test_two_copies_are_not_admitted_against_the_same_free_bytes():
+    disk = Disk()
+    async with running(log := disk.log()), asyncio.TaskGroup() as tasks:
+        await fill(log, 10, 50)
+        disk.blobs.delay("put", 1)
+        # Either copy fits beside the reserve, but not both.
+        disk.leave_free(RESERVE_BYTES + 7 * BLOB_BYTES)
+
+        async def gather(name):
+            with suppress(Unavailable):
+                await log.remove_empty_batches(name, 9, KeyedBatches())
+
+        for task in [tasks.create_task(gather(name)) for name in (A, KEPT)]:
+            await task
+        assert log.state.partitions[A].extents
+        assert disk.lowest_free_bytes > RESERVE_BYTES

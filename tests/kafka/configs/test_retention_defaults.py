@@ -27,7 +27,7 @@ from tidings.deployment.stored_retention import (
     encode_retention,
 )
 from tidings.embedded.opening import running
-from tidings.engine.upkeep import compactor, retention
+from tidings.engine.upkeep import compactor, planner, retention
 from tidings.errors import Unavailable
 from tidings.inputs.topic_configs import TOPIC_CONFIGS, field_of
 from tidings.kafka import retention_defaults
@@ -185,7 +185,7 @@ async def test_library_deletes_nothing_by_stored_defaults(options, configs):
 
 
 def test_every_config_that_retention_or_compaction_reads_has_a_stored_default():
-    source = inspect.getsource(retention) + inspect.getsource(compactor)
+    source = "".join(map(inspect.getsource, (retention, compactor, planner)))
     fields = set(re.findall(r"\bconfig\.(\w+)", source)) - {"compacts", "deletes"}
     assert {name.replace(".", "_") for name in TOPIC_DEFAULTS} == fields | {"cleanup_policy"}
 

@@ -177,3 +177,9 @@ class Model:
         for record in self.records:
             if record.value is None:
                 self.horizons.setdefault(record.offset, now_ms + self.retention_ms)
+
+    def expire_tombstones(self, now_ms: int) -> None:
+        """Unlike Kafka, compact without new records if a tombstone has stayed twice as long."""
+        horizons = [self.horizons[each.offset] for each in self.records if each.value is None]
+        if horizons and min(horizons) + self.retention_ms <= now_ms:
+            self.compact(now_ms)

@@ -13,7 +13,6 @@ HANDSHAKE = "kafka/cluster/peers/handshake.py"
 JOINING = "kafka/cluster/joining.py"
 OFFSETS = "kafka/handlers/offsets.py"
 PRODUCERS = "core/producers.py"
-ORPHANS = "engine/upkeep/orphans.py"
 PUBLISHER = "engine/write/publisher.py"
 
 CLUSTER_MUTANTS = [
@@ -123,14 +122,9 @@ CLUSTER_MUTANTS = [
     # An orphan is collected too early.
     Mutant(
         "an orphan is deleted while its number is still reserved",
-        ORPHANS,
-        "        ranges = self._old_doomed()\n",
-        "        held = self._journal.state.blob_numbers.reserved\n"
-        "        ranges = self._old_doomed() + [\n"
-        "            BlobRange(origin, each.next_number, each.end_number)\n"
-        "            for origin, each in held.items()\n"
-        "            if self._is_old(each.reserved_ms)\n"
-        "        ]\n",
+        "engine/upkeep/planner.py",
+        "[job for job in numbered if job in due], pages",
+        "[*(j for j in numbered if j in due), *map(jobs.DeleteNumberedBlobs, expired)], pages",
         CLUSTER,
     ),
 ]

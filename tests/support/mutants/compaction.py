@@ -42,15 +42,15 @@ _MUTANTS = [
     Mutant(
         "compaction continues after another node was faster",
         COMPACTION,
-        "        if not result.changed:\n            raise _Superseded\n",
+        "        if not report.blob:\n            raise _Superseded\n",
         "",
         test="tests/engine/upkeep/test_compaction.py::test_compaction_stops_after_losing_race_to_another_node",
     ),
     Mutant(
         "compaction uses an incomplete key map",
         COMPACTION,
-        "                return batch.base_offset\n",
-        "                return plan.end_offset\n",
+        "                end = batch.base_offset\n",
+        "",
     ),
     Mutant(
         "compaction keeps the oldest record of a key",

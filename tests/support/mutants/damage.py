@@ -22,9 +22,9 @@ DAMAGE_MUTANTS = [
     ),
     Mutant(
         "one damaged page blocks the collection of all others",
-        "engine/upkeep/chore.py",
-        "        chosen = [*chosen, *before][:count_max]\n",
-        "        chosen = [*before][:1] or chosen[:count_max]\n",
+        "engine/upkeep/backlog.py",
+        "        self.jobs = deque(jobs[:count_max])\n",
+        "        self.jobs = deque([*self._failed][:1] or jobs[:count_max])\n",
     ),
     Mutant(
         "no section behind a damaged page is released",

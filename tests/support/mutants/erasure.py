@@ -3,7 +3,37 @@
 from tests.support.mutants.runner import Mutant
 from tidings.simulator.focused_plans import ERASURE
 
+OVERLAP = "tests/engine/upkeep/test_overlapping_copies.py::"
+
 ERASURE_MUTANTS = [
+    Mutant(
+        "a copy brings back the batches that were deleted while it was written",
+        "engine/upkeep/extent_copy.py",
+        "first = bisect_left(self.entries, start, key=last_offset_of)",
+        "first = 0",
+        ERASURE,
+    ),
+    Mutant(
+        "a pass does not fence the copies of other nodes",
+        "engine/upkeep/erasure.py",
+        "            await self._submitter.submit([DoomBlobs(others)])\n",
+        "            pass\n",
+        test=OVERLAP + "test_v9_compaction_that_began_before_a_pass_brings_nothing_back",
+    ),
+    Mutant(
+        "a pass does not wait for the copy of its own node",
+        "engine/upkeep/erasure.py",
+        "        await self._copier.wait_for_running_copy()\n",
+        "",
+        test=OVERLAP + "test_v9_pass_waits_for_the_copy_of_its_own_node",
+    ),
+    Mutant(
+        "a copy that has lost a race keeps its blob",
+        "engine/write/lane.py",
+        "            await self._writer.delete(blob.name)\n            if isinstance(result",
+        "            if isinstance(result",
+        test=OVERLAP + "test_copy_that_loses_a_race_is_deleted_at_once",
+    ),
     Mutant(
         "a purge drops the first live batch of a section",
         "core/rewriting.py",
@@ -20,7 +50,7 @@ ERASURE_MUTANTS = [
     ),
     Mutant(
         "a purge drops the first live batch of an extent",
-        "engine/upkeep/extent_purger.py",
+        "engine/upkeep/extent_copy.py",
         "covers(min(start, last_offset))",
         "covers(min(start + 1, last_offset))",
         ERASURE,
@@ -35,9 +65,9 @@ ERASURE_MUTANTS = [
     ),
     Mutant(
         "a purge on a full disk needs half of a blob to be dead",
-        "engine/upkeep/reclaimer.py",
-        "Purge(YIELD_MIN if",
-        "Purge(1.0 if",
+        "engine/upkeep/free_space.py",
+        "return YIELD_MIN if",
+        "return 1.0 if",
         ERASURE,
     ),
 ]

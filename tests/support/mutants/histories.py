@@ -48,6 +48,14 @@ HISTORY_MUTANTS = [
         FAILOVER,
     ),
     Mutant(
+        "new garbage inherits the saved age of older garbage",
+        "engine/upkeep/delete_delay.py",
+        "for item in reversed(kind):",
+        "for item in kind:",
+        test="tests/engine/upkeep/test_delete_delay.py::"
+        "test_v6_new_garbage_does_not_inherit_the_saved_age_of_older_garbage",
+    ),
+    Mutant(
         "the log does not learn that a connection is closed",
         "kafka/server/connection.py",
         "if has_work and not log.is_exclusive:",

@@ -5,7 +5,8 @@ from tidings.simulator.focused_plans import UPKEEP
 
 TRIMMING = "engine/upkeep/trimming.py"
 READER = "engine/read/reader.py"
-ORPHANS = "engine/upkeep/orphans.py"
+GARBAGE = "engine/upkeep/garbage.py"
+PLANNER = "engine/upkeep/planner.py"
 REWRITING = "core/rewriting.py"
 REWRITER = "engine/upkeep/rewriter.py"
 NUMBERS = "core/blob_numbers.py"
@@ -92,9 +93,9 @@ UPKEEP_MUTANTS = [
     ),
     Mutant(
         "the collector deletes the data blobs of the next page",
-        "engine/upkeep/collector.py",
-        "page = await self._reader.page(number, with_sections=False)",
-        "page = await self._reader.page(number + 1, with_sections=False)",
+        GARBAGE,
+        "            page = await self._reader.page(number, with_sections=False)",
+        "            page = await self._reader.page(number + 1, with_sections=False)",
     ),
     Mutant(
         "a checkpoint is never stored",
@@ -129,13 +130,13 @@ UPKEEP_MUTANTS = [
     ),
     Mutant(
         "the current checkpoint is deleted",
-        ORPHANS,
-        "self._deleted_below <= name.slot < named",
-        "self._deleted_below <= name.slot <= named",
+        GARBAGE,
+        "name.slot < self._named_slot]",
+        "name.slot <= self._named_slot]",
     ),
     Mutant(
         "the data blobs of a dead page are never deleted",
-        "engine/upkeep/collector.py",
+        GARBAGE,
         "(*page.blobs, *page.former) if page else ()",
         "()",
     ),
@@ -144,7 +145,7 @@ UPKEEP_MUTANTS = [
         "engine/upkeep/deletion.py",
         "CONCURRENT_DELETES_MAX = 16\n",
         "CONCURRENT_DELETES_MAX = 1\n",
-        test="tests/engine/upkeep/test_chore.py::"
+        test="tests/engine/upkeep/test_backlog.py::"
         "test_delete_all_runs_concurrently_and_continues_after_failure",
     ),
     Mutant(
@@ -198,14 +199,15 @@ UPKEEP_MUTANTS = [
     Mutant(
         "former blobs are deleted before the rewrite is in the journal",
         REWRITER,
-        "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
-        "        await self._deleter.delete_all(rewriting.page.former)\n"
-        "        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)\n",
+        "        number, position = rewriting.page.number,",
+        "        for former in rewriting.page.former:\n"
+        "            await self._blobs.delete(former)\n"
+        "        number, position = rewriting.page.number,",
         UPKEEP,
     ),
     Mutant(
         "former blobs of a page are forgotten before they are deleted",
-        REWRITER,
+        GARBAGE,
         "        await self._deleter.delete_all(page.former)\n",
         "",
     ),
@@ -219,38 +221,33 @@ UPKEEP_MUTANTS = [
     Mutant(
         "a rewrite drops the unreleased sections of a deleted topic",
         REWRITING,
-        "            return condemned.collected_offset\n",
-        "            return condemned.sealed_offset\n",
+        "condemned.name, condemned.collected_offset)",
+        "condemned.name, condemned.sealed_offset)",
         test="tests/core/test_rewriting.py::"
         "test_sections_of_a_deleted_topic_are_kept_until_released",
     ),
     Mutant(
         "pages are forgotten before their blobs are deleted",
-        "engine/upkeep/collector.py",
+        GARBAGE,
         "        await self._blobs.delete(own_name)\n",
         "",
     ),
     Mutant(
         "deleted topics are not collected",
-        "engine/upkeep/collector.py",
-        "list(state.collection.condemned)[:",
-        "list(state.collection.condemned)[1:][:",
+        PLANNER,
+        "iter(list(state.collection.condemned))",
+        "iter(list(state.collection.condemned)[1:])",
     ),
     Mutant(
         "a blob is deleted before the fold has doomed its number",
-        ORPHANS,
-        "        ranges = self._old_doomed()\n",
-        "        held = self._journal.state.blob_numbers.reserved\n"
-        "        ranges = self._old_doomed() + [\n"
-        "            BlobRange(origin, each.next_number, each.end_number)\n"
-        "            for origin, each in held.items()\n"
-        "            if self._is_old(each.reserved_ms)\n"
-        "        ]\n",
+        PLANNER,
+        "[job for job in numbered if job in due], pages",
+        "[*(j for j in numbered if j in due), *map(jobs.DeleteNumberedBlobs, expired)], pages",
         UPKEEP,
     ),
     Mutant(
         "doomed blobs are never deleted",
-        ORPHANS,
+        GARBAGE,
         "await self._deleter.delete_all([data_blob",
         "_ = ([data_blob",
     ),
@@ -271,9 +268,9 @@ UPKEEP_MUTANTS = [
     ),
     Mutant(
         "expired reservations are never doomed",
-        ORPHANS,
-        "            if self._is_old(each.reserved_ms) or self._is_left_behind(origin)\n",
-        "            if False\n",
+        PLANNER,
+        "if _is_abandoned(origin, reservation.reserved_ms, situation)",
+        "if False",
     ),
     Mutant(
         "a checkpoint forgets which numbers are reserved",
@@ -283,8 +280,8 @@ UPKEEP_MUTANTS = [
     ),
     Mutant(
         "outdated checkpoints are never deleted",
-        ORPHANS,
-        "            await self._deleter.delete_all([name.blob for name in due])\n",
+        GARBAGE,
+        "            await self._blobs.delete(name.blob)\n",
         "",
     ),
     Mutant(

@@ -10,7 +10,8 @@ from tidings.core.state import State
 from tidings.engine.calls.outcomes import T, taken
 from tidings.engine.parts import Parts
 from tidings.engine.read.reader import Reader
-from tidings.engine.upkeep.eraser import Eraser
+from tidings.engine.upkeep.erasure import Eraser
+from tidings.engine.upkeep.executor import Executor
 from tidings.engine.write.submitter import Submitter
 from tidings.types import TopicPartition
 
@@ -70,7 +71,12 @@ class Calls:
 
 def eraser_of(log: Calls) -> Eraser:
     """Return a log's eraser, for front ends. See `submitter_of`."""
-    return log._parts.eraser  # noqa: SLF001 -- of this module's class
+    return executor_of(log).workers.eraser
+
+
+def executor_of(log: Calls) -> Executor:
+    """Return a log's executor of upkeep, for front ends. See `submitter_of`."""
+    return log._parts.executor  # noqa: SLF001 -- of this module's class
 
 
 def reader_of(log: Calls) -> Reader:

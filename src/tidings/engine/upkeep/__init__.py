@@ -1,18 +1,19 @@
 """Background maintenance, which bounds memory, disk space and startup time.
 
+Start with `planner`, which says what runs next, and why.
+
+- `planner` turns the state, the `free_space` and the node's `findings` into `jobs`.
+- `executor` runs them from a `backlog` for each purpose. `schedule` times the regular scans, and
+  `copier` admits every copy of live records.
+- `workers` maps each job to its code: `retention`; `releases` and `dead_sections`, which finds
+  sections even when pages are damaged; `garbage` and `deletion`, after the `delete_delay`;
+  `padding`; `rewriter` and `blob_sizes` for pages; `compactor`, `compaction` and `extent_copy` for
+  extents.
+- `erasure` starts and records passes, and an `erasure_pass` tracks what one has left to do.
+
+Two tasks need no plan:
+
 - `trimming` writes index pages and checkpoints, and trims the journal. `page_builder` builds a
   page's blobs in steps, and `page_blobs` keeps the progress.
-- `retention` moves log start offsets forward.
 - `producer_expiry` expires idle producers.
-- `compactor` chooses partitions, and `compaction` compacts them.
-- `gatherer` consolidates the records of low-traffic topics, so that their pages can be deleted.
-- `merger` replaces small blobs by large ones, which are sorted by partition.
-- `collector`, `rewriter` and `orphans` delete garbage. `dead_sections` finds garbage
-  even when pages are damaged. A `chore` continues after failures, and `deletion` deletes many
-  blobs. `delete_delay` keeps garbage long enough for a failover.
-- `reclaimer` frees more space on a disk that needs it. `eraser` schedules the passes of `erasure`,
-  which remove every deleted byte. Both purge (`purging`) through `rewriter` and `extent_purger`.
-  `blob_sizes` finds bytes that no index shows, and `workspace` fits copies on the disk.
-- `padding` completes a page whose garbage would otherwise wait for more records.
-- `schedule` decides when this node runs a round.
 """

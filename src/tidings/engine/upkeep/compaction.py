@@ -8,6 +8,10 @@ extents is harmless. An extent from which no record is removed is not rewritten.
 If another node changes the partition meanwhile, the fold refuses the next extent, and compaction
 stops. It also stops if the disk has no room for the next extent.
 
+The keys in memory are limited, so one compaction may cover only the first new records. While space
+is tight, the first pass still reads them all. Then a later record removes an earlier one at once,
+and the share of obsolete records tells whether the compaction is worth a part of the reserve.
+
     P8  a record is removed only if a newer record with its key is kept, if its transaction was
         aborted, if it has no key, or if it has no value and `delete.retention.ms` have passed since
         its first compaction;
@@ -18,26 +22,28 @@ stops. It also stops if the disk has no room for the next extent.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+import zlib
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 import msgspec
 
-from tidings.core.entry import CompactRecords, Inline
-from tidings.core.extents import Extent, begin_before, encode_extent, end_of, place_in_extent
+from tidings.core.entry import InBlob
+from tidings.core.extents import GATHERED, Extent, begin_before, end_of
 from tidings.core.isolation import AbortedTransaction
-from tidings.core.pages import IndexEntry
-from tidings.core.results import Done
+from tidings.core.pages import OWN_BLOB, IndexEntry
 from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
-from tidings.crc import crc32c
+from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.workspace import Workspace
-from tidings.engine.write.lane import Lane
-from tidings.engine.write.sizes import ALL_IN_BLOB
+from tidings.engine.upkeep.copier import COPIED, Copier, Copy
+from tidings.engine.upkeep.extent_copy import NewExtent
+from tidings.engine.upkeep.findings import Horizons
+from tidings.engine.upkeep.free_space import Gain
+from tidings.engine.upkeep.jobs import Outcome
 from tidings.errors import Unavailable
-from tidings.pacing import Pace, pause_after, with_pauses
+from tidings.pacing import Pace, pause_after, slices, with_pauses
 from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -54,6 +60,28 @@ BATCH_COST_BYTES = 256
 NO_TIME_MS = -1
 """The timestamp of a batch without records."""
 
+TIGHT_EXTENT_SHARE = 1 / 8
+"""While space is tight, the maximum size of a new extent, as a fraction of the reserve."""
+
+OBSOLETE_SHARE_MIN = 1 / 10
+"""A compaction frees space as a whole if this share of the new records is obsolete."""
+
+SAMPLED_KEYS_MAX = 16_384
+"""The number of key hashes from which that share is estimated."""
+
+_UNPLACED = InBlob(OWN_BLOB, 0, 0)
+
+
+class NoRoom(Unavailable):
+    """The next extent of a compaction was not admitted."""
+
+    def __init__(self, name: TopicPartition, size_bytes: int, gain: Gain) -> None:
+        super().__init__(
+            "the disk has no room for a copy of the remaining records of partition "
+            f"{name.partition} of {name.topic!r}: free some space, or delete records or topics"
+        )
+        self.size_bytes, self.gain = size_bytes, gain
+
 
 class Left(NamedTuple):
     """The records of a batch that survive compaction."""
@@ -62,6 +90,8 @@ class Left(NamedTuple):
     max_timestamp_ms: int
     is_opaque: bool = False
     """Whether the batch survives only because it cannot be decoded."""
+    horizon_ms: int | None = None
+    """When its tombstones expire, if it has any."""
 
 
 class Expiry(NamedTuple):
@@ -120,6 +150,31 @@ class CompactionPlan(msgspec.Struct, frozen=True):
     before: Sequence[Extent] = ()
     """The extents that precede the compacted range. They are left unchanged."""
 
+    def up_to(self, end_offset: Offset) -> "CompactionPlan":
+        """Return the plan with another end."""
+        return msgspec.structs.replace(self, end_offset=end_offset)
+
+
+class _Census:
+    """Estimates how many records have a newer one with the same key, in bounded memory."""
+
+    def __init__(self) -> None:
+        self.record_count = 0
+        # The hashes of all keys that are below the limit.
+        self._hashes: dict[int, None] = {}
+        self._limit = 2**32
+
+    def add_keys(self, keys: Iterable[bytes]) -> None:
+        limit = self._limit
+        self._hashes.update({each: None for each in map(zlib.crc32, keys) if each < limit})
+        while len(self._hashes) > SAMPLED_KEYS_MAX:
+            self._limit //= 2
+            self._hashes = {each: None for each in self._hashes if each < self._limit}
+
+    @property
+    def obsolete_share(self) -> float:
+        return 1 - len(self._hashes) * 2**32 / self._limit / max(self.record_count, 1)
+
 
 class _Draft(msgspec.Struct):
     """A new extent under construction."""
@@ -135,12 +190,15 @@ class _Draft(msgspec.Struct):
     """The original size of its batches that were in no extent, including the removed ones."""
     is_changed: bool = False
     """Whether this draft differs from the extents that it replaces."""
+    horizons: Horizons = Horizons()
 
     def add(self, batch: RecordBatch, left: Left | None) -> None:
         self.is_changed |= left is None or left.data is not batch.data
         if left is not None:
             self.batches.append((batch, left))
             self.size_bytes += len(left.data)
+            if left.horizon_ms is not None:
+                self.horizons = self.horizons.including(Horizons(left.horizon_ms, left.horizon_ms))
 
     def join(self, later: "_Draft") -> None:
         self.former += later.former
@@ -148,6 +206,7 @@ class _Draft(msgspec.Struct):
         self.size_bytes += later.size_bytes
         self.former_bytes += later.former_bytes
         self.is_changed |= later.is_changed
+        self.horizons = self.horizons.including(later.horizons)
 
     @property
     def repays_its_space(self) -> bool:
@@ -158,25 +217,22 @@ class _Draft(msgspec.Struct):
         return self.size_bytes <= self.former_bytes + self.new_bytes // 2
 
     def entries(self, highest_ms: int) -> Steps[list[IndexEntry]]:
-        """Return an index entry for each batch.
+        """Return an index entry for each batch, without its location.
 
         `highest_ms` is the highest timestamp of all earlier batches.
         """
         entries: list[IndexEntry] = []
-        position = 0
-        for batch, (data, max_timestamp_ms, _) in self.batches:
-            where = place_in_extent(position, data)
-            position += len(data)
-            highest_ms = max(highest_ms, max_timestamp_ms)
+        for batch, left in self.batches:
+            highest_ms = max(highest_ms, left.max_timestamp_ms)
             entries.append(
                 IndexEntry(
                     batch.base_offset,
                     batch.last_offset,
                     batch.appended_ms,
-                    where,
-                    max_timestamp_ms,
+                    _UNPLACED,
+                    left.max_timestamp_ms,
                     highest_ms,
-                    position,
+                    0,
                 )
             )
             if len(entries) % ENTRIES_PER_STEP == 0:
@@ -194,17 +250,23 @@ class Compaction:
     def __init__(
         self,
         plan: CompactionPlan,
+        journal: Journal,
         reader: Reader,
-        lane: Lane,
-        workspace: Workspace,
+        copier: Copier,
+        horizons: dict[str, Horizons],
         *,
         batch_format: BatchFormat,
         settings: Settings,
     ) -> None:
+        """`horizons` receives the tombstones of each extent that results, by its blob."""
         self._plan = plan
+        self._journal = journal
         self._reader = reader
-        self._lane = lane
-        self._workspace = workspace
+        self._copier = copier
+        self._horizons = horizons
+        self._extent_bytes_max = settings.extent_bytes_max
+        # The gain of an extent that is larger than its originals.
+        self._least_gain = Gain.UNKNOWN
         self._format = batch_format
         self._settings = settings
         self._expiry = plan.expiry
@@ -217,34 +279,65 @@ class Compaction:
         self._draft = _Draft(end_of(plan.before))
         self._highest_ms = plan.before[-1].highest_ms if plan.before else NO_TIME_MS
 
-    async def run(self) -> None:
-        """Compact the partition, stopping early if the limit on keys in memory is reached.
+    async def run(self) -> Outcome:
+        """Compact the partition.
+
+        Return MORE if the limit on keys in memory has left records out, and WAITING if another node
+        has changed the partition.
 
         Raises:
+            NoRoom: The disk has no room for an extent.
             Unavailable, OffsetOutOfRange, Corrupt: See `Reader.fetch`. Extents that were already
                 finished remain in effect.
         """
+        plan = self._plan
         try:
-            await self._rewrite(await self._note_keys())
+            end = await self._note_keys()
+            await self._rewrite(end)
         except _Superseded:
-            logger.debug("%s was changed while it was compacted", self._plan.name)
+            logger.debug("%s was changed while it was compacted", plan.name)
+            return Outcome.WAITING
+        return Outcome.DONE if end == plan.end_offset else Outcome.MORE
 
     async def _note_keys(self) -> Offset:
         """Index the keys of the new records, and return the offset at which indexing stopped.
 
         Indexing stops early if the limit on keys in memory is reached.
         """
-        plan = self._plan
+        plan, census = self._plan, _Census()
         if plan.expiry is None:
             return plan.end_offset
+        end = plan.end_offset
         async for batch in self._read(plan.dirty_offset, plan.end_offset):
             # Do not end within an extent: it can only be replaced as a whole.
             may_end = begin_before(plan.extents, batch.base_offset) == batch.base_offset
             if may_end and len(self._newest) >= self._settings.compaction_keys_max:
-                return batch.base_offset
+                end = batch.base_offset
+                break
+            census.record_count += batch.last_offset - batch.base_offset + 1
             if not self._is_aborted(batch):
                 self._format.note_keys(batch.data, batch.base_offset, self._newest)
-        return plan.end_offset
+        space = await self._copier.measure()
+        if space.is_tight(self._extent_bytes_max):
+            size_bytes = int(TIGHT_EXTENT_SHARE * space.reserve_bytes)
+            self._extent_bytes_max = min(self._extent_bytes_max, size_bytes)
+            await self._look_ahead(end, census)
+            if census.obsolete_share >= OBSOLETE_SHARE_MIN:
+                self._least_gain = Gain.LATER
+        return end
+
+    async def _look_ahead(self, start: Offset, census: _Census) -> None:
+        """Count the keys of all new records, and note the later offsets of the indexed keys."""
+        newest = self._newest
+        async for keys in slices(newest):
+            census.add_keys(keys)
+        async for batch in self._read(start, self._plan.end_offset):
+            census.record_count += batch.last_offset - batch.base_offset + 1
+            if not self._is_aborted(batch):
+                later: dict[bytes, int] = {}
+                self._format.note_keys(batch.data, batch.base_offset, later)
+                newest.update({key: offset for key, offset in later.items() if key in newest})
+                census.add_keys(later)
 
     async def _rewrite(self, end: Offset) -> None:
         """Write the surviving records below offset `end` into extents."""
@@ -261,7 +354,8 @@ class Compaction:
             left = self._left_of(batch)
             if left is None and batch.last_offset + 1 == end:
                 # Consumers must be able to reach the end.
-                left = Left(self._format.empty(batch.data), NO_TIME_MS)
+                emptied = self._format.empty(batch.data)
+                left = Left(batch.data if emptied == batch.data else emptied, NO_TIME_MS)
             if extent is not None:
                 part.add(batch, left)
             else:
@@ -294,7 +388,7 @@ class Compaction:
 
     def _has_room(self, size_bytes: int, batch_count: int) -> bool:
         return (
-            self._draft.size_bytes + size_bytes <= self._settings.extent_bytes_max
+            self._draft.size_bytes + size_bytes <= self._extent_bytes_max
             and len(self._draft.batches) + batch_count <= self._settings.extent_batches_max
         )
 
@@ -313,41 +407,39 @@ class Compaction:
             # The plan ends with a batch, so the draft is never empty.
             raise _Superseded
         self._highest_ms = entries[-1].highest_ms
-        if draft.is_changed or len(draft.former) != 1:
-            await self._submit(draft, entries, end)
+        is_same = not draft.is_changed and len(draft.former) == 1
+        blob = draft.former[0] if is_same else await self._submit(draft, entries, end)
+        if self._expiry is not None:
+            self._horizons[blob] = draft.horizons
         await with_pauses(release(entries, draft.batches))
 
-    async def _submit(self, draft: _Draft, entries: list[IndexEntry], end: Offset) -> None:
+    async def _submit(self, draft: _Draft, entries: list[IndexEntry], end: Offset) -> str:
+        """Store the extent, and return the name of its blob."""
         plan = self._plan
-        if not await self._workspace.admit_extent(
-            draft.size_bytes, may_use_reserve=draft.repays_its_space
-        ):
-            raise Unavailable(
-                "the disk has no room for a copy of the remaining records of partition "
-                f"{plan.name.partition} of {plan.name.topic!r}: free some space, or delete records "
-                "or topics"
-            )
-        await pause_after(len(entries))
-        data = b"".join([left.data for _, left in draft.batches])
-        await pause_after(len(entries))
-        document = await with_pauses(encode_extent(plan.name, entries))
-        operation = CompactRecords(
+        extent = NewExtent(
             plan.name,
             plan.topic_id,
             draft.from_offset,
             end,
             draft.former,
-            Inline(data + document),
-            len(data),
+            entries,
+            [left.data for _, left in draft.batches],
             self._highest_ms,
             await self._reader.bytes_before(plan.name, end),
-            crc32c(document),
         )
-        (result,) = await self._lane.submit([operation], ALL_IN_BLOB)
-        if not isinstance(result, Done):
-            raise Unavailable(f"{plan.name} was not compacted: {result}")
-        if not result.changed:
+        copy = Copy(
+            draft.size_bytes,
+            Gain.AT_ONCE if draft.repays_its_space else self._least_gain,
+            GATHERED if plan.expiry is None else COPIED,
+            load=lambda: pause_after(len(entries)),
+            build=lambda: with_pauses(extent.operation(self._journal.state, self._format.empty)),
+        )
+        report = await self._copier.write_new_extent(copy)
+        if report.outcome is Outcome.NO_ROOM:
+            raise NoRoom(plan.name, copy.size_bytes, copy.gain)
+        if not report.blob:
             raise _Superseded
+        return report.blob
 
     def _left_of(self, batch: RecordBatch) -> Left | None:
         if self._is_aborted(batch):
@@ -360,6 +452,8 @@ class Compaction:
             return None
         if left.is_opaque:
             self._expiry = self._expiry._replace(is_suspended=True)
+        if self._expiry.is_suspended:
+            left = left._replace(horizon_ms=None)
         if left.max_timestamp_ms < 0:
             # Records without a timestamp age from their append, as they did before compaction.
             return left._replace(max_timestamp_ms=batch.appended_ms)

@@ -1,4 +1,4 @@
-"""The compactor: chooses which partitions to compact, based on their topic configs.
+"""Finds the range of a partition that a job compacts or gathers. `compaction` does the work.
 
     cleanup.policy              includes `compact`, with or without `delete`
     min.cleanable.dirty.ratio   a partition is compacted once more than this share of it is new …
@@ -8,14 +8,14 @@
                                 follow it; newer ones correspond to Kafka's active segment
     delete.retention.ms         a tombstone stays this long after its first compaction
 
-`compaction` does the work. Several nodes may do it at the same time.
+Gathering keeps all records, with their offsets, except those of aborted transactions (P7). Empty
+batches become gaps. Gathered extents are identified by the lane that wrote them
+(`core.extents.GATHERED`), so that if compaction is enabled later, it starts at the beginning.
 """
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
+from functools import reduce
 from typing import NamedTuple
-
-import msgspec
 
 from tidings.core.extents import begin_before, compacted_part, end_of
 from tidings.core.pages import IndexEnd, IndexEntry, covers
@@ -24,17 +24,16 @@ from tidings.core.topics import Topic
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.compaction import BatchFormat, Compaction, CompactionPlan, Expiry
-from tidings.engine.upkeep.schedule import Schedule
-from tidings.engine.upkeep.workspace import Workspace
-from tidings.engine.write.lane import Lane
-from tidings.engine.write.preference import Preference
+from tidings.engine.upkeep.compaction import BatchFormat, Compaction, CompactionPlan, Expiry, NoRoom
+from tidings.engine.upkeep.copier import Copier
+from tidings.engine.upkeep.erasure_pass import Kept
+from tidings.engine.upkeep.findings import Findings, Horizons
+from tidings.engine.upkeep.jobs import CompactFully, Outcome, Report
+from tidings.engine.upkeep.planner import FOREVER_MS, dirty_share, joined_extents, sparse_tree
+from tidings.errors import Unavailable
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 from tidings.ports import Clock
 from tidings.types import Offset, TopicPartition
-
-_FOREVER_MS = 2**63 - 1
 
 
 class _ActiveSegment(NamedTuple):
@@ -45,141 +44,222 @@ class _ActiveSegment(NamedTuple):
     first: IndexEntry
 
 
-class _Cleaned(msgspec.Struct, frozen=True):
-    """The byte positions at which a partition starts and at which its compacted part ends."""
+class _Target(NamedTuple):
+    """A compacted partition, with a plan that covers only its compacted extents so far."""
 
-    start_bytes: int
-    end_bytes: int
-
-    @classmethod
-    def of(cls, partition: Partition) -> "_Cleaned":
-        start, extents = partition.start_bytes, compacted_part(partition.extents)
-        return cls(start, max(start, extents[-1].end_bytes if extents else start))
-
-    def dirty_share(self, end_bytes: int) -> float:
-        """Return the fraction of the bytes below `end_bytes` that is not compacted yet."""
-        if end_bytes <= self.end_bytes:
-            return 0.0
-        return (end_bytes - self.end_bytes) / (end_bytes - self.start_bytes)
+    topic: Topic
+    partition: Partition
+    config: TopicConfig
+    plan: CompactionPlan
+    now_ms: int
 
 
 class Compactor:
-    """Compacts partitions on one node, in rounds timed by a `Schedule`."""
+    """Runs the jobs that replace a partition's oldest records by extents.
+
+    Its methods raise the errors of `Compaction.run`.
+    """
 
     def __init__(
         self,
         journal: Journal,
         reader: Reader,
         clock: Clock,
-        lane: Lane,
+        copier: Copier,
         topic_defaults: TopicDefaults,
         *,
-        workspace: Workspace,
         batch_format: BatchFormat | None,
-        preference: Preference,
         settings: Settings,
     ) -> None:
-        """`lane` must not be shared. If `batch_format` is None, compaction is disabled."""
         self._journal = journal
         self._reader = reader
         self._clock = clock
-        self._lane = lane
-        self._workspace = workspace
+        self._copier = copier
         self._topic_defaults = topic_defaults
         self._format = batch_format
         self._settings = settings
-        self._schedule = Schedule(
-            preference, settings.compaction_interval_s, is_alone=journal.store.is_exclusive
-        )
-        self._chore: Chore[TopicPartition] = Chore("compacting")
-        # Set after the first round.
-        self.has_looked = asyncio.Event()
         # Spares the index reads of candidates whose records wait for days.
         self._active: dict[TopicPartition, _ActiveSegment] = {}
+        # Spares reading all records again while the same range still does not fit.
+        self._refused: dict[TopicPartition, tuple[Hashable, NoRoom]] = {}
         # See `Log.hold_records`.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
 
-    def set_interval(self, interval_s: float | None) -> None:
-        """See `Log.set_compaction_interval`."""
-        self._schedule.set_interval(interval_s or self._settings.compaction_interval_s)
+    def forget_deleted_partitions(self) -> None:
+        """Bound what the compactor remembers."""
+        names = self._journal.state.partitions
+        self._active = {name: active for name, active in self._active.items() if name in names}
+        self._refused = {name: known for name, known in self._refused.items() if name in names}
 
-    async def run(self) -> None:
-        """Compact partitions at intervals, until cancelled."""
-        await self._journal.recovered.wait()
-        if self._format is None or not self._journal.state.page_format.has_segments:
-            self.has_looked.set()
-            return
-        if self._schedule.skip_first_if_new(self._journal):
-            self.has_looked.set()
-        while True:
-            await self._schedule.next()
-            if self._journal.state.partitions:
-                await self._chore.do(self._dirtiest(), self._compact)
-            self.has_looked.set()
+    async def compact_if_due(self, name: TopicPartition, findings: Findings) -> Report:
+        """Compact as many keys as fit into memory. MORE means that further ones were left."""
+        target = self._target(name)
+        plan = await self._due_plan(target) if target else None
+        return await self._compact(plan, findings) if plan else Report(Outcome.CLEAN)
 
-    def _dirtiest(self) -> list[TopicPartition]:
-        """Return the candidate partitions, highest dirty ratio first."""
+    async def compact_fully(self, job: CompactFully, findings: Findings) -> tuple[Report, Kept]:
+        """Like `compact_if_due`, and once that is complete, also return what has to stay."""
+        name, target = job.partition, self._target(job.partition)
+        if target is None:
+            return Report(Outcome.CLEAN), Kept()
+        plan, config = target.plan, target.config
+        wanted = min(job.end_offset, target.partition.end_offset)
+        stable = min(wanted, target.partition.stable_offset)
+        unheld = self._before_hold(name, plan.dirty_offset, stable)
+        end = await self._before_young(target, unheld)
+        if (reachable := begin_before(plan.extents, end)) > plan.dirty_offset:
+            return await self._compact_for_pass(plan.up_to(reachable), findings), Kept()
+        blobs = [extent.document.name for extent in compacted_part(plan.extents)]
+        known = [findings.horizons[blob] for blob in blobs if blob in findings.horizons]
+        horizons = reduce(Horizons.including, known, Horizons())
+        is_held = self._is_compacted_part_held(plan)
+        may_expire = len(known) < len(blobs) or horizons.first_ms <= target.now_ms
+        if may_expire and not is_held and plan.start_offset < plan.end_offset:
+            return await self._compact_for_pass(plan, findings), Kept()
+        values_ms = target.now_ms + config.min_compaction_lag_ms if end < unheld else 0
+        # The records that are too young may be tombstones.
+        keys_ms = max(horizons.last_ms, values_ms and values_ms + config.delete_retention_ms)
+        kept = Kept(
+            min(values_ms, FOREVER_MS),
+            min(keys_ms, FOREVER_MS),
+            has_open_transaction=stable < wanted,
+            has_lagging_table=unheld < stable or is_held,
+        )
+        return Report(Outcome.DONE), kept
+
+    async def _compact_for_pass(self, plan: CompactionPlan, findings: Findings) -> Report:
+        report = await self._compact(plan, findings)
+        if report.outcome is Outcome.WAITING:
+            raise Unavailable(f"{plan.name} keeps changing while it is compacted")
+        # Its tombstones may expire at once.
+        return Report(Outcome.MORE)
+
+    async def expire_tombstones(self, name: TopicPartition, findings: Findings) -> Report:
+        """Remove the expired tombstones from the compacted extents, and note the others."""
+        target = self._target(name)
+        if target is None or self._is_compacted_part_held(target.plan):
+            return Report(Outcome.WAITING)
+        return await self._compact(target.plan, findings)
+
+    async def gather_if_sparse(self, name: TopicPartition) -> Report:
+        """Gather a partition's records if that still frees many pages, and the disk has room."""
+        space = await self._copier.measure()
         state = self._journal.state
-        shares: dict[TopicPartition, float] = {}
-        for topic, topic_state in state.topics.items():
-            config = self._topic_defaults.resolve(topic_state.configs)
-            if not config.compacts:
-                continue
-            has_deadline = config.max_compaction_lag_ms < _FOREVER_MS
-            for number in range(topic_state.partition_count):
-                name = TopicPartition(topic, number)
-                partition = state.partitions.get(name)
-                share = (
-                    _Cleaned.of(partition).dirty_share(partition.end_bytes) if partition else 0.0
-                )
-                if share > config.min_cleanable_dirty_ratio or (share and has_deadline):
-                    shares[name] = share
-        self._active = {name: active for name, active in self._active.items() if name in shares}
-        return sorted(shares, key=lambda name: -shares[name])
+        partition = state.partitions.get(name)
+        tree = sparse_tree(state, partition, self._settings) if partition else None
+        if name.topic not in state.topics or partition is None or tree is None:
+            return Report(Outcome.CLEAN)
+        size_bytes = tree.end_bytes - _end_bytes(partition)
+        size_bytes += sum(each.size_bytes for each in joined_extents(partition.extents, size_bytes))
+        if space.is_tight(size_bytes):
+            # Gathering frees next to nothing, so it is not worth making space for.
+            return Report(Outcome.NO_ROOM, size_bytes)
+        assert self._format is not None, "gathering requires a batch format"
+        await self.gather(name, tree, self._format)
+        return Report(Outcome.DONE)
 
-    async def _compact(self, name: TopicPartition) -> None:
-        plan = await self._plan(name)
-        if plan is not None:
-            assert self._format is not None, "compaction is only due if a batch format is set"
-            await Compaction(
-                plan,
-                self._reader,
-                self._lane,
-                self._workspace,
-                batch_format=self._format,
-                settings=self._settings,
-            ).run()
+    async def gather(self, name: TopicPartition, last: IndexEnd, batch_format: BatchFormat) -> None:
+        """Move a partition's records into extents, up to and including those of `last`."""
+        state = self._journal.state
+        topic, partition = state.topics[name.topic], state.partitions[name]
+        joined = joined_extents(partition.extents, last.end_bytes - _end_bytes(partition))
+        before = partition.extents[: len(partition.extents) - len(joined)]
+        plan = CompactionPlan(
+            name,
+            topic.topic_id,
+            joined,
+            start_offset=max(partition.log_start_offset, end_of(before)),
+            dirty_offset=partition.compacted_offset,
+            end_offset=Offset(last.last_offset + 1),
+            aborted=list(partition.isolation.aborted),
+            expiry=None,
+            before=before,
+        )
+        await self._compaction(plan, batch_format, {}).run()
 
-    async def _plan(self, name: TopicPartition) -> CompactionPlan | None:
-        """Return a compaction plan for a partition; None if compaction is not due."""
+    def _compaction(
+        self, plan: CompactionPlan, batch_format: BatchFormat, horizons: dict[str, Horizons]
+    ) -> Compaction:
+        return Compaction(
+            plan,
+            self._journal,
+            self._reader,
+            self._copier,
+            horizons,
+            batch_format=batch_format,
+            settings=self._settings,
+        )
+
+    async def _compact(self, plan: CompactionPlan, findings: Findings) -> Report:
+        assert self._format is not None, "compaction is only planned if a batch format is set"
+        version = plan.topic_id, plan.start_offset, plan.dirty_offset, plan.end_offset
+        refused_version, refusal = self._refused.get(plan.name, (None, None))
+        if refusal and refused_version == version:
+            space = await self._copier.measure()
+            if refusal.size_bytes > space.room_bytes(refusal.gain):
+                raise NoRoom(plan.name, refusal.size_bytes, refusal.gain)
+        self._refused.pop(plan.name, None)
+        try:
+            return Report(await self._compaction(plan, self._format, findings.horizons).run())
+        except NoRoom as error:
+            # Without its traceback, which refers to all keys.
+            self._refused[plan.name] = version, NoRoom(plan.name, error.size_bytes, error.gain)
+            raise
+
+    def _target(self, name: TopicPartition) -> _Target | None:
         state = self._journal.state
         topic, partition = state.topics.get(name.topic), state.partitions.get(name)
         if topic is None or partition is None:
             return None
-        config = self._topic_defaults.resolve(topic.configs)
+        config, now_ms = self._topic_defaults.resolve(topic.configs), self._clock.now_ms()
         if not config.compacts:
             return None
-        now_ms = self._clock.now_ms()
         extents, start = partition.extents, partition.log_start_offset
         dirty = max(start, end_of(compacted_part(extents)))
-        aborted, cleaned = list(partition.isolation.aborted), _Cleaned.of(partition)
-        end = begin_before(extents, await self._end(name, topic, partition, dirty, now_ms))
+        aborted, expiry = partition.isolation.aborted, Expiry(now_ms, config.delete_retention_ms)
+        plan = CompactionPlan(
+            name, topic.topic_id, extents, start, dirty, dirty, list(aborted), expiry
+        )
+        return _Target(topic, partition, config, plan, now_ms)
+
+    async def _due_plan(self, target: _Target) -> CompactionPlan | None:
+        """Return the plan that a partition's configs call for; None if compaction is not due."""
+        plan, config = target.plan, target.config
+        name, dirty = plan.name, plan.dirty_offset
+        end = await self._before_active(target, target.partition.stable_offset)
+        end = self._before_hold(name, dirty, await self._before_young(target, end))
+        end = begin_before(plan.extents, end)
         if end <= dirty:
             return None
         end_bytes = await self._reader.bytes_before(name, end)
-        if cleaned.dirty_share(end_bytes) <= config.min_cleanable_dirty_ratio:
-            late_ms = now_ms - config.max_compaction_lag_ms
+        if dirty_share(target.partition, end_bytes) <= config.min_cleanable_dirty_ratio:
+            late_ms = target.now_ms - config.max_compaction_lag_ms
             if await self._first_after(name, dirty, Offset(dirty + 1), late_ms) == dirty:
                 return None
-        expiry = Expiry(now_ms, config.delete_retention_ms)
-        return CompactionPlan(name, topic.topic_id, extents, start, dirty, end, aborted, expiry)
+        return plan.up_to(end)
 
-    async def _end(
-        self, name: TopicPartition, topic: Topic, partition: Partition, dirty: Offset, now_ms: int
-    ) -> Offset:
-        """Return the offset up to which a partition may be compacted now."""
-        config = self._topic_defaults.resolve(topic.configs)
-        end, closed_bytes = partition.stable_offset, partition.end_bytes - config.segment_bytes
+    def _before_hold(self, name: TopicPartition, dirty: Offset, end: Offset) -> Offset:
+        """Do not compact away records that an Iceberg table has not read yet."""
+        protected_offset = self.hold(name)
+        return end if protected_offset is None else min(end, max(dirty, protected_offset))
+
+    def _is_compacted_part_held(self, plan: CompactionPlan) -> bool:
+        protected_offset = self.hold(plan.name)
+        is_held = protected_offset is not None and protected_offset < plan.dirty_offset
+        return is_held and plan.start_offset < plan.dirty_offset
+
+    async def _before_young(self, target: _Target, end: Offset) -> Offset:
+        """Lower an offset to the first record that `min.compaction.lag.ms` protects."""
+        lag_ms, plan = target.config.min_compaction_lag_ms, target.plan
+        if not lag_ms:
+            return end
+        return await self._first_after(plan.name, plan.dirty_offset, end, target.now_ms - lag_ms)
+
+    async def _before_active(self, target: _Target, end: Offset) -> Offset:
+        """Lower an offset to the start of what would be Kafka's active segment."""
+        topic, partition, config, plan, now_ms = target
+        name, dirty = plan.name, plan.dirty_offset
+        closed_bytes = partition.end_bytes - config.segment_bytes
         # Like Kafka, count the time between timestamps too, as when a producer replays history.
         rolled_ms = partition.highest_ms - min(config.segment_ms, config.max_compaction_lag_ms)
         closed_ms = await self._closed_ms(name, dirty, config, now_ms)
@@ -196,14 +276,10 @@ class Compactor:
             first, start = known.first, known.first.base_offset
         if first is None or not is_active(first):
             first = await self._reader.first(name, start, end, may_be_active, is_active)
-        if first is not None:
-            self._active[name] = _ActiveSegment(topic.topic_id, config, first)
-            end = min(end, first.base_offset)
-        if config.min_compaction_lag_ms:
-            end = await self._first_after(name, dirty, end, now_ms - config.min_compaction_lag_ms)
-        protected_offset = self.hold(name)
-        # Do not compact away records that an Iceberg table has not read yet.
-        return end if protected_offset is None else min(end, max(dirty, protected_offset))
+        if first is None:
+            return end
+        self._active[name] = _ActiveSegment(topic.topic_id, config, first)
+        return min(end, first.base_offset)
 
     async def _closed_ms(
         self, name: TopicPartition, dirty: Offset, config: TopicConfig, now_ms: int
@@ -211,7 +287,7 @@ class Compactor:
         """Return the append time up to which records are old enough to be compacted."""
         lag_ms = config.max_compaction_lag_ms
         closed_ms = now_ms - min(config.segment_ms, lag_ms)
-        if lag_ms < _FOREVER_MS and (oldest := await self._reader.find(name, covers(dirty))):
+        if lag_ms < FOREVER_MS and (oldest := await self._reader.find(name, covers(dirty))):
             # As in Kafka, the deadline closes the segment of the oldest record. Otherwise further
             # records would reach it in every round, and each round would read the whole partition.
             deadline_ms = oldest[0].appended_ms + lag_ms
@@ -235,3 +311,7 @@ class Compactor:
             lambda entry: entry.max_timestamp_ms > time_ms,
         )
         return end if first is None else min(end, first.base_offset)
+
+
+def _end_bytes(partition: Partition) -> int:
+    return partition.extents[-1].end_bytes if partition.extents else partition.start_bytes

@@ -1,4 +1,7 @@
-"""Finds the sections of a partition in order, even if some pages cannot be read.
+"""Finds the sections of partitions in order, even if some pages cannot be read.
+
+Partitions share pages, so many of them *walk* their trees together, from the newest page to the
+oldest. Then each page is read once for all of them.
 
 A partition's newer sections point to the pages of its older sections. If a page on that path is
 damaged or lost, the search scans all pages that may hold the next section, in order. If a section
@@ -9,15 +12,21 @@ after them can be released too. Those pages then stay in the state, because they
 of other partitions.
 """
 
+import heapq
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+
 import msgspec
 
-from tidings.core.pages import Section, SectionRef, Spine, covers, stored_size
+from tidings.core.pages import Section, SectionRef, Spine, covers, last_offset_of, stored_size
 from tidings.core.rewriting import sections_size, unreleased_sections
 from tidings.engine.journal import Journal
 from tidings.engine.read.index_pages import Document
 from tidings.engine.read.reader import Reader
 from tidings.engine.read.sections import UnreadableSection
-from tidings.errors import Corrupt
+from tidings.engine.upkeep.backlog import FAILURES_MAX
+from tidings.errors import Corrupt, TidingsError
+from tidings.pacing import Pace
 from tidings.types import Offset, TopicPartition
 
 UNKNOWN_SIZE = 0
@@ -34,6 +43,69 @@ class SectionLocation(msgspec.Struct, frozen=True):
     end_offset: Offset
     size: int
     """See `pages.stored_size`; `UNKNOWN_SIZE` if the page cannot be read."""
+
+
+class Walk:
+    """The search for a partition's sections from one offset on, until one reaches another."""
+
+    def __init__(
+        self,
+        name: TopicPartition,
+        spine: Spine,
+        created_page: int,
+        start: Offset,
+        end: Offset,
+        *,
+        measures_prefix: bool = False,
+    ) -> None:
+        """`created_page` is the page that was open when the topic was created."""
+        self.name, self.spine, self.created_page = name, spine, created_page
+        self.start, self.end = start, end
+        self._measures_prefix = measures_prefix
+        self.prefix_bytes = 0
+        """With `measures_prefix`, the approximate size of the first section below the start."""
+        self.is_damaged = False
+        """Whether an unreadable page has ended the walk."""
+        # In the order of their offsets: sections, and trees whose root is not read yet.
+        self._parts: list[SectionLocation | SectionRef] = [
+            tree for tree in reversed(spine) if tree.last_offset >= start
+        ]
+        self.found: list[SectionLocation] = []
+        """The consecutive sections from the start on, once the walk has ended."""
+
+    def _wanted(self, count_max: int) -> Iterator[SectionLocation | SectionRef]:
+        for part in self._parts:
+            yield part
+            if isinstance(part, SectionRef):
+                count_max, end = count_max - part.weight, part.last_offset + 1
+            else:
+                count_max, end = count_max - 1, part.end_offset
+            if count_max <= 0 or end >= self.end:
+                return
+
+    def unread(self, count_max: int) -> list[SectionRef]:
+        """Return the trees that are needed for the first `count_max` sections."""
+        return [part for part in self._wanted(count_max) if isinstance(part, SectionRef)]
+
+    def expand(self, tree: SectionRef, root: Section) -> None:
+        """Replace a tree by its subtrees and its root."""
+        subtrees = [
+            sub for sub in (root.older, root.newer) if sub and sub.last_offset >= self.start
+        ]
+        position = self._parts.index(tree)
+        self._parts[position : position + 1] = [*subtrees, _location(tree.page, root)]
+        if self._measures_prefix and not (position or subtrees):
+            count = bisect_left(root.entries, self.start, key=last_offset_of)
+            self.prefix_bytes = stored_size(root.entries) * count // len(root.entries)
+
+    def stop_at(self, tree: SectionRef, *, is_damaged: bool) -> None:
+        """Give up a tree and everything after it."""
+        del self._parts[self._parts.index(tree) :]
+        self.is_damaged = is_damaged
+
+    def finish(self, count_max: int) -> None:
+        """Set `found`. No tree may be unread."""
+        self.found = [part for part in self._wanted(count_max) if isinstance(part, SectionLocation)]
 
 
 class _Progress(msgspec.Struct, frozen=True):
@@ -60,6 +132,39 @@ class DeadSections:
     def _observe_jump(self) -> None:
         self._progress.clear()
         self._unreadable.clear()
+
+    async def walk(self, walks: Sequence[Walk], count_max: int) -> TidingsError | None:
+        """Find up to `count_max` sections for each walk. Return an error that has ended any."""
+        failure = await self.walk_readable(walks, count_max)
+        unanswered_count = 0
+        async for walk in Pace().over(each for each in walks if each.is_damaged and not each.found):
+            try:
+                await self._walk_past_damage(walk, count_max)
+            except TidingsError as error:
+                failure = error
+                unanswered_count += not isinstance(error, Corrupt)
+                if unanswered_count == FAILURES_MAX:
+                    break
+        return failure
+
+    async def _walk_past_damage(self, walk: Walk, count_max: int) -> None:
+        offset = walk.start
+        while len(walk.found) < count_max and offset < walk.end:
+            section = await self.find(walk.name, walk.spine, offset, walk.created_page)
+            if section is None:
+                return
+            walk.found.append(section)
+            offset = section.end_offset
+
+    async def walk_readable(self, walks: Sequence[Walk], count_max: int) -> TidingsError | None:
+        """Like `walk`, but end a walk at a page that cannot be read."""
+        sweep = _Sweep(self._reader, count_max)
+        # A partly released tree has fewer sections than its weight, so some need another sweep.
+        while await sweep.run(walks):
+            pass
+        async for walk in Pace().over(walks):
+            walk.finish(count_max)
+        return sweep.failure
 
     async def find(
         self, name: TopicPartition, spine: Spine, offset: Offset, created_page: int
@@ -158,6 +263,57 @@ class DeadSections:
                 raise
         self._unreadable[page] = document
         return None
+
+
+class _Sweep:
+    """Reads the trees that walks need, in descending order of their pages."""
+
+    def __init__(self, reader: Reader, count_max: int) -> None:
+        self._reader = reader
+        self._count_max = count_max
+        self._pace = Pace()
+        self._waiting: dict[int, dict[Walk, SectionRef]] = {}
+        self._negated_pages: list[int] = []
+        self._unanswered_count = 0
+        self.failure: TidingsError | None = None
+        """The last error of a store that did not respond."""
+
+    async def run(self, walks: Sequence[Walk]) -> bool:
+        """Return whether any walk needed a page."""
+        async for walk in self._pace.over(walks):
+            self._enqueue(walk, below_page=None)
+        has_work = bool(self._waiting)
+        while self._negated_pages:
+            page = -heapq.heappop(self._negated_pages)
+            await self._visit(page, self._waiting.pop(page))
+        return has_work
+
+    def _enqueue(self, walk: Walk, below_page: int | None) -> None:
+        for tree in walk.unread(self._count_max):
+            if below_page is None or tree.page < below_page:
+                if tree.page not in self._waiting:
+                    heapq.heappush(self._negated_pages, -tree.page)
+                self._waiting.setdefault(tree.page, {})[walk] = tree
+
+    async def _visit(self, page: int, trees: dict[Walk, SectionRef]) -> None:
+        failure = self.failure if self._unanswered_count >= FAILURES_MAX else None
+        for walk, tree in trees.items():
+            await self._pace.step()
+            if tree not in walk.unread(self._count_max):
+                continue
+            found = None
+            try:
+                found = None if failure else await self._reader.sections.in_page(page, walk.name)
+            except TidingsError as error:
+                failure = error
+                if not isinstance(error, Corrupt):
+                    self.failure = error
+                    self._unanswered_count += 1
+            if found is not None and tree.refers_to(found.section):
+                walk.expand(tree, found.section)
+                self._enqueue(walk, below_page=page)
+            else:
+                walk.stop_at(tree, is_damaged=failure is None or isinstance(failure, Corrupt))
 
 
 def _location(page: int, section: Section) -> SectionLocation:

@@ -8,7 +8,7 @@ per slot of a page, so it must free enough to be worth that.
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 
 from tidings.core.entry import ForgetPages
 from tidings.core.pages import covers, stored_size
@@ -16,6 +16,8 @@ from tidings.core.partition import START
 from tidings.core.state import State
 from tidings.engine.journal import Journal
 from tidings.engine.settings import MIB, Settings
+from tidings.engine.upkeep.free_space import FreeSpace
+from tidings.engine.upkeep.jobs import Outcome, PadPage, Report
 from tidings.engine.write.reserve import Reserve
 from tidings.engine.write.submitter import Submitter
 
@@ -33,9 +35,17 @@ GRACE_S = 10.0
 INTERVAL_S = 600.0
 """The time between two paddings that free `FREED_BYTES_MIN`. More garbage shortens it."""
 
+ENTRIES_PER_JOB = 16
+"""The number of entries after which other jobs may take a turn."""
+
+
+def is_worth_padding(state: State, space: FreeSpace) -> bool:
+    """Whether the open page is large enough to be padded."""
+    return state.open_stored_bytes >= min(FREED_BYTES_MIN, RESERVE_SHARE_MIN * space.reserve_bytes)
+
 
 class Padding:
-    """Decides on one node when to pad the open page, and pads it."""
+    """Watches the garbage in the open page on one node, and pads the page."""
 
     def __init__(
         self,
@@ -52,45 +62,53 @@ class Padding:
         self._request_checkpoint = request_checkpoint
         # The newest page that was seen to be mostly garbage, and since when.
         self._dead_page, self._dead_since_s = -1, 0.0
-        self._padded_at_s = -math.inf
+        self._padded_page, self._padded_at_s = -1, -math.inf
 
-    async def pad_if_due(self) -> None:
-        """Complete the open page if it is mostly garbage, or if the disk is nearly full."""
-        await self._reserve.look()
-        page = self._journal.state.open_page
-        stored_bytes_min = min(FREED_BYTES_MIN, RESERVE_SHARE_MIN * self._reserve.size_bytes)
-        if self._journal.state.open_stored_bytes < stored_bytes_min:
-            return
-        if self._is_garbage_due():
-            logger.info("completing page %d early, to free the space of deleted records", page)
-            await self.complete_page()
-            self._padded_at_s = asyncio.get_running_loop().time()
-        while self._reserve.is_short and self._journal.state.open_page == page:
-            await self._submitter.submit([ForgetPages([])])
-
-    async def complete_page(self, pause: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Pad the open page, with a `pause` after each entry, and request a checkpoint."""
-        page = self._journal.state.open_page
-        # Small batches are in the slots, which only a checkpoint lets go.
-        self._request_checkpoint()
-        while self._journal.state.open_page == page:
-            await self._submitter.submit([ForgetPages([])])
-            if pause is not None:
-                await pause()
-
-    def _is_garbage_due(self) -> bool:
-        state, now_s = self._journal.state, asyncio.get_running_loop().time()
+    def due_s(self) -> float:
+        """Return the loop time from which the garbage in the open page is worth padding."""
+        state = self._journal.state
+        if state.open_stored_bytes < FREED_BYTES_MIN:
+            return math.inf
         live_bytes = _live_bytes(state, is_purged=self._reserve.disk is not None)
         dead_bytes = state.open_stored_bytes - live_bytes
-        # As in the rewriter, which would keep the page otherwise.
+        # A rewrite would keep such a page.
         is_mostly_live = live_bytes > self._settings.rewrite_live_share * state.open_stored_bytes
         # While pages cannot be written, another one would free nothing.
         if is_mostly_live or dead_bytes < FREED_BYTES_MIN or state.unwritten:
-            return False
+            return math.inf
         if self._dead_page != state.open_page:
-            self._dead_page, self._dead_since_s = state.open_page, now_s
+            self._dead_page, self._dead_since_s = state.open_page, asyncio.get_running_loop().time()
         interval_s = INTERVAL_S * FREED_BYTES_MIN / dead_bytes
-        return now_s >= max(self._dead_since_s + GRACE_S, self._padded_at_s + interval_s)
+        return max(self._dead_since_s + GRACE_S, self._padded_at_s + interval_s)
+
+    async def run(self, job: PadPage) -> Report:
+        """Add some entries to the page."""
+        if job.is_for_shortage:
+            is_complete = not self._reserve.is_short or await self._pad(job.page)
+        else:
+            if self._padded_page != job.page:
+                logger.info(
+                    "completing page %d early, to free the space of deleted records", job.page
+                )
+            is_complete = await self.pad_for_checkpoint(job.page)
+            self._padded_page = job.page
+            if is_complete:
+                self._padded_at_s = asyncio.get_running_loop().time()
+        return Report(Outcome.DONE if is_complete else Outcome.MORE)
+
+    async def pad_for_checkpoint(self, page: int) -> bool:
+        """Add some entries to a page, with a checkpoint at its end; return whether it has ended."""
+        if self._journal.state.open_page == page:
+            # Small batches are in the slots, which only a checkpoint lets go.
+            self._request_checkpoint()
+        return await self._pad(page)
+
+    async def _pad(self, page: int) -> bool:
+        for _ in range(ENTRIES_PER_JOB):
+            if self._journal.state.open_page != page:
+                break
+            await self._submitter.submit([ForgetPages([])])
+        return self._journal.state.open_page != page
 
 
 def _live_bytes(state: State, *, is_purged: bool) -> int:

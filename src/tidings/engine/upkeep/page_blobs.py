@@ -98,7 +98,7 @@ class PageBlobs:
             kept = {*collection.live_sections, *collection.dead_pages}
             if names := [name for name, page in self._late.items() if page not in kept]:
                 with suppress(TidingsError):
-                    # As in the collector (J3).
+                    # As in the executor (J3).
                     await self._journal.barrier()
                     await deleter.delete_all(names)
                     for name in names:

@@ -6,31 +6,22 @@
 Topics whose `cleanup.policy` does not include `delete` keep everything.
 
 Deletion stops at the first unexpired batch. Each round scans all partitions, and deletes all
-expired records of a partition at once. The `collector` frees their space later.
+expired records of a partition at once. Their space is freed later.
 
 The log start offset moves to the end of the last expired batch, and not across a gap that follows
 it. A consumer whose position is in that gap has lost nothing, and must not be out of range.
-
-The first round runs early, for short-lived programs. It applies only the limits that a topic sets
-itself, so that opening old data with different defaults does not delete it immediately.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
 import msgspec
 
-from tidings.core.entry import DeleteRecords, Operation
+from tidings.core.entry import DeleteRecords
 from tidings.core.pages import IndexEnd, IndexEntry
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
-from tidings.engine.settings import Settings
-from tidings.engine.upkeep.chore import Chore
-from tidings.engine.upkeep.schedule import Schedule
-from tidings.engine.write.preference import Preference
-from tidings.engine.write.submitter import Submitter
-from tidings.errors import TidingsError
+from tidings.engine.upkeep.jobs import ExpireRecords, Outcome, Report
 from tidings.inputs.topic_configs import UNLIMITED, TopicDefaults
 from tidings.ports import Clock
 from tidings.types import Offset, TopicPartition
@@ -42,68 +33,29 @@ EMPTY_BATCH_BYTES = 61
 
 
 class Retention:
-    """Deletes expired records on one node, in rounds timed by a `Schedule`."""
+    """Finds expired records on one node."""
 
     def __init__(
-        self,
-        journal: Journal,
-        reader: Reader,
-        clock: Clock,
-        topic_defaults: TopicDefaults,
-        *,
-        submitter: Submitter,
-        preference: Preference,
-        settings: Settings,
+        self, journal: Journal, reader: Reader, clock: Clock, topic_defaults: TopicDefaults
     ) -> None:
         self._journal = journal
         self._reader = reader
         self._clock = clock
         self._topic_defaults = topic_defaults
-        self._submitter = submitter
-        self._preference = preference
-        self._settings = settings
-        # Set after the first round.
-        self.has_looked = asyncio.Event()
-        self._chore: Chore[TopicPartition] = Chore("retention")
         # Returns the offset from which a partition's records are still needed, if any are.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
 
-    async def run(self) -> None:
-        """Delete expired records at intervals, until cancelled."""
-        await self._journal.recovered.wait()
-        schedule = Schedule(
-            self._preference,
-            self._settings.retention_interval_s,
-            is_alone=self._journal.store.is_exclusive,
-        )
-        if schedule.skip_first_if_new(self._journal):
-            self.has_looked.set()
-        while True:
-            await schedule.next()
-            await self._look()
-            self.has_looked.set()
+    async def expire(self, job: ExpireRecords) -> Report:
+        """Return the operation that deletes the expired records that nobody holds, if any.
 
-    async def _look(self) -> None:
-        """Delete expired records from every partition whose index is readable."""
-        names = list(self._journal.state.partitions)
-        step = self._settings.retention_partitions_max
-        for start in range(0, len(names), step):
-            deletions = await self._chore.do(names[start : start + step], self._plan)
-            operations: list[Operation] = [
-                deletion for deletion in deletions if deletion is not None
-            ]
-            if operations:
-                try:
-                    await self._submitter.submit(operations)
-                except TidingsError as error:
-                    logger.warning("could not delete expired records yet: %s", error)
-                else:
-                    _log_deletions([deletion for deletion in deletions if deletion is not None])
-            if self._chore.gave_up:
-                return
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Corrupt: See `Reader.fetch`.
+        """
+        deletion = await self._plan(job.partition, applies_defaults=job.applies_defaults)
+        return Report(Outcome.DONE, operations=[deletion]) if deletion else Report(Outcome.CLEAN)
 
-    async def _plan(self, name: TopicPartition) -> DeleteRecords | None:
-        deletion = await self.find_expired(name, applies_defaults=self.has_looked.is_set())
+    async def _plan(self, name: TopicPartition, *, applies_defaults: bool) -> DeleteRecords | None:
+        deletion = await self.find_expired(name, applies_defaults=applies_defaults)
         held = self.hold(name) if deletion else None
         if deletion is None or held is None or held >= deletion.before_offset:
             return deletion
@@ -177,7 +129,8 @@ def _start_bytes(entry: IndexEntry) -> int:
     return entry.end_bytes - entry.where.size_bytes
 
 
-def _log_deletions(deletions: Sequence[DeleteRecords]) -> None:
+def log_deletions(deletions: Sequence[DeleteRecords]) -> None:
+    """Log the deletions of one submission."""
     first = deletions[0]
     others = f", and records of {len(deletions) - 1} other partitions" if deletions[1:] else ""
     logger.info(

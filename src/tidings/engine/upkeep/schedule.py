@@ -51,10 +51,6 @@ class Schedule:
         self._pause_s, self._early_s = min(self._pause_s, interval_s), 0.0
         self._interruption.set()
 
-    def request_round(self) -> None:
-        """End the current pause. Without a pause in progress, this has no effect."""
-        self._interruption.set()
-
     async def next(self) -> None:
         """Wait until the next round is due."""
         while True:

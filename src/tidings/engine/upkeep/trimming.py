@@ -37,9 +37,10 @@ from tidings.core.state import Applied, State
 from tidings.engine.journal import CHECKPOINT_CELL, Journal, Missing, checkpoint_slot
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.orphans import Orphans
+from tidings.engine.upkeep.executor import Executor
 from tidings.engine.upkeep.page_blobs import PageBlobs
 from tidings.engine.upkeep.page_builder import PageBuilder
+from tidings.engine.upkeep.planner import Event
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip
 from tidings.engine.write.preference import Preference
@@ -80,7 +81,7 @@ class Upkeep:
         incarnation: str,
         journal: Journal,
         blobs: RetryingBlobStore,
-        orphans: Orphans,
+        executor: Executor,
         *,
         submitter: Submitter,
         gossip: Gossip,
@@ -94,7 +95,8 @@ class Upkeep:
         self._writer = BlobWriter(blobs, settings)
         self._page_blobs = PageBlobs(journal, blobs, settings)
         self._builder = PageBuilder(journal)
-        self._orphans = orphans
+        self._executor = executor
+        self._garbage = executor.workers.garbage
         self._submitter = submitter
         self._gossip = gossip
         self._preference = preference
@@ -241,7 +243,7 @@ class Upkeep:
                 await self._write_page(pages[position])
             await self._page_blobs.confirm()
             mark = MarkPagesDurable(pages[-1].number, pages[-1].history)
-            await self._submitter.submit([mark, *self._orphans.forget_checkpoints()])
+            await self._submitter.submit([mark, *self._garbage.forget_checkpoints()])
             self._page_blobs.note_marked()
             if self._journal.state.durable_pages <= mark.page:
                 raise Unavailable(f"the blob store has lost page {mark.page}")
@@ -326,21 +328,21 @@ class Upkeep:
             self._checkpoint = None
 
     async def _delete_old_checkpoints(self) -> None:
-        """Delete superseded checkpoints. A deletion that waits or fails must not delay pages."""
+        """Delete this node's superseded checkpoints. A deletion must not delay pages."""
         while True:
             await self._has_old_checkpoints.wait()
             self._has_old_checkpoints.clear()
             named = self._named_slot
             try:
                 if named == self._put_slot:
-                    await self._orphans.delete_checkpoints()
-                # The collector may have looked for old checkpoints before these were stored.
+                    self._executor.wake(Event.CHECKPOINT_WRITTEN)
+                # The executor may have looked for old checkpoints before these were stored.
                 for name in [name for name in self._stored if name.slot < named]:
-                    if not self._orphans.is_delayed(name):
+                    if not self._garbage.is_delayed(name):
                         await self._blobs.delete(name.blob)
                         self._stored = [kept for kept in self._stored if kept != name]
             except TidingsError as error:
-                # The collector reports this, but does not know about all of these checkpoints.
+                # The executor reports this, but does not know about all of these checkpoints.
                 logger.debug("could not delete old checkpoints yet: %s", error)
                 await asyncio.sleep(self._settings.collect_interval_s)
                 self._has_old_checkpoints.set()

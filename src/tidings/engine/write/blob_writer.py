@@ -124,7 +124,7 @@ class BlobWriter:
                 await asyncio.sleep(self._settings.retry_max_s)
 
     def _delete_later(self, name: str) -> None:
-        # Writes must not wait for a store that fails. The collector finds nearly all such blobs.
+        # Writes must not wait for a store that fails. Upkeep finds nearly all such blobs.
         with suppress(asyncio.QueueFull):
             self._unused.put_nowait(name)
 

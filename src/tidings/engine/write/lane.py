@@ -27,7 +27,7 @@ commit: the slower the store or the higher the load, the more each append carrie
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
@@ -47,7 +47,7 @@ from tidings.core.entry import (
     Submission,
 )
 from tidings.core.levels import BASE_LEVEL
-from tidings.core.results import Reason, Refused, Result
+from tidings.core.results import Done, Reason, Refused, Result
 from tidings.core.state import Applied, State
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
@@ -56,10 +56,14 @@ from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, node_of
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import SLOW_APPEND_S, Publisher, WantedPart
+from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Indeterminate, Unavailable
 from tidings.types import Slot
 
 _DOOMED = Refused(Reason.BLOB_DOOMED)
+
+COPY_ATTEMPTS_MAX = 4
+"""The number of times that a copy is stored while its blob numbers are doomed."""
 
 REPEAT_INTERVAL_S = SLOW_APPEND_S / 2
 """How often a slow submission is sent to all peers, which drop older copies (U5)."""
@@ -135,22 +139,39 @@ class Lane:
         journal.jump_observers.append(self._observe_jump)
         gossip.lane_waits.append(lambda: self.is_waiting)
 
-    async def submit(self, operations: list[Operation], inline_bytes_max: int) -> list[Result]:
-        """Call `store` and then `settle`, and delete the blob if no entry will refer to it.
+    async def submit_copy(
+        self, build: Callable[[], Awaitable[RewritePage | CompactRecords | None]]
+    ) -> str:
+        """Store a copy of records, and apply its operation; return its blob if that had an effect.
+
+        `build` is called once a blob number is reserved, and again if the number is doomed (V9). It
+        returns None if the copy is stale. A blob without an effect is deleted at once, because it
+        may hold records that have been erased elsewhere.
 
         Raises:
-            NotStored, Unavailable, Indeterminate: See those methods.
+            NotStored, Unavailable, Indeterminate: See `store` and `settle`.
         """
-        while True:
-            blob = await self.store(operations, inline_bytes_max)
+        for _ in range(COPY_ATTEMPTS_MAX):
+            number = await self._next_number()
+            if (operation := await build()) is None:
+                return ""
+            blob = await self._store(number, [operation], ALL_IN_BLOB)
             try:
-                return await self.settle(blob.operations, blob)
+                (result,) = await self.settle(blob.operations, blob)
             except BlobDoomed:
-                # The blob may have been stored after the collector had deleted it.
+                # The blob may have been stored after its number's garbage was deleted.
                 await self._writer.delete(blob.name)
+                continue
             except Unavailable:
                 await self._writer.delete(blob.name)
                 raise
+            if result == Done():
+                return blob.name
+            await self._writer.delete(blob.name)
+            if isinstance(result, Refused):
+                raise Unavailable(f"a copy of records was refused: {result}")
+            return ""
+        raise Unavailable("the blob numbers of a copy keep expiring")
 
     async def store(
         self,
@@ -160,7 +181,7 @@ class Lane:
         *,
         stays_in_zone: bool = False,
     ) -> StoredBlob:
-        """Store rewritten pages, extents and record batches above `inline_bytes_max` in a new blob.
+        """Store the record batches above `inline_bytes_max` in a new blob.
 
         Settle or discard the blob before storing the next. For `is_urgent`, see `BlobWriter.put`,
         and for `stays_in_zone`, `Gossip.spread_blob`.
@@ -170,6 +191,16 @@ class Lane:
             Unavailable: No blob number could be reserved.
         """
         number = await self._next_number()
+        return await self._store(number, operations, inline_bytes_max, is_urgent, stays_in_zone)
+
+    async def _store(
+        self,
+        number: int,
+        operations: list[Operation],
+        inline_bytes_max: int,
+        is_urgent: Callable[[], bool] = lambda: False,
+        stays_in_zone: bool = False,  # noqa: FBT001, FBT002 -- see `store`
+    ) -> StoredBlob:
         name = data_blob(self._origin, number)
         moved, data = _move_to_blob(operations, name, inline_bytes_max)
         await self._writer.put(name, data, is_urgent)
@@ -230,11 +261,6 @@ class Lane:
                 return results
             if wanted is not None and len(wanted()) < len(operations):
                 raise Abandoned
-
-    @property
-    def last_blob(self) -> str:
-        """The name of the blob that this lane stored last."""
-        return data_blob(self._origin, self._blob_number)
 
     @property
     def is_waiting(self) -> bool:

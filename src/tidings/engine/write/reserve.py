@@ -9,7 +9,7 @@ An order store with a quota is treated like a disk. It fills up while the blob s
 
 import asyncio
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 
@@ -73,6 +73,8 @@ class Reserve:
         self.size_bytes = RESERVE_BYTES
         self.disk: Room | None = None
         """The latest measurement, if the blobs share the order store's disk."""
+        self.on_shortage: Callable[[], object] = lambda: None
+        """Called when a shortage begins."""
         # The size of the copy in progress, and the free space before it.
         self._lent_bytes = self._free_before_bytes = 0
         self._shortfall = _DISK
@@ -132,11 +134,14 @@ class Reserve:
             self.disk = None if room.is_quota else room
             returned_bytes = min(room.free_bytes + self._lent_bytes, self._free_before_bytes)
             free_bytes = max(room.free_bytes, returned_bytes)
+            was_short = self.is_short
             if free_bytes < self.size_bytes // 2:
                 self._shortage = 2
             else:
                 self._shortage = 1 if free_bytes < self.size_bytes else 0
             self._log_change(room, now)
+            if self.is_short and not was_short:
+                self.on_shortage()
         return room
 
     @contextmanager

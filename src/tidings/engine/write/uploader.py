@@ -310,7 +310,7 @@ class Uploader:
             self.notify()
             fate = await self._fate_of(upload)
             if fate is not Fate.USED:
-                # A doomed blob may have been stored after the collector had deleted it.
+                # A doomed blob may have been stored after upkeep had deleted it.
                 await self._writer.discard(name)
             if fate is not Fate.DOOMED:
                 break

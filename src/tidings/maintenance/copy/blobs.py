@@ -7,7 +7,7 @@ deleted from the destination.
 Stores cannot list their blobs. To make a copy resumable, lists of the copied and verified blobs are
 also written to the destination.
 
-A lost page stays in the state after its records are deleted, until the collector has released it.
+A lost page stays in the state after its records are deleted, until upkeep has released it.
 Like `tidings verify`, the copy needs a page only if the index leads to it for a live record.
 """
 

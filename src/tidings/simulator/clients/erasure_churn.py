@@ -1,7 +1,8 @@
 """Writes marked records, deletes them in every way, and then searches all stored bytes for them.
 
 A28  once two erasure passes have followed its deletion, no slot or blob has a batch's bytes,
-     except a blob that a late put has stored again (A7). Every other record stays readable.
+     except a blob that a late put has stored again (A7). Every other record stays readable. A copy
+     that began before a pass does not bring a deleted batch back after it.
 """
 
 import asyncio
@@ -10,13 +11,17 @@ from contextlib import suppress
 from random import Random
 from typing import Final
 
+from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
+from tidings.ports import BlobStore
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.simulator.clients.recording import within
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
+from tidings.store_wrappers import BlobStoreWrapper
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Offset, Slot, TopicPartition
 
 KEPT: Final = TopicPartition("marks-kept", 0)
@@ -24,6 +29,7 @@ TRUNCATED: Final = TopicPartition("marks-truncated", 0)
 KEYED: Final = TopicPartition("marks-keyed", 0)
 DROPPED: Final = TopicPartition("marks-dropped", 0)
 NAMES: Final = (KEPT, TRUNCATED, KEYED, DROPPED)
+OVERLAPPED: Final = TopicPartition("marks-overlapped", 0)
 
 COMPACTS: Final = {
     "cleanup.policy": "compact",
@@ -42,6 +48,29 @@ LAST_OPERATIONS: Final = 12
 KILLS: Final = 3
 ERASE_S: Final = 300.0
 POLL_S: Final = 0.1
+
+OVERLAPPED_COUNT: Final = 6
+HELD_S_MAX: Final = 8.0
+"""A held copy goes on after this time, because a pass may wait for it."""
+
+
+class _HeldCopies(BlobStoreWrapper):
+    """A blob store that holds up the data blobs with some mark."""
+
+    def __init__(self, inner: BlobStore, mark: bytes) -> None:
+        super().__init__(inner)
+        self._mark = mark
+        self.has_begun, self.may_go_on = asyncio.Event(), asyncio.Event()
+
+    async def put(self, name: str, data: bytes) -> None:
+        """See `BlobStore`."""
+        if name.startswith(DATA_BLOBS) and self._mark in data:
+            self.has_begun.set()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(HELD_S_MAX):
+                    await self.may_go_on.wait()
+            self.may_go_on.set()
+        await self.inner.put(name, data)
 
 
 class MarkedRecords:
@@ -77,14 +106,43 @@ class MarkedRecords:
                 await log.create_topic(name.topic, configs=COMPACTS if name == KEYED else {})
         marks: dict[bytes, NewBatch] = {}
         for name in rng.choices(NAMES, k=8):
-            self._count += 1
-            mark = b"<mark %d>" % self._count
-            record = RecordFields(0, b"%d" % rng.randrange(20), mark, ())
-            marks[mark] = NewBatch(name, encode_batch([record], Compression.NONE))
+            mark, batch = self._new_mark(name, rng)
+            marks[mark] = batch
         results = await log.append_all(list(marks.values()))
         for (mark, batch), result in zip(marks.items(), results, strict=True):
             if batch.partition in (KEPT, TRUNCATED) and not isinstance(result, Exception):
                 self._offsets[mark] = batch.partition, result
+
+    def _new_mark(self, name: TopicPartition, rng: Random) -> tuple[bytes, NewBatch]:
+        self._count += 1
+        mark = b"<mark %d>" % self._count
+        record = RecordFields(0, b"%d" % rng.randrange(20), mark, ())
+        return mark, NewBatch(name, encode_batch([record], Compression.NONE))
+
+    async def _overlap(self, node: EngineNode, rng: Random) -> None:
+        """Delete a record and erase it while a node is copying it."""
+        log, storage = node.running_log, self._world.storage
+        marks = dict(self._new_mark(OVERLAPPED, rng) for _ in range(OVERLAPPED_COUNT))
+        await log.append_all(list(marks.values()), create_topics=True)
+        deleted, last = next(iter(marks)), Offset(OVERLAPPED_COUNT - 1)
+        log.blobs.inner = held = _HeldCopies(log.blobs.inner, deleted)
+
+        async def copy() -> None:
+            with suppress(TidingsError):
+                await log.remove_empty_batches(OVERLAPPED, last, KeyedBatches())
+            held.has_begun.set()
+
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(copy())
+            await held.has_begun.wait()
+            await log.delete_records(OVERLAPPED, Offset(OVERLAPPED_COUNT // 2))
+            await self._await_pass(node)
+            self._world.trace.count("pass waited" if held.may_go_on.is_set() else "pass overtook")
+            held.may_go_on.set()
+        log.blobs.inner = held.inner
+        for extent in log.state.partitions[OVERLAPPED].extents:
+            blob = extent.document.name
+            assert deleted not in storage.blob_ever(blob), f"A28: {blob} brought {deleted!r} back"
 
     async def check(self) -> None:
         """Kill nodes during passes, check A28, and then disable the passes."""
@@ -98,6 +156,10 @@ class MarkedRecords:
                 world.crash(rng.choice(world.nodes))
                 world.start_all()
             await self._await_pass(node)
+            # A jump, or a submission that expires, interrupts it.
+            with suppress(TidingsError):
+                await self._overlap(rng.choice(world.nodes), rng)
+            await node.running_log.barrier()
             # Compaction may go on deleting, so this must precede the two passes.
             readable = await self._read(node.running_log)
             await self._await_pass(node)
@@ -122,7 +184,7 @@ class MarkedRecords:
 
     async def _read(self, log: Log) -> set[bytes]:
         marks: set[bytes] = set()
-        for name in NAMES:
+        for name in (*NAMES, OVERLAPPED):
             offset = log.state.log_start_offset(name)
             while offset < log.state.end_offset(name):
                 for batch in await log.fetch(name, offset, 10_000):
