@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 from threading import Event, Thread
+from types import SimpleNamespace
 
 import apsw
 import pytest
@@ -730,3 +731,17 @@ def test_newer_file_format_is_rejected(path: Path) -> None:
             SqliteOrderStore(path)
 
     run_real(main())
+
+
+@pytest.mark.parametrize(
+    ("number", "cause"),
+    [
+        (errno.ENOSPC, "disk is full"),
+        (errno.EDQUOT, "quota is used up"),
+        (errno.EIO, "disk failed"),
+    ],
+)
+def test_io_error_names_its_cause(number: int, cause: str) -> None:
+    opened = SimpleNamespace(system_errno=number)
+    with pytest.raises(Unavailable, match=cause), connection.translated(opened):
+        raise apsw.IOError("disk I/O error")

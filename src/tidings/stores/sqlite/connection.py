@@ -1,6 +1,7 @@
 """Opens and configures SQLite connections, checks the SQLite version, and translates errors."""
 
 import contextlib
+import errno
 from contextlib import AbstractContextManager
 from pathlib import Path
 from types import TracebackType
@@ -60,7 +61,10 @@ class SyncFailed(Indeterminate):
 class _Translated:
     """Implements `translated` as a class, because a generator is several times slower."""
 
-    __slots__ = ()
+    __slots__ = ("_connection",)
+
+    def __init__(self, connection: apsw.Connection | None) -> None:
+        self._connection = connection
 
     def __enter__(self) -> None:
         pass
@@ -78,28 +82,35 @@ class _Translated:
         if isinstance(error, apsw.FullError):
             raise Unavailable(f"the disk is full: {error}") from error
         if isinstance(error, apsw.IOError):
+            # SQLite reports a full disk as such only for plain writes, and a quota never.
+            cause = _SHORTAGES.get(self._connection.system_errno) if self._connection else None
             if _extended_code(error) in _SYNC_ERRORS:
-                raise SyncFailed(f"the disk failed to sync: {error}") from error
-            raise Unavailable(f"the disk failed: {error}") from error
+                raise SyncFailed(f"the disk failed to sync: {cause or error}") from error
+            raise Unavailable(cause or f"the disk failed: {error}") from error
         if isinstance(error, _REFUSALS):
             raise Unavailable(f"the journal file cannot be used: {error}") from error
 
 
-def translated() -> AbstractContextManager[None]:
+def translated(connection: apsw.Connection | None = None) -> AbstractContextManager[None]:
     """Translate SQLite errors into the errors that the ports define.
 
     No error proves that a transaction did not commit, because SQLite can fail after writing it. The
-    store checks the outcome (Q4).
+    store checks the outcome (Q4). With the open `connection`, an I/O error names its cause.
 
     Raises:
         Unavailable: The disk is full or failed, memory ran out, or a file cannot be used.
         SyncFailed: The contents of the disk are unknown.
         Corrupt: The file is damaged.
     """
-    return _TRANSLATED
+    return _TRANSLATED if connection is None else _Translated(connection)
 
 
-_TRANSLATED = _Translated()
+_TRANSLATED = _Translated(None)
+
+_SHORTAGES = {
+    errno.ENOSPC: "the disk is full: free some space on it",
+    errno.EDQUOT: "the disk quota is used up: free some space, or raise the quota",
+}
 
 _DAMAGES = (
     apsw.CorruptError,
@@ -173,6 +184,7 @@ def connect_writer(path: Path, vfs: str | None = None) -> apsw.Connection:
             wal.write_again(path, vfs)
         connection = apsw.Connection(str(path), vfs=vfs)
         stack.callback(connection.close)
+        stack.enter_context(translated(connection))
         keep_log(connection)
         connection.execute(f"PRAGMA busy_timeout = {BUSY_TIMEOUT_MS}")
         connection.execute("PRAGMA wal_autocheckpoint = 0")
@@ -221,6 +233,7 @@ def connect_reader(path: Path, vfs: str | None = None) -> apsw.Connection:
     with translated(), contextlib.ExitStack() as stack:
         connection = apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY, vfs=vfs)
         stack.callback(connection.close)
+        stack.enter_context(translated(connection))
         connection.execute(f"PRAGMA busy_timeout = {BUSY_TIMEOUT_MS}")
         connection.execute("PRAGMA wal_autocheckpoint = 0")
         connection.execute(f"PRAGMA cache_size = -{CACHE_KIBIBYTES}")

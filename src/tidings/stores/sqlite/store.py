@@ -266,7 +266,7 @@ class SqliteOrderStore:
         if self._broken:
             raise Corrupt(self._broken)
         try:
-            return _with_rechecks(function)
+            return _with_rechecks(function, self._writer_connection)
         except SyncFailed as error:
             self._break(error)
             raise
@@ -411,7 +411,7 @@ class SqliteOrderStore:
         self._wal_bytes = self._commits_since_checkpoint = 0
         self._is_checkpoint_due = False
         try:
-            with translated():
+            with translated(self._writer_connection):
                 self._writer_connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
         except SyncFailed as error:
             self._break(error)
@@ -431,7 +431,7 @@ def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T
             connection.execute("COMMIT")
 
 
-def _with_rechecks(function: Callable[[], T]) -> T:
+def _with_rechecks(function: Callable[[], T], connection: apsw.Connection | None = None) -> T:
     """Retry a call that reports corruption, to tell transient disk errors from real damage.
 
     Raises:
@@ -443,11 +443,11 @@ def _with_rechecks(function: Callable[[], T]) -> T:
                 return function()
             except Exception:
                 # Entering this only after an error saves three calls for each entry.
-                with translated():
+                with translated(connection):
                     raise
         except Corrupt:
             time.sleep(pause_s)
-    with translated():
+    with translated(connection):
         return function()
 
 
