@@ -12,7 +12,7 @@ CONFIGS_CELL = "configs"
 
 ERASURE_LAG = "erasure.max.lag.ms"
 ERASURE_LAG_MS = 7 * 24 * 60 * 60 * 1000
-"""A broker config that the library follows too, and its default outside a cluster."""
+"""A broker config that the library follows too, and its default."""
 
 ALL_BROKERS = ""
 """The scope of the cluster's defaults. Any other scope is a node id."""

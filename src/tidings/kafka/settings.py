@@ -27,10 +27,11 @@ from tidings.protocol.security.settings import ClientAuth, LoginSettings, TlsSet
 PARTITION_COUNT_MAX = 10_000
 """The maximum number of partitions per topic. It also limits how many one request may create."""
 
-CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024, "erasure_max_lag_ms": -1}
-"""Remote stores respond later, so a producer needs more in flight for the same throughput. Their
-rewrites cost requests, and outdate backups of the order store.
-"""
+CLUSTER_DEFAULTS = {"pipelined_bytes_max": 32 * 1024 * 1024}
+"""Remote stores respond later, so a producer needs more in flight for the same throughput."""
+
+SEPARATE_STORES_DEFAULTS = {"blob_delete_delay_ms": 60 * 60 * 1000}
+"""Two stores are backed up one after the other, and the first backup needs blobs of the second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,11 +172,11 @@ class BrokerSettings:
     blob_delete_delay_ms: int = setting(
         20 * 1000,
         "How long a cluster keeps blobs that it no longer needs. It must exceed the lag of the "
-        "order store's replicas.",
+        "order store's replicas, and the time that a backup of separate stores takes.",
         config="blob.delete.delay.ms",
         is_changeable=True,
         limits=(0, LONG_MAX),
-        shown_default="{}",
+        shown_default="{}, or 1 hour with separate stores",
         fast=True,
     )
 
@@ -194,7 +195,7 @@ class BrokerSettings:
         config=ERASURE_LAG,
         is_changeable=True,
         limits=(-1, LONG_MAX),
-        shown_default="{}, or -1 in a cluster",
+        shown_default="{}",
         fast=True,
     )
 

@@ -92,6 +92,23 @@ def test_cluster_has_higher_default_pipelining_limit(
     assert command._started.pop().settings.pipelined_bytes_max == expected
 
 
+@pytest.mark.parametrize(
+    ("options", "delay_ms"),
+    [
+        (["--store", POSTGRES], 20_000),
+        (["--order", POSTGRES, "--blobs", POSTGRES], 20_000),
+        (["--order", ORDER, "--blobs", BLOBS], 3_600_000),
+        (["--order", ORDER, "--blobs", BLOBS, "--blob-delete-delay-ms", "5"], 5),
+    ],
+)
+def test_cluster_erases_by_default_and_keeps_garbage_longer_on_separate_stores(
+    command: Command, options: list[str], delay_ms: int
+) -> None:
+    assert command(*options).exit_code == 0
+    settings = command._started.pop().settings
+    assert (settings.blob_delete_delay_ms, settings.erasure_max_lag_ms) == (delay_ms, 604_800_000)
+
+
 def test_postgres_store_serves_as_order_and_blob_store(command: Command) -> None:
     place = command.place("--store", POSTGRES)
     assert place.order == place.blobs == POSTGRES

@@ -40,7 +40,12 @@ from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.urls import check_password
 from tidings.kafka import serve as broker
 from tidings.kafka.configs.group_configs import SESSION_CONFIGS, defaults_of_groups
-from tidings.kafka.settings import CLUSTER_DEFAULTS, DECLARED_CONFIGS, BrokerSettings
+from tidings.kafka.settings import (
+    CLUSTER_DEFAULTS,
+    DECLARED_CONFIGS,
+    SEPARATE_STORES_DEFAULTS,
+    BrokerSettings,
+)
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
 
@@ -288,7 +293,9 @@ def broker_settings(context: click.Context, values: dict[str, object]) -> Broker
     fields: dict[str, Any] = {field: values[key] for key, field in FIELDS.items()}
     fields["explicit_fields"] = frozenset(FIELDS[key] for key in FIELDS if is_given(context, key))
     if values["store"] or values["order"]:
-        for key, default in CLUSTER_DEFAULTS.items():
+        is_joint = values["blobs"] in (None, values["order"] or values["store"])
+        defaults = CLUSTER_DEFAULTS | ({} if is_joint else SEPARATE_STORES_DEFAULTS)
+        for key, default in defaults.items():
             if context.get_parameter_source(key) not in _SOURCES:
                 fields[FIELDS[key]] = default
     advertised = cast("ListenerAddresses", values["advertise"])

@@ -13,12 +13,20 @@ from tidings.cli.output import say_json, say_table, say_text
 from tidings.cli.settings.values import Duration, Size, Word
 from tidings.inputs.config_files import parse_toml, read_config_text
 from tidings.inputs.quantities import HOUR, MILLISECOND
-from tidings.kafka.cluster.cost import Limits, Traffic, calls, etcd_limits, postgres_limits
+from tidings.kafka.cluster.cost import (
+    Limits,
+    Traffic,
+    calls,
+    erasure_calls,
+    etcd_limits,
+    postgres_limits,
+)
 from tidings.kafka.cluster.prices import (
     MONTH_S,
     Bill,
     Prices,
     clients_price,
+    erasure_bill,
     etcd_bill,
     history_bill,
     kafka_bill,
@@ -216,21 +224,25 @@ def cost(
             "Kafka": kafka_bill(traffic, brokers, prices, retention_s),
             _LINGERING: bill(lingering, limits, prices, retention_s),
         }
-        column = columns[f"{rate:g} MB/s"] = _asked(traffic, limits)
+        column = columns[f"{rate:g} MB/s"] = _asked(traffic, limits, retention_s)
         for system, items in bills.items():
             column |= _named(system, items)
         for system, items in bills.items():
             clients = clients_price(lingering if system == _LINGERING else traffic, brokers, prices)
             column[f"{system} with clients, USD"] = sum(items.values()) + clients
-        for name, dollars in history_bill(lingering, limits, prices).items():
+        extras = history_bill(lingering, limits, prices) | erasure_bill(
+            traffic if store == "etcd" else lingering, limits, prices
+        )
+        for name, dollars in extras.items():
             column[f"extra: {name}, USD"] = dollars
     _say(columns, as_json=as_json)
     if not as_json:
         say_text(f"\nPrices: {price_list.about}. Use --prices FILE to change them.")
 
 
-def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
+def _asked(traffic: Traffic, limits: Limits, retention_s: float) -> dict[str, float]:
     rates = calls(traffic, limits)
+    erasure_writes, erasure_gets = erasure_calls(traffic, limits, retention_s)
     million = MONTH_S / 1e6
     return {
         "order store: writes, million": rates.order_writes * million,
@@ -239,6 +251,8 @@ def _asked(traffic: Traffic, limits: Limits) -> dict[str, float]:
         "blob store: PUT, million": rates.puts * million,
         "blob store: GET, million": rates.gets * million,
         "blob store: DELETE, million": rates.objects * million,
+        "erasure passes: writes, million": erasure_writes * million,
+        "erasure passes: GET, million": erasure_gets * million,
     }
 
 

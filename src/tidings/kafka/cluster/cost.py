@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.shared import engine_on
+from tidings.deployment.stored_configs import ERASURE_LAG_MS
 from tidings.engine.read.blob_cache import BLOCK_BYTES_MAX
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.engine.write.uploader import upload_interval_s
@@ -130,6 +131,25 @@ def merge_calls(traffic: Traffic, limits: Limits) -> tuple[float, float]:
     blobs = _blobs(traffic, limits, traffic.bytes_per_s / traffic.batch_bytes)
     merges = _merges(traffic, limits)
     return merges * _requests(traffic.bytes_per_s / merges), blobs + PAGE_READS_PER_MERGE * merges
+
+
+def erasure_calls(traffic: Traffic, limits: Limits, retention_s: float) -> tuple[float, float]:
+    """Return the writes to the order store and the gets per second of the default erasure passes.
+
+    Each pass pads a page, reads every page, and reads beyond the end of each new blob.
+    """
+    rates, period_s = calls(traffic, limits), ERASURE_LAG_MS / 1000 / 2
+    blobs = _blobs(traffic, limits, traffic.bytes_per_s / traffic.batch_bytes)
+    pages = max(rates.order_bytes / IN_SEGMENTS.inline_bytes_max, _pages(traffic, rates.publishes))
+    gets = (pages * retention_s + blobs * min(retention_s, period_s)) / period_s
+    return IN_SEGMENTS.slots_max / period_s, gets
+
+
+def erasure_copy_calls(traffic: Traffic, limits: Limits) -> tuple[float, float]:
+    """Return the puts and gets per second that passes add if every blob has a deleted batch."""
+    rates = calls(traffic, limits)
+    copies = _merges(traffic, limits)
+    return copies * _requests(traffic.bytes_per_s / copies), rates.objects + copies
 
 
 def replay_gets(traffic: Traffic, limits: Limits, *, is_merged: bool) -> float:

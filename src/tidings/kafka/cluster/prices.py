@@ -12,6 +12,8 @@ from tidings.kafka.cluster.cost import (
     Limits,
     Traffic,
     calls,
+    erasure_calls,
+    erasure_copy_calls,
     merge_calls,
     replay_gets,
 )
@@ -164,14 +166,20 @@ def history_bill(traffic: Traffic, limits: Limits, prices: Prices) -> Bill:
     }
 
 
+def erasure_bill(traffic: Traffic, limits: Limits, prices: Prices) -> Bill:
+    """Return the monthly price of erasure's copies in S3, if each blob is copied once."""
+    return {"erasure copies all": _requests(*erasure_copy_calls(traffic, limits), prices)}
+
+
 def _zone_price(bytes_per_s: float, prices: Prices) -> float:
     return bytes_per_s * MONTH_S / _GB * prices.zone_gb
 
 
 def _s3_bill(traffic: Traffic, limits: Limits, prices: Prices, retention_s: float) -> Bill:
     rates = calls(traffic, limits)
+    _, erasure_gets = erasure_calls(traffic, limits, retention_s)
     return {
-        "requests": _requests(rates.puts, rates.gets, prices),
+        "requests": _requests(rates.puts, rates.gets + erasure_gets, prices),
         "stored records": traffic.bytes_per_s * retention_s / _GB * prices.object_gb_month,
     }
 
