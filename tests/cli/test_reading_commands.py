@@ -52,7 +52,7 @@ WITHOUT_STORED_DATA = {"challenge", "check", "cluster", "cost", "maelstrom", "si
 """These commands use no stores and no Kafka listener."""
 
 WRITING = {
-    *("adopt", "console", "produce", "run", "serve", "tables rebuild", "trouble"),
+    *("adopt", "console", "erase", "produce", "run", "serve", "tables rebuild", "trouble"),
     *("acls add", "acls remove", "groups delete", "schemas delete", "schemas register"),
     *("topics alter", "topics create", "topics delete", "topics purge", "transactions abort"),
     *("users add", "users delete", "users password"),

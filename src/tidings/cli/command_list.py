@@ -9,7 +9,7 @@ SECTIONS = {
     "Test an application": ("run", "trouble"),
     "Work with records": ("produce", "consume", "sql", "export"),
     "Administer": ("topics", "groups", "schemas", "tables", "transactions", "acls", "users"),
-    "Operate": ("health", "top", "cluster", "copy", "verify", "adopt", "cost"),
+    "Operate": ("health", "top", "cluster", "copy", "verify", "adopt", "erase", "cost"),
     "Solve Gossip Glomers, and simulate": ("challenge", "check", "maelstrom", "sim"),
 }
 

@@ -22,6 +22,7 @@ EXAMPLES = {
     ],
     "copy": ["tidings copy --keep-source --from tidings-data --to backup"],
     "cost": ["tidings cost --rate 10 --store postgres"],
+    "erase": ["tidings erase"],
     "export": ["tidings export orders --to orders.parquet --from -7d"],
     "groups delete": ["tidings groups delete billing"],
     "groups describe": ["tidings groups describe billing"],

@@ -19,6 +19,7 @@ request over a `connection`.
 - `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
   registry's topic.
 - `transactions` lists, describes and aborts transactions.
+- `erasure` requests an erasure pass from Tidings.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
 - `errors` translates broker errors. `authorized_operations` queries the user's permissions.

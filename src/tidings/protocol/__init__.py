@@ -4,6 +4,7 @@
 - `batches` reads and writes record batches.
 - `login` implements the SASL password mechanisms.
 - `security` has principals, ACLs, certificates and TLS settings.
+- `erasure` has the requests of `tidings erase`.
 - `schema_library` imports kio, the library that has Kafka's schemas.
 """
 

@@ -38,8 +38,10 @@ from tidings.kafka.configs.client_metrics import (
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
+from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
+    ALTER_CLUSTER,
     ALTER_CLUSTER_CONFIGS,
     ALTER_GROUP_CONFIGS,
     ALTER_TOPIC_CONFIGS,
@@ -48,6 +50,7 @@ from tidings.kafka.security.rights import (
     DESCRIBE_TOPIC_CONFIGS,
     Right,
 )
+from tidings.protocol.erasure import ERASURE_RESOURCE
 from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.paced_encoding import EncodedItems, EncodingPace, encode_items
@@ -59,13 +62,14 @@ Values = dict[str, Any]
 
 
 class Resource(IntEnum):
-    """Config resource types. The values are Kafka's."""
+    """Config resource types. The values are Kafka's, except for the last."""
 
     TOPIC = 2
     BROKER = 4
     BROKER_LOGGER = 8
     CLIENT_METRICS = 16
     GROUP = 32
+    ERASURE = ERASURE_RESOURCE
 
 
 _RIGHTS_TO_DESCRIBE: dict[int, Right] = {
@@ -74,6 +78,7 @@ _RIGHTS_TO_DESCRIBE: dict[int, Right] = {
     Resource.BROKER_LOGGER: DESCRIBE_CLUSTER_CONFIGS,
     Resource.CLIENT_METRICS: DESCRIBE_CLUSTER_CONFIGS,
     Resource.GROUP: DESCRIBE_GROUP_CONFIGS,
+    Resource.ERASURE: ALTER_CLUSTER,
 }
 _RIGHTS_TO_ALTER: dict[int, Right] = {
     Resource.TOPIC: ALTER_TOPIC_CONFIGS,
@@ -81,6 +86,7 @@ _RIGHTS_TO_ALTER: dict[int, Right] = {
     Resource.BROKER_LOGGER: ALTER_CLUSTER_CONFIGS,
     Resource.CLIENT_METRICS: ALTER_CLUSTER_CONFIGS,
     Resource.GROUP: ALTER_GROUP_CONFIGS,
+    Resource.ERASURE: ALTER_CLUSTER,
 }
 
 
@@ -220,6 +226,8 @@ def _configs_of(
             return _describe_subscription(broker, _required_name(resource, "subscription"))
         case Resource.GROUP:
             return _describe_group(broker, _required_name(resource, "group"))
+        case Resource.ERASURE:
+            return [describe_pass(broker, name)]
         case other:
             raise _unknown_resource(other)
 
@@ -427,6 +435,8 @@ async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _P
                 )
             case Resource.GROUP:
                 await _alter_group(broker, resource, plan, validate_only=request.validate_only)
+            case Resource.ERASURE:
+                await request_pass(broker, validate_only=request.validate_only)
             case other:
                 raise _unknown_resource(other)
 

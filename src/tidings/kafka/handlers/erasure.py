@@ -1,0 +1,57 @@
+"""Requests an erasure pass, and describes its progress; see `tidings.protocol.erasure`."""
+
+from typing import Any
+
+import msgspec
+from kio.schema.errors import ErrorCode
+
+from tidings.engine.calls.base import eraser_of, executor_of
+from tidings.kafka.broker import Broker
+from tidings.kafka.handlers.refusal import ItemError
+from tidings.protocol.erasure import ENDED, STATUS_CONFIG, WAITING, ErasureStatus, KeptInTopic
+
+REQUEST_DIGITS_MAX = 19
+
+
+async def request_pass(broker: Broker, *, validate_only: bool) -> None:
+    """Store a request, which some broker of the cluster then serves."""
+    if not validate_only:
+        await eraser_of(broker.log).request()
+
+
+def describe_pass(broker: Broker, name: str) -> dict[str, Any]:
+    """Return the config that describes the pass for a request."""
+    eraser = eraser_of(broker.log)
+    is_number = name.isascii() and name.isdecimal() and len(name) <= REQUEST_DIGITS_MAX
+    request = int(name) if is_number else 0 if name else eraser.newest_request
+    if not 0 < request <= eraser.newest_request:
+        raise ItemError(ErrorCode.invalid_request, "no such erasure was requested; request another")
+    progress, has_ended = eraser.progress_of(request)
+    least_s, most_s = eraser.estimate_s()
+    status = ErasureStatus(
+        request, WAITING, least_s, most_s, executor_of(broker.log).delay.current_s
+    )
+    if progress is not None:
+        status = msgspec.structs.replace(
+            status,
+            stage=ENDED if has_ended else progress.stage.name.lower(),
+            done_count=progress.done_count,
+            total_count=progress.total_count,
+            started_ms=progress.started_ms,
+            failure=progress.failure,
+            kept={
+                topic: KeptInTopic(**msgspec.structs.asdict(kept))
+                for topic, kept in progress.kept.items()
+                if has_ended
+            },
+        )
+    return {
+        "name": STATUS_CONFIG,
+        "value": msgspec.json.encode(status).decode(),
+        "read_only": True,
+        "config_source": 0,
+        "is_sensitive": False,
+        "synonyms": [],
+        "config_type": 0,
+        "documentation": None,
+    }

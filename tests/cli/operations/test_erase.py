@@ -1,0 +1,31 @@
+"""`tidings erase` against a real broker."""
+
+import re
+
+import pytest
+from confluent_kafka import Producer
+
+pytestmark = pytest.mark.real
+
+
+@pytest.fixture
+def kafka(module_broker):
+    return module_broker
+
+
+def test_erase_compacts_and_says_what_stays(run, kafka):
+    run("topics", "create", "people", "--config", "cleanup.policy=compact")
+    configs = run("topics", "describe", "people").stdout.count("=")
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+    for key, value in ("ben", "Oslo"), ("ben", "Rome"), ("ada", "Lyon"), ("ada", None):
+        producer.produce("people", value, key)
+    assert producer.flush(60) == 0
+    result = run("erase")
+    assert result.exit_code == 0
+    said = " ".join(result.stdout.split())
+    assert re.match(r"Erasing takes at least 1 second, and about \d+ seconds", said)
+    assert re.search(r"Everything that was deleted before 20\d\d-\S+ \S+ UTC is gone", said)
+    assert "In people, delete.retention.ms keeps deleted keys until 20" in said
+    assert "Iceberg tables, older backups" in said
+    assert [record.value for record in kafka.records("people")] == [b"Rome", None]
+    assert run("topics", "describe", "people").stdout.count("=") == configs
