@@ -70,6 +70,8 @@ class Walk:
         self._parts: list[SectionLocation | SectionRef] = [
             tree for tree in reversed(spine) if tree.last_offset >= start
         ]
+        self.unread: list[SectionRef] = []
+        """The trees that are needed, as of the last call of `look_ahead`."""
         self.found: list[SectionLocation] = []
         """The consecutive sections from the start on, once the walk has ended."""
 
@@ -83,9 +85,9 @@ class Walk:
             if count_max <= 0 or end >= self.end:
                 return
 
-    def unread(self, count_max: int) -> list[SectionRef]:
-        """Return the trees that are needed for the first `count_max` sections."""
-        return [part for part in self._wanted(count_max) if isinstance(part, SectionRef)]
+    def look_ahead(self, count_max: int) -> None:
+        """Set `unread` to the trees that hold the first `count_max` sections."""
+        self.unread = [part for part in self._wanted(count_max) if isinstance(part, SectionRef)]
 
     def expand(self, tree: SectionRef, root: Section) -> None:
         """Replace a tree by its subtrees and its root."""
@@ -101,6 +103,7 @@ class Walk:
     def stop_at(self, tree: SectionRef, *, is_damaged: bool) -> None:
         """Give up a tree and everything after it."""
         del self._parts[self._parts.index(tree) :]
+        self.unread = [other for other in self.unread if other in self._parts]
         self.is_damaged = is_damaged
 
     def finish(self, count_max: int) -> None:
@@ -289,7 +292,8 @@ class _Sweep:
         return has_work
 
     def _enqueue(self, walk: Walk, below_page: int | None) -> None:
-        for tree in walk.unread(self._count_max):
+        walk.look_ahead(self._count_max)
+        for tree in walk.unread:
             if below_page is None or tree.page < below_page:
                 if tree.page not in self._waiting:
                     heapq.heappush(self._negated_pages, -tree.page)
@@ -299,7 +303,7 @@ class _Sweep:
         failure = self.failure if self._unanswered_count >= FAILURES_MAX else None
         for walk, tree in trees.items():
             await self._pace.step()
-            if tree not in walk.unread(self._count_max):
+            if tree not in walk.unread:
                 continue
             found = None
             try:
