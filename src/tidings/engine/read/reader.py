@@ -96,7 +96,7 @@ class Reader(Locator, ABC):
 
         The fetches are in their order, and only the first ones are taken from the iterable.
         """
-        self.walks.expect(fetches, partial(self.needs_party, joins=joins))
+        self.walks.expect(fetches, self._is_located if joins else None)
 
     @abstractmethod
     def _is_located(self, name: TopicPartition, offset: Offset) -> bool:

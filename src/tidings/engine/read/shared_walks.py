@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from heapq import heappop, heappush, nsmallest
 from itertools import islice
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from tidings.core.pages import (
@@ -93,6 +94,8 @@ PARTY_S: Final = 10.0
 WORK_PER_TURN: Final = 2 * ENTRIES_PER_STEP
 """The number of index entries that a walk handles before it lets other tasks run."""
 
+_weight_of = attrgetter("weight")
+
 
 class Upcoming(NamedTuple):
     """A fetch that a reader is about to make."""
@@ -135,37 +138,43 @@ class SharedWalks:
 
     # Fetches ------------------------------------------------------------------------------------
 
-    def _partition_to_walk(self, name: TopicPartition, offset: Offset) -> Partition | None:
-        """Return a partition if the index entry of an offset is in one of its small sections."""
+    def _small_section_bytes(self, name: TopicPartition, offset: Offset) -> int:
+        """Estimate the size of the records in the section with an offset, if it is a small one.
+
+        The result is 0 if the section is large, or if the index entry is not in a page.
+        """
         partition = self._journal.state.partitions.get(name)
         if partition is None or not partition.log_start_offset <= offset < partition.start_offset:
-            return None
-        is_in_pages = partition.spine and offset >= partition.compacted_offset
-        return (
-            partition if is_in_pages and _section_bytes(partition) < LARGE_SECTION_BYTES else None
-        )
+            return 0
+        if not (spine := partition.spine) or offset < partition.compacted_offset:
+            return 0
+        size_bytes = (spine[0].end_bytes - partition.start_bytes) // sum(map(_weight_of, spine))
+        return max(1, size_bytes) if size_bytes < LARGE_SECTION_BYTES else 0
 
     def needs_party(self, name: TopicPartition, offset: Offset) -> bool:
         """Whether a fetch would walk alone, although it should share the walk with others."""
-        partition = self._partition_to_walk(name, offset)
-        return partition is not None and not (
-            self.runs.find(name, partition, offset) or self._parties.get((name, offset))
-        )
+        return bool(self._small_section_bytes(name, offset)) and not self._has_walk(name, offset)
+
+    def _has_walk(self, name: TopicPartition, offset: Offset) -> bool:
+        partition = self._journal.state.partitions[name]
+        return bool(self.runs.find(name, partition, offset) or self._parties.get((name, offset)))
 
     def expect(
-        self, fetches: Iterable[Upcoming], needs_party: Callable[[TopicPartition, Offset], bool]
+        self,
+        fetches: Iterable[Upcoming],
+        is_located: Callable[[TopicPartition, Offset], bool] | None,
     ) -> None:
-        """Form a party from the first of a reader's next fetches."""
+        """Form a party from the first of a reader's next fetches, except the located ones."""
         members: dict[TopicPartition, Upcoming] = {}
         count = all_bytes = size_bytes = 0
         # Even without entries, a run takes memory.
         count_max = int(WALK_SHARE * self.runs.size_bytes_max) // RUN_BYTES
         for fetch in islice(fetches, min(PARTY_MAX, max(PARTY_MIN, count_max))):
-            if partition := self._partition_to_walk(fetch.name, fetch.offset):
-                section_bytes = _section_bytes(partition)
+            name, offset, _ = fetch
+            if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
-                if needs_party(fetch.name, fetch.offset):
-                    members[fetch.name] = fetch
+                if not (self._has_walk(name, offset) or (is_located and is_located(name, offset))):
+                    members[name] = fetch
                     size_bytes += section_bytes
                     if size_bytes >= PARTY_BYTES_MAX:
                         break
@@ -200,14 +209,15 @@ class SharedWalks:
 
     def may_go_ahead(self, name: TopicPartition, offset: Offset, size_bytes: int) -> bool:
         """Whether a partition without a run may be read ahead, or must wait for its next party."""
-        partition = self._partition_to_walk(name, offset) if self.had_party(name.topic) else None
-        return partition is None or size_bytes <= LONE_PAGES_MAX * _section_bytes(partition)
+        section_bytes = self.had_party(name.topic) and self._small_section_bytes(name, offset)
+        return not section_bytes or size_bytes <= LONE_PAGES_MAX * section_bytes
 
     async def _walk(self, fetches: Sequence[Upcoming]) -> None:
         runs: dict[TopicPartition, Run] = {}
         async for chunk in slices(fetches):
             for name, offset, size_bytes in chunk:
-                if partition := self._partition_to_walk(name, offset):
+                if self._small_section_bytes(name, offset):
+                    partition = self._journal.state.partitions[name]
                     runs[name] = Run(name, partition, offset, max(size_bytes, FETCH_BYTES_MIN))
         room = max(1, int(WALK_SHARE * self.runs.size_bytes_max) // ENTRY_BYTES)
         share = max(1, room // max(1, 2 * len(runs)))
@@ -355,12 +365,6 @@ class SharedWalks:
 
         await run_concurrently(numbers, load, len(numbers))
         return pages
-
-
-def _section_bytes(partition: Partition) -> int:
-    """Estimate the size of the records in one section of a partition."""
-    size_bytes = partition.spine[0].end_bytes - partition.start_bytes
-    return size_bytes // sum([tree.weight for tree in partition.spine])
 
 
 def _reaches_time(time_ms: int) -> IndexPredicate:

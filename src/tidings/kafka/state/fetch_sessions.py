@@ -132,19 +132,26 @@ class FetchSession:
         if now_s - self._looked_s >= FULL_SCAN_INTERVAL_S:
             self._looked_s = now_s
             self._due.update(dict.fromkeys(self.wanted))
+        items = self._front(state)
+        if nameless := [item for item in items if not item.topic.name]:
+            for item in nameless:
+                if item.topic.topic_id in state.topic_ids:
+                    topic = topic_of_id(state, item.topic.topic_id)
+                    name = TopicPartition(topic.name, item.name.partition)
+                    self._change([item._replace(topic=topic, name=name)], [item.name])
+            return self._front(state)
+        return items
+
+    def _front(self, state: State) -> list[SessionPartition]:
+        if (room := self.width) is None or room >= len(self._due):
+            return [*self.queued()]
         items: list[SessionPartition] = []
-        room = self.width
         for item in self.queued():
             items.append(item)
-            if room and item.offset < state.end_offset(item.name) and not (room := room - 1):
+            room -= item.offset < state.end_offset(item.name)
+            if not room:
                 break
-        for place, item in enumerate(items):
-            if not item.topic.name and item.topic.topic_id in state.topic_ids:
-                topic = topic_of_id(state, item.topic.topic_id)
-                name = TopicPartition(topic.name, item.name.partition)
-                items[place] = item._replace(topic=topic, name=name)
-                self._change([items[place]], [item.name])
-        return list({item.name: item for item in items}.values())
+        return items
 
     @property
     def due_count(self) -> int:
