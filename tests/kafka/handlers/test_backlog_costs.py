@@ -4,16 +4,18 @@ from unittest import mock
 
 import pytest
 
+from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.engine.small_backlogs import STORES, written
 from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import TOPIC, Shape, connection_to, longest_wait
 from tests.support.virtual_time import on_virtual_time
 from tidings.embedded.lifetime import Lifetime
-from tidings.embedded.reader import Reading
+from tidings.embedded.reader import FETCH_BYTES_MAX, Reading
 from tidings.embedded.topic_source import LogSource
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.groups.share_partitions import SharePartitions
 from tidings.kafka.handlers import fetch as fetch_module
+from tidings.types import TopicPartition
 
 on_both_stores = pytest.mark.parametrize("store", STORES)
 
@@ -134,3 +136,16 @@ def test_longest_wait_counts_the_turns_of_another_partition():
     assert longest_wait([[0], [1], [0], [1]]) == 1
     assert longest_wait([[0], [0], [0], [1]]) == 3
     assert longest_wait([[0, 1], [0], [2], [0], [1]]) == 2
+
+
+@on_virtual_time
+async def test_library_notices_new_records_of_an_idle_partition_during_a_backlog():
+    async with written("local", Shape(300, 1, 20)) as (broker, _, _):
+        log, batch = broker.log, batch_of([SampleRecord(value=bytes(FETCH_BYTES_MAX))])
+        for _ in range(20):
+            await log.append(TopicPartition(TOPIC, 0), batch)
+        starts = dict.fromkeys(range(300), 0)
+        reading = Reading(log, Lifetime(), TOPIC, starts=starts, ends=None, committed=False)
+        assert (await anext(reading)).partition == 0
+        await log.append(TopicPartition(TOPIC, 299), batch)
+        assert 299 in [(await anext(reading)).partition for _ in range(5)]

@@ -150,3 +150,26 @@ async def test_connection_remembers_a_limited_number_of_partitions(monkeypatch):
         consumer.order.pop()
         assert await consumer.fetch() == [0, 1]
         assert len(consumer.peer.turn.fetch_queue) == 29
+
+
+@on_virtual_time
+async def test_session_that_checks_only_its_front_serves_an_idle_partition_in_the_next_round():
+    async with broker_with_backlog(200) as broker:
+        consumer = Consumer(broker, 200, 4 * len(BATCH), wants_session=True)
+        consumer.offsets[0] = OFFSETS
+        for _ in range(60):
+            assert 0 not in await consumer.fetch()
+        await append(broker, [0])
+        served = [number for _ in range(50) for number in await consumer.fetch()]
+        assert sorted(served) == [*range(200)]
+
+
+@on_virtual_time
+async def test_session_gets_past_a_front_of_partitions_with_errors():
+    async with broker_with_backlog(200) as broker:
+        consumer = Consumer(broker, 200, 4 * len(BATCH), wants_session=True)
+        assert await consumer.fetch() == [0, 1, 2, 3]
+        for number in range(4, 150):
+            await broker.log.delete_records(TopicPartition("a", number), 1)
+        served = [number for _ in range(4) for number in await consumer.fetch()]
+        assert served[:4] == [150, 151, 152, 153]
