@@ -29,6 +29,7 @@ from tidings.core.entry import CompactRecords, InTransaction, Operation, Produce
 from tidings.core.results import Done, Result
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.upkeep.compaction import Compaction
+from tidings.engine.upkeep.extent_copy import NewExtent
 from tidings.engine.upkeep.jobs import CompactPartition, Outcome
 from tidings.engine.write.lane import Lane
 from tidings.errors import OffsetOutOfRange
@@ -203,16 +204,20 @@ async def test_concurrent_compaction_on_several_nodes_loses_and_leaks_nothing() 
 async def test_compaction_stops_after_losing_race_to_another_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    settle = Lane.settle
+    settle, operation = Lane.settle, NewExtent.operation
     start_offsets: list[Offset] = []
+
+    def noted(extent: NewExtent, *rest: object) -> object:
+        start_offsets.append(extent.from_offset)
+        return operation(extent, *rest)
 
     async def lose_race(lane: Lane, operations: list[Operation], *rest: object) -> list[Result]:
         if isinstance(operations[0], CompactRecords):
-            start_offsets.append(operations[0].from_offset)
             return [Done(changed=False)]
         return await settle(lane, operations, *rest)
 
     monkeypatch.setattr(Lane, "settle", lose_race)
+    monkeypatch.setattr(NewExtent, "operation", noted)
     log = Stores().log(extent_batches_max=1)
     async with running(log):
         await log.create_topic("a", configs=EAGER_COMPACTION)

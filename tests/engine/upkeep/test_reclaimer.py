@@ -11,8 +11,10 @@ from tests.support.engine.compacted_topic import (
     ROUND_S,
     SETTINGS,
     Stores,
+    append,
     batch_of,
     read,
+    write_in_transaction,
 )
 from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
@@ -345,3 +347,20 @@ async def test_two_copies_are_not_admitted_against_the_same_free_bytes():
             await task
         assert log.state.partitions[A].extents
         assert disk.lowest_free_bytes > RESERVE_BYTES
+
+
+@on_virtual_time
+async def test_p8_looking_ahead_ignores_aborted_and_young_records():
+    disk = Disk()
+    async with running(log := disk.log(compaction_keys_max=2)):
+        await log.create_topic("a")
+        for key in b"t", b"young", b"other":
+            await append(log, (key, b"kept"))
+        await write_in_transaction(log, "aborted", is_commit=False)
+        await asyncio.sleep(1000)
+        await append(log, (b"young", b"newer"))
+        await log.alter_topic("a", {**EAGER_COMPACTION, "min.compaction.lag.ms": "500000"})
+        disk.leave_free(RESERVE_BYTES * 3 // 2)
+        await asyncio.sleep(2 * ROUND_S)
+        assert log.state.partitions[A].extents
+        assert [record.value for record in await read(log)] == [b"kept"] * 3 + [b"newer"]

@@ -28,6 +28,14 @@ _MUTANTS = [
         "            if True:\n                self._format",
     ),
     Mutant(
+        "on a full disk, an aborted record beyond the key map supersedes a committed one",
+        COMPACTION,
+        "            if not self._is_aborted(batch):\n                later",
+        "            if True:\n                later",
+        test="tests/engine/upkeep/test_reclaimer.py::"
+        "test_p8_looking_ahead_ignores_aborted_and_young_records",
+    ),
+    Mutant(
         "an aborted transaction is forgotten before it is compacted",
         PARTITION,
         "        self.isolation.forget(self.compacted_offset)\n",
