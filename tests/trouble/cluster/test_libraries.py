@@ -19,7 +19,16 @@ from tidings.trouble.wire.messages import ClientRequest
         ({"api_versions": 0, "fetch": 10}, True),
         ({"find_coordinator": 0, "join_group": 2, "fetch": 4}, True),
         ({"api_versions": 0, "list_offsets": 1, "fetch": 4}, True),
-        ({"api_versions": 0, "find_coordinator": 1, "join_group": 2, "fetch": 4}, False),
+        (
+            {
+                "api_versions": 0,
+                "find_coordinator": 1,
+                "join_group": 2,
+                "list_offsets": 1,
+                "fetch": 4,
+            },
+            False,
+        ),
     ],
     ids=["kafka-go", "kafka-python", "kafka-python without a group", "aiokafka 0.7"],
 )

@@ -35,9 +35,10 @@ _AIOKAFKA_API_VERSIONS_AND_OFFSET_FETCH = (_AIOKAFKA_API_VERSIONS, 3)
 
 _OLD_KAFKA_PYTHON_VERSIONS = (
     {"fetch": 4, "find_coordinator": 0, "join_group": 2},
-    {"fetch": 4, "api_versions": 0, "list_offsets": 1},
+    {"fetch": 4, "find_coordinator": 0, "api_versions": 0, "list_offsets": 1},
 )
-"""The requests of kafka-python before 2.1, with a group and without one."""
+"""The requests of kafka-python before 2.1, with a group and without one. Only the version of
+FindCoordinator, which counts as 0 if none was sent, tells them from those of aiokafka 0.7."""
 
 _KINDS_WITH_MARKERS = ("transactional input", "aborted input")
 
@@ -99,8 +100,9 @@ class Libraries:
             version = self._handshake_version(request.client_id)
             is_kafka_go = (version, request.version) == _KAFKA_GO_API_VERSIONS_AND_FETCH
             self._hangs_at_empty_batches |= is_kafka_go or version == _KAFKAJS_API_VERSIONS
+            used = ({"find_coordinator": 0} | versions).items()
             self._delivers_markers |= is_kafka_go or any(
-                signature.items() <= versions.items() for signature in _OLD_KAFKA_PYTHON_VERSIONS
+                signature.items() <= used for signature in _OLD_KAFKA_PYTHON_VERSIONS
             )
 
     def avoids_error(self, request: ClientRequest, code: ErrorCode) -> bool:
