@@ -41,6 +41,8 @@ KNOWN_MISSES = {
 }
 
 NEED_SUGGESTED_OPTIONS = {
+    # Its invoice numbers depend on the order among partitions, which a repartition topic hides.
+    ("frameworks", "quix sound"),
     ("frameworks", "spring-retry sound"),
     ("learned", "soft-deletes sound"),
     ("learned", "heartbeats sound"),
