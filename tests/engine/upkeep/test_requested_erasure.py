@@ -3,9 +3,9 @@
 import asyncio
 
 from tests.engine.upkeep.test_eraser import fill, new_stores, readable, stored
-from tests.support.engine.compacted_topic import LoopClock, append, read
+from tests.support.engine.compacted_topic import FORMAT, LoopClock, append, read
 from tests.support.engine.erasure import mark
-from tests.support.engine.single_node import running
+from tests.support.engine.single_node import RecordingPeers, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.upkeep.erasure_pass import Kept
@@ -106,3 +106,25 @@ async def test_failed_pass_reports_its_failure():
         stores.blobs.refuse("get get_range", Corrupt("bad"), when=lambda g: g.subject == damaged)
         assert (await erase_now(log)).failure == "bad"
         assert eraser_of(log).last_pass == before
+
+
+@on_virtual_time
+async def test_another_node_soon_serves_a_request_that_the_preferred_one_ignores():
+    stores, node_ids = new_stores(), ("n0", "n1")
+    async with running(log := stores.log()):
+        await fill(log)
+        await log.delete_topic("a")
+    options = {"settings": stores.settings, "page_format": FORMAT, "clock": LoopClock(), "life": 9}
+    logs = {
+        name: make_log(stores.order, stores.blobs, peers=RecordingPeers(name, node_ids), **options)
+        for name in node_ids
+    }
+    del logs[logs["n0"].preferred_publisher]
+    (second,) = logs.values()
+    # As if the preferred node published entries, and so were never suspected.
+    second._parts.preference.suspect = lambda *_: None
+    async with running(second):
+        requested_ms = LoopClock().now_ms()
+        result = await erase_now(second)
+        assert (result.failure, stored(stores)) == ("", set())
+        assert 3000 <= result.started_ms - requested_ms < 10_000

@@ -65,6 +65,9 @@ TAKEOVER_INTERVALS_MIN = 120
 but at least this many collection intervals. A requested pass is left for only that minimum.
 """
 
+UNANSWERED_INTERVALS = 3
+"""The same for a request that no node has begun to serve. Nodes of 0.6.0 ignore requests."""
+
 STALLED_INTERVALS_MAX = 60
 """A stage fails after this many collection intervals without progress, besides the delete delay."""
 
@@ -300,6 +303,8 @@ class Eraser:
         wait_s = TAKEOVER_INTERVALS_MIN * self._settings.collect_interval_s
         if not self._open_request():
             wait_s = max(wait_s, self._share_s(TAKEOVER_SHARE))
+        elif self._stored_progress() is None:
+            wait_s = UNANSWERED_INTERVALS * self._settings.collect_interval_s
         is_late = now_s - self._due_since_s >= self._preference.rank * wait_s
         return self._preference.is_own or is_late
 
@@ -438,6 +443,9 @@ class Eraser:
             await self._note_dead_offsets(erasure)
         self._enter(erasure, progress.stage)
         self.current, self.is_due = erasure, False
+        if progress.request_version:
+            # So the other nodes know that the request is being served.
+            await self._save_progress(erasure)
         return Report(Outcome.DONE)
 
     async def fence_copies(self, erasure: ErasurePass) -> Report:
