@@ -17,6 +17,7 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -28,6 +29,7 @@ from tests.support.kafka.backlogs import Backlog, Shape
 from tests.support.servers import databases, old_versions
 from tidings.client.connection import Connection, connect
 from tidings.client.metrics_client import read_page
+from tidings.client.security import OPEN
 from tidings.engine.settings import KIB
 from tidings.errors import Unavailable
 
@@ -47,7 +49,7 @@ Read = Callable[[str, Backlog], Awaitable[tuple[float, Responses]]]
 
 async def _connect(address: str) -> Connection:
     host, port = address.split(":")
-    return await connect(host, int(port))
+    return await connect(host, int(port), replace(OPEN, client_id=backlogs.CLIENT_ID))
 
 
 async def _consume(address: str, backlog: Backlog, **limits: int) -> tuple[float, Responses]:

@@ -1,5 +1,6 @@
 """The cost of reading a backlog follows its size, whatever its shape is."""
 
+import asyncio
 from unittest import mock
 
 import pytest
@@ -76,10 +77,26 @@ async def test_partitions_share_the_pages_that_they_load(store, read):
         section_count = sum(
             tree.weight for one in broker.log.state.partitions.values() for tree in one.spine
         )
-        assert blobs.counts["pages"] < section_count / 10
+        # The index of a remote store has half the memory.
+        assert blobs.counts["pages"] < section_count / (10 if store == "local" else 5)
         assert blobs.counts["range_bytes"] < 1.1 * backlog.size_bytes
         assert store == "local" or blobs.counts["ranges"] < section_count / 10
-        assert longest_wait(responses) <= 1
+        # A read in the background does not hold up the partitions whose records are in memory.
+        if store == "local" or read is share_consumer:
+            assert longest_wait(responses) <= 1
+
+
+@on_both_stores
+@on_virtual_time
+async def test_groups_at_different_positions_do_not_walk_for_evicted_runs(store):
+    async with written(store, Shape(200, 8000, 20, "random")) as (broker, backlog, _):
+        walks, starts = broker.log._reader.walks, range(0, 40, 5)
+        with mock.patch.object(walks.runs, "add", side_effect=walks.runs.add) as added:
+            async with asyncio.TaskGroup() as tasks:
+                for start in starts:
+                    positions = {n: min(start, end) for n, end in backlog.ends.items()}
+                    tasks.create_task(consumer(broker, backlog, start=positions, max_bytes=8 * KIB))
+        assert walks.runs.wasted_count < added.call_count / 2
 
 
 @on_both_stores

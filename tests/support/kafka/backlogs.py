@@ -18,6 +18,8 @@ from tidings.kafka.server.request_handler import Peer
 from tidings.protocol.batches.fetched import end_of
 
 TOPIC = "backlog0"
+CLIENT_ID = "backlogs"
+"""Not that of our own client, for which a broker reads nothing in the background."""
 FIRST_MS = 1_700_000_000_000
 REQUEST_BATCHES_MAX = 250
 REQUEST_BYTES = 4 * MIB
@@ -60,7 +62,7 @@ class _InMemory:
 
 async def connection_to(broker):
     """Return a new connection to a broker in this process."""
-    connection = Connection("memory", _InMemory(broker))
+    connection = Connection("memory", _InMemory(broker), CLIENT_ID)
     await connection.learn_versions()
     return connection
 

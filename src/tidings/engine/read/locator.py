@@ -33,7 +33,7 @@ from tidings.engine.read.joining import (
 )
 from tidings.engine.read.runs import Run
 from tidings.engine.read.sections import FoundSection, SectionFinder, decoded
-from tidings.engine.read.shared_walks import SharedWalks
+from tidings.engine.read.shared_walks import SharedWalks, Upcoming
 from tidings.engine.settings import Settings
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.pacing import pause_after, with_pauses
@@ -104,7 +104,8 @@ class Locator:
         count_left = self._settings.fetch_batches_max
         topic = self._journal.state.topics.get(name.topic)
         # A retry has the limit 0, and must not meet an outdated location in a run.
-        run = await self.walks.run_at(name, offset) if size_bytes_max else None
+        fetch = Upcoming(name, offset, size_bytes_max)
+        run = await self.walks.run_at(fetch, is_ahead=is_ahead) if size_bytes_max else None
         if is_ahead and not (run or self.walks.may_go_ahead(name, offset, size_bytes_max)):
             return []
         # Once the limit is exceeded, the next page is not read: it may be the one that is lost.

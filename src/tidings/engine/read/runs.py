@@ -82,7 +82,9 @@ class Runs:
         self.size_bytes = 0
         self._by_partition: dict[TopicPartition, list[Run]] = {}
         # In the order of their eviction: those that were used up, and then the oldest.
-        self._order: OrderedDict[Run, None] = OrderedDict()
+        self._order: OrderedDict[Run, bool] = OrderedDict()
+        self.wasted_count = 0
+        """The number of runs that were evicted before they were used up."""
 
     def find(self, name: TopicPartition, partition: Partition, offset: Offset) -> Run | None:
         """Return the run that reaches furthest among those with the batch at an offset."""
@@ -100,12 +102,15 @@ class Runs:
         self._by_partition.setdefault(run.name, []).append(run)
         self.size_bytes += run.size_bytes
         while self.size_bytes > self.size_bytes_max and self._order:
-            self._remove(next(iter(self._order)))
-        self._order[run] = None
+            oldest, is_used_up = next(iter(self._order.items()))
+            self.wasted_count += not is_used_up
+            self._remove(oldest)
+        self._order[run] = False
 
     def note_used_up(self, run: Run) -> None:
         """Evict a run before all others, because a lookup has reached its end."""
         if run in self._order:
+            self._order[run] = True
             self._order.move_to_end(run, last=False)
 
     def forget(self, name: TopicPartition) -> None:

@@ -13,6 +13,9 @@ walks for the whole party, and leaves a *run* of index entries for each partitio
 2. The pages from the oldest of those sections on are scanned, until the runs have used their
    memory. The partitions that lag get the most, and so the party stays together.
 
+Fetches that run concurrently need no announcement. While their topic is read by a party, those
+without a run gather in an *open party*. So does a fetch whose run was evicted.
+
 A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
 meets the error then.
 """
@@ -46,7 +49,7 @@ from tidings.engine.read.sections import FoundSection, LoadedPage, SectionFinder
 from tidings.engine.read.streams import now_s
 from tidings.engine.settings import KIB, MIB
 from tidings.errors import Corrupt, Unavailable
-from tidings.pacing import Pace, run_concurrently, slices
+from tidings.pacing import Pace, run_concurrently, slices, yield_to_requests
 from tidings.types import Offset, TopicPartition
 
 LARGE_SECTION_BYTES: Final = 256 * KIB
@@ -71,8 +74,14 @@ FETCH_BYTES_MIN: Final = 64 * KIB
 WALKS_MAX: Final = 2
 """The number of concurrent walks. Each holds a few pages, and the runs that it builds."""
 
-WALK_SHARE: Final = 0.25
-"""The share of the memory for runs that the entries of one walk may take."""
+WALK_SHARE_MIN: Final = 1 / 64
+WALK_SHARE_MAX: Final = 1 / 4
+WALK_SHARE_GROWTH: Final = 1.1
+"""The share of the memory for runs that the entries of one walk may take.
+
+The share is halved when a walk evicts runs that are still needed, because many readers would
+otherwise keep walking for each other's evicted runs. It grows after every other walk.
+"""
 
 SCANNED_PAGES_MIN: Final = 16
 MEMBERS_PER_PAGE: Final = 4
@@ -106,8 +115,9 @@ class Upcoming(NamedTuple):
 
 
 class _Party:
-    def __init__(self, fetches: list[Upcoming]) -> None:
+    def __init__(self, fetches: dict[TopicPartition, Upcoming]) -> None:
         self.fetches = fetches
+        """The members that wait for the walk."""
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
 
@@ -133,8 +143,19 @@ class SharedWalks:
         self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
             EXPECTED_MAX
         )
+        self._share = WALK_SHARE_MAX
+        self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
         self._walks = asyncio.Semaphore(WALKS_MAX)
+
+    @property
+    def _walk_bytes(self) -> int:
+        return int(self._share * self.runs.size_bytes_max)
+
+    @property
+    def _members_max(self) -> int:
+        # Even without entries, a run takes memory.
+        return min(PARTY_MAX, max(PARTY_MIN, self._walk_bytes // RUN_BYTES))
 
     # Fetches ------------------------------------------------------------------------------------
 
@@ -163,44 +184,68 @@ class SharedWalks:
         self,
         fetches: Iterable[Upcoming],
         is_located: Callable[[TopicPartition, Offset], bool] | None,
+        *,
+        is_concurrent: bool,
     ) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
         members: dict[TopicPartition, Upcoming] = {}
         count = all_bytes = size_bytes = 0
-        # Even without entries, a run takes memory.
-        count_max = int(WALK_SHARE * self.runs.size_bytes_max) // RUN_BYTES
-        for fetch in islice(fetches, min(PARTY_MAX, max(PARTY_MIN, count_max))):
+        for fetch in islice(fetches, self._members_max):
             name, offset, _ = fetch
             if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
                 if not (self._has_walk(name, offset) or (is_located and is_located(name, offset))):
                     members[name] = fetch
                     size_bytes += section_bytes
-                    if size_bytes >= PARTY_BYTES_MAX:
-                        break
+                # An open party only needs to know that there are enough partitions.
+                is_enough = (
+                    is_concurrent and count * SECTION_BYTES_PER_MEMBER >= LARGE_SECTION_BYTES
+                )
+                if is_enough or size_bytes >= PARTY_BYTES_MAX:
+                    break
         if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
-            party = _Party([*members.values()])
-            for name, offset, _ in party.fetches:
+            party = _Party(members)
+            for name, offset, _ in () if is_concurrent else members.values():
                 self._parties.put((name, offset), party, 1)
             for topic in {name.topic: None for name in members}:
                 self._party_times.put(topic, now_s(), 1)
 
-    async def run_at(self, name: TopicPartition, offset: Offset) -> Run | None:
-        """Return a run with the batch at an offset. Walk first, if the fetch was announced."""
-        if party := self._parties.get((name, offset)):
+    async def run_at(self, fetch: Upcoming, *, is_ahead: bool) -> Run | None:
+        """Return a run with the first batch of a fetch. Walk first, if the fetch has a party."""
+        name, offset, _ = fetch
+        party = self._parties.get((name, offset))
+        if (
+            not (party or is_ahead)
+            and self.had_party(name.topic)
+            and self.needs_party(name, offset)
+        ):
+            party = self._open
+            if not party or name in party.fetches or len(party.fetches) >= self._members_max:
+                party = self._open = _Party({})
+            party.fetches[name] = fetch
+        if party:
             async with party.lock:
                 if party.fetches:
-                    # If the store is down, each member reports that for itself.
-                    with suppress(Unavailable):
-                        async with self._walks:
-                            await self._walk(party.fetches)
-                    for fetch in party.fetches:
-                        self._parties.drop((fetch.name, fetch.offset))
-                    party.fetches = []
+                    await self._walk_for(party)
         partition = self._journal.state.partitions.get(name)
         if partition is None or offset < partition.compacted_offset:
             return None
         return self.runs.find(name, partition, offset)
+
+    async def _walk_for(self, party: _Party) -> None:
+        count = 0
+        while party is self._open and count < len(party.fetches):
+            count = len(party.fetches)
+            await yield_to_requests()
+        async with self._walks:
+            if party is self._open:
+                self._open = None
+            # If the store is down, each member reports that for itself.
+            with suppress(Unavailable):
+                await self._walk([*party.fetches.values()])
+        for name, offset, _ in party.fetches.values():
+            self._parties.drop((name, offset))
+        party.fetches = {}
 
     def had_party(self, topic: str) -> bool:
         """Whether many partitions of a topic were read together in the last `PARTY_S`."""
@@ -219,7 +264,7 @@ class SharedWalks:
                 if self._small_section_bytes(name, offset):
                     partition = self._journal.state.partitions[name]
                     runs[name] = Run(name, partition, offset, max(size_bytes, FETCH_BYTES_MIN))
-        room = max(1, int(WALK_SHARE * self.runs.size_bytes_max) // ENTRY_BYTES)
+        room = max(1, self._walk_bytes // ENTRY_BYTES)
         share = max(1, room // max(1, 2 * len(runs)))
         by_first_page: dict[int, list[Run]] = {}
 
@@ -234,11 +279,14 @@ class SharedWalks:
             {name: (run.partition, covers(run.start)) for name, run in runs.items()}, begin
         )
         await self._scan(by_first_page, room, now_s() + max(SCAN_S, now_s() - begun_s))
+        wasted_count = self.runs.wasted_count
         # The first partitions are needed first, so they must be the last to be evicted.
         async for built in slices(reversed(runs.values())):
             for run in built:
                 if run.end > run.start:
                     self.runs.add(run)
+        factor = 0.5 if self.runs.wasted_count > wasted_count else WALK_SHARE_GROWTH
+        self._share = min(WALK_SHARE_MAX, max(WALK_SHARE_MIN, factor * self._share))
 
     async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
         """Extend runs with the sections of consecutive pages, by about `room` entries in all."""

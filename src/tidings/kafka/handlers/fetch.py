@@ -119,8 +119,11 @@ class _Turn(msgspec.Struct, frozen=True):
     """Whether the client reads committed records only."""
     held: HeldMemory
     """Accounts for the memory of the records that were read."""
-    loading: set[TopicPartition]
-    """The partitions that were left out because their records are read in the background."""
+    loading: dict[TopicPartition, bool]
+    """The partitions that were left out because their records are read in the background.
+
+    A value is False if there was no room for the read.
+    """
     session: FetchSession | None = None
     """The session, if its queue has further partitions than `wanted`."""
 
@@ -164,7 +167,7 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
         )
     context.turn.fetch_queue = {} if opened else await plan.queue_without_session()
     if opened:
-        plan.apply_to(opened, is_partial=False, is_loading=bool(turn.loading))
+        plan.apply_to(opened, is_partial=False, loading_count=sum(turn.loading.values()))
     return await _response(context, turn, turn.wanted, fetched, opened)
 
 
@@ -196,7 +199,7 @@ async def _fetch_changes(
         turn = msgspec.structs.replace(turn, session=session)
     fetched = await _fetch_in_session(broker.log, request, turn, session)
     plan = await _plan_next(broker.log, request, turn, fetched)
-    plan.apply_to(session, is_partial=is_partial, is_loading=bool(turn.loading))
+    plan.apply_to(session, is_partial=is_partial, loading_count=sum(turn.loading.values()))
     changes = session.news(turn.wanted, fetched, is_committed=turn.is_committed)
     items, partitions = [item for item, _ in changes], [partition for _, partition in changes]
     return await _response(context, turn, items, partitions, session)
@@ -221,7 +224,7 @@ def _turn(
 ) -> _Turn:
     is_committed = request.isolation_level == _READ_COMMITTED
     size_bytes_max = _size_bytes_max(broker, context, request)
-    return _Turn(context, requested, order, size_bytes_max, is_committed, held, set())
+    return _Turn(context, requested, order, size_bytes_max, is_committed, held, {})
 
 
 async def _plan_next(
@@ -427,7 +430,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     has_batch = is_full = False
     topic, refusal = None, None
     announced = 0
-    has_begun = False
+    has_begun = has_open_party = False
     reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
     loop, reader = asyncio.get_running_loop(), reader_of(log)
     deadline_s = loop.time() + READING_S_MAX
@@ -446,8 +449,10 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
-            if batches is None and reader.needs_party(item.name, item.offset, joins=True):
-                _form_party(log, turn, places, count - 1)
+            is_new = batches is None and not has_open_party
+            if is_new and reader.needs_party(item.name, item.offset, joins=True):
+                has_open_party = reads is not None
+                _form_party(log, turn, places, count - 1, is_concurrent=has_open_party)
             if batches is None and reads and _is_in_range(log, item):
                 partition = _poll_one(
                     log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
@@ -480,7 +485,9 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     return fetched
 
 
-def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> None:
+def _form_party(
+    log: Log, turn: _Turn, places: Sequence[int], first: int, *, is_concurrent: bool
+) -> None:
     """Let the partitions from `places[first]` on share their search of the index."""
     items = chain(
         map(turn.wanted.__getitem__, places[first:]),
@@ -489,7 +496,7 @@ def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> Non
     )
     allows = turn.context.allows_silently
     readable = (item for item in items if allows(READ_TOPIC, item.name.topic))
-    reader_of(log).form_party(upcoming_fetches(readable), joins=True)
+    reader_of(log).form_party(upcoming_fetches(readable), joins=True, is_concurrent=is_concurrent)
 
 
 def _is_in_range(log: Log, item: SessionPartition) -> bool:
@@ -520,7 +527,7 @@ def _begin_read(
     reads: BackgroundReads, turn: _Turn, item: SessionPartition, *, is_urgent: bool
 ) -> bool:
     """Read a partition for this request or the next; return whether a read began."""
-    turn.loading.add(item.name)
+    turn.loading[item.name] = is_urgent or not reads.lacks_room(item.name, item.offset)
     size_bytes = max(0, min(item.size_bytes_max, turn.size_bytes_max))
     return reads.begin(item.name, item.offset, size_bytes, is_urgent=is_urgent)
 

@@ -48,9 +48,6 @@ WIDTH_GROWTH = 4
 room for all of them, the next request checks `WIDTH_GROWTH` times as many.
 """
 
-LOADING_WIDTH = 2048
-"""How many it checks while it waits for a remote store, whose reads must run concurrently."""
-
 
 class Plan(NamedTuple):
     """The order of the next request."""
@@ -74,12 +71,16 @@ class Plan(NamedTuple):
                     queue.setdefault(name, len(queue))
         return queue if len(queue) <= CONNECTION_QUEUE_MAX else {}
 
-    def apply_to(self, session: FetchSession, *, is_partial: bool, is_loading: bool) -> None:
-        """Order a session's queue. `is_partial` means that the request did not check all of it."""
+    def apply_to(self, session: FetchSession, *, is_partial: bool, loading_count: int) -> None:
+        """Order a session's queue. `is_partial` means that the request did not check all of it.
+
+        `loading_count` is the number of the request's reads of a remote store.
+        """
         session.requeue(self.served)
         if self.waiting and self.served_count:
-            width_min = LOADING_WIDTH if is_loading and not self.is_full else WIDTH_MIN
-            session.width = max(width_min, 2 * self.served_count)
+            # Those reads must run concurrently, unless the client is the limit.
+            count = max(self.served_count, 0 if self.is_full else loading_count)
+            session.width = max(WIDTH_MIN, 2 * count)
         elif is_partial and session.width:
             session.width *= WIDTH_GROWTH
         else:
@@ -174,8 +175,10 @@ async def plan_next_fetch(
     # The last partition goes before the others, or it could get the remainder in every round.
     served = [*short[-1:], *served, *short[:-1]]
     # The next response is likely to hold as many partitions as this one.
-    later = [*islice(upcoming_fetches(unchecked()), max(0, count - len(waiting)))]
-    async for upcoming in slices(enumerate([*waiting, *later, *served][:count])):
+    # A remote store is read ahead by each stream instead.
+    ahead_count = 0 if log.background_reads else count
+    later = [*islice(upcoming_fetches(unchecked()), max(0, ahead_count - len(waiting)))]
+    async for upcoming in slices(enumerate([*waiting, *later, *served][:ahead_count])):
         for place, fetch in upcoming:
             if reader.needs_party(fetch.name, fetch.offset, joins=True):
                 order = waiting, upcoming_fetches(unchecked()), served

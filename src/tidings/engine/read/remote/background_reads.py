@@ -69,6 +69,10 @@ class BackgroundReads:
             for stream in self._reader.streams.by_partition.get(name, ())
         )
 
+    def lacks_room(self, name: TopicPartition, offset: Offset) -> bool:
+        """Whether a read is not in progress, and too many others are."""
+        return len(self._running) >= READS_MAX and (name, offset) not in self._running
+
     async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
         """Keep the reads of a consumer's partitions together; see `horizon`."""
         if self._reader.streams.by_partition:
