@@ -12,7 +12,8 @@ from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 
 class ConfiguredLog:
     is_exclusive = True
-    _parts = SimpleNamespace(eraser=SimpleNamespace(set_max_lag=lambda _: None, last_pass=None))
+    _eraser = SimpleNamespace(set_max_lag=lambda _: None, last_pass=None)
+    _parts = SimpleNamespace(executor=SimpleNamespace(workers=SimpleNamespace(eraser=_eraser)))
 
     @cached_property
     def _topic_defaults(self) -> TopicDefaults:

@@ -8,6 +8,7 @@ state machine in `tidings.core.membership` and executes the effects: it saves th
 Members of a share group fetch from partition leaders: `sharing` delivers records and accepts
 acknowledgements, `share_partitions` tracks a group's state of each partition, and `share_sessions`
 tracks the partitions that each member fetches. `share_clients` recognizes members on any broker.
+`share_reads` reads as many records as a member can acquire.
 
 - `entry_parts` splits commits that cover many partitions.
 - `turnstile` limits group requests per event loop iteration, so that other clients are served.
