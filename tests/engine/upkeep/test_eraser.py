@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from dataclasses import replace
 
+import msgspec
 import pytest
 
 from tests.support.engine.compacted_topic import (
@@ -24,6 +25,7 @@ from tidings.core.entry import ProducerStamp
 from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.engine.log import NewBatch
 from tidings.engine.upkeep import erasure_pass
+from tidings.engine.upkeep.erasure import LastPass
 from tidings.errors import Corrupt
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import TopicPartition
@@ -378,12 +380,14 @@ async def test_purged_section_is_released_although_a_newer_page_is_lost():
 
 
 @on_virtual_time
-async def test_pass_yields_to_other_work_unless_somebody_waits_for_it():
-    async def duration_s(*, is_hurried):
+async def test_pass_yields_to_other_work_unless_it_is_awaited_or_overdue():
+    async def duration_s(*, is_hurried=False, last_pass=None):
         stores, loop = new_stores(), asyncio.get_running_loop()
         async with running(log := stores.log(checkpoint_pages=1)):
             await fill(log)
             await log.delete_topic("a")
+            if last_pass:
+                await log.save_documents({"erasure": msgspec.msgpack.encode(last_pass)})
             await asyncio.sleep(10)
         stores.blobs.delay("put", 2)
         async with running(log := stores.log()):
@@ -396,7 +400,9 @@ async def test_pass_yields_to_other_work_unless_somebody_waits_for_it():
                 await asyncio.sleep(1)
             return loop.time() - begun_s
 
-    assert await duration_s(is_hurried=False) > 3 * await duration_s(is_hurried=True)
+    usual_s = await duration_s()
+    assert usual_s > 3 * await duration_s(is_hurried=True)
+    assert usual_s > 3 * await duration_s(last_pass=LastPass(-(10**9)))
 
 
 @pytest.mark.parametrize("delay_s", [0, 30])

@@ -423,9 +423,11 @@ class Eraser:
 
     def _leisure_s(self, erasure: ErasurePass) -> float:
         """Return for how much longer a pass may yield to other work."""
-        if self.is_hurried or erasure.progress.request_version:
+        now_ms, last = self._clock.now_ms(), self.last_pass
+        is_overdue = last is not None and now_ms - last.started_ms >= self._lag_ms_max
+        if self.is_hurried or is_overdue or erasure.progress.request_version:
             return 0.0
-        age_s = abs(self._clock.now_ms() - erasure.progress.started_ms) / 1000
+        age_s = abs(now_ms - erasure.progress.started_ms) / 1000
         return self._share_s(LEISURE_SHARE) - age_s
 
     async def begin(self) -> Report:
