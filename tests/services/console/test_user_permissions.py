@@ -58,6 +58,7 @@ TASKS = [
         ("init_producer_id", {"transactional_id": "{id}", "transaction_timeout": 1000}),
     ),
     Task("consume", ["consume", "{topic}"], is_reader_allowed=True),
+    Task("erase deleted records now", ["erase"]),
     Task("consume", ["consume", "{topic}", "--group", "{group}"], is_reader_allowed=True),
     Task(
         "consume",

@@ -10,12 +10,12 @@ import msgspec
 
 from tests.support.kafka import backlogs
 from tests.support.kafka.single_broker import single_broker
+from tests.support.stores.scripted import ScriptedBlobs
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.shared import ENGINE
 from tidings.deployment.standalone import FOLDER_ENGINE
 from tidings.engine import log as log_module
 from tidings.engine.settings import KIB
-from tidings.errors import Unavailable
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 
 PAGES = msgspec.structs.replace(IN_SEGMENTS, batches_max=256)
@@ -26,43 +26,33 @@ STORES = {
 }
 
 
-class Counted(MemoryBlobStore):
-    """Counts the loads of index pages, and the reads of ranges."""
+class Disk(MemoryBlobStore):
+    """Reads scattered ranges like the blob files."""
 
-    is_down = False
-    delay_s = 0.001
-
-    def __init__(self):
-        super().__init__()
-        self.counts = Counter()
-
-    async def _read(self, name):
-        await asyncio.sleep(self.delay_s)
-        if self.is_down:
-            raise Unavailable("the store is down")
-        return self._blobs.get(name)
-
-    async def get(self, name):
-        self.counts["pages"] += name.startswith("index/")
-        return await self._read(name)
-
-    async def get_range(self, name, position, size_bytes):
-        data = await self._read(name)
-        data = None if data is None else data[position : position + size_bytes]
-        self.counts.update(ranges=1, range_bytes=len(data or b""))
-        return data
-
-
-class Disk(Counted):
     async def get_ranges(self, spans):
         parts = [await self.get_range(*span) for span in spans]
         return None if None in parts else bytearray().join(parts)
 
 
+class Counted(ScriptedBlobs):
+    """Delays reads, and counts the loads of index pages and the reads of ranges."""
+
+    delay_s = 0.001
+
+    def __init__(self, inner):
+        super().__init__(inner)
+        self.counts = counts = Counter()
+        self.before("get get_range", lambda _: asyncio.sleep(self.delay_s))
+        self.before("get", lambda get: counts.update(pages=get.subject.startswith("index/")))
+        self.after(
+            "get_range", lambda _, data: counts.update(ranges=1, range_bytes=len(data or b""))
+        )
+
+
 @asynccontextmanager
 async def written(store, shape, **settings):
     """Yield a broker with empty caches, what it holds, and its blob store."""
-    blobs = Disk() if store == "local" else Counted()
+    blobs = Counted(Disk() if store == "local" else MemoryBlobStore())
     log_settings = replace(STORES[store], **settings)
     stores = {"order": MemoryOrderStore(), "blobs": blobs, "log_settings": log_settings}
     with mock.patch.object(log_module, "IN_SEGMENTS", PAGES):
