@@ -335,14 +335,14 @@ class SharedWalks:
 
     async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
         """Find the first batch with a timestamp in each partition, for `take_by_time`."""
-        partitions, times_ms = self._journal.state.partitions, dict(islice(searches, PARTY_MAX))
-        wanted = {
-            name: (partition, _reaches_time(time_ms))
-            for name, time_ms in times_ms.items()
-            if (partition := partitions.get(name))
-            and partition.log_start_offset < partition.start_offset
-            and not partition.extents
-        }
+        times_ms: dict[TopicPartition, int] = {}
+        wanted: dict[TopicPartition, tuple[Partition, IndexPredicate]] = {}
+        async for chunk in slices(islice(searches, PARTY_MAX)):
+            for name, time_ms in chunk:
+                partition = self._journal.state.partitions.get(name)
+                is_in_pages = partition and partition.log_start_offset < partition.start_offset
+                if partition and is_in_pages and not partition.extents:
+                    times_ms[name], wanted[name] = time_ms, (partition, _reaches_time(time_ms))
 
         def keep(name: TopicPartition, found: FoundSection) -> None:
             partition, reaches = wanted[name]
