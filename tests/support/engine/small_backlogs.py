@@ -27,9 +27,13 @@ STORES = {
 
 
 class Disk(MemoryBlobStore):
-    """Reads scattered ranges like the blob files."""
+    """Reads scattered ranges like the blob files, and adds them to the counts of its wrapper."""
+
+    counts: Counter
 
     async def get_ranges(self, spans):
+        await asyncio.sleep(Counted.delay_s)
+        self.counts.update(ranges=1, range_bytes=sum(size_bytes for _, _, size_bytes in spans))
         parts = [await self.get_range(*span) for span in spans]
         return None if None in parts else bytearray().join(parts)
 
@@ -41,7 +45,7 @@ class Counted(ScriptedBlobs):
 
     def __init__(self, inner):
         super().__init__(inner)
-        self.counts = counts = Counter()
+        self.counts = inner.counts = counts = Counter()
         self.before("get get_range", lambda _: asyncio.sleep(self.delay_s))
         self.before("get", lambda get: counts.update(pages=get.subject.startswith("index/")))
         self.after(

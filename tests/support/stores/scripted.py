@@ -251,10 +251,6 @@ class ScriptedBlobs(Script, BlobStoreWrapper):
     def delete(self, name):
         return self._play(Request(Call.DELETE, name), partial(super().delete, name))
 
-    def _get_ranges(self, spans):
-        request = Request(Call.GET_RANGE, spans[0][0], sum(size for _, _, size in spans))
-        return self._play(request, partial(super()._get_ranges, spans))
-
     def _is_empty(self):
         return self._play(Request(Call.IS_EMPTY), super()._is_empty)
 
