@@ -173,3 +173,19 @@ async def test_session_gets_past_a_front_of_partitions_with_errors():
             await broker.log.delete_records(TopicPartition("a", number), 1)
         served = [number for _ in range(4) for number in await consumer.fetch()]
         assert served[:4] == [150, 151, 152, 153]
+
+
+@on_virtual_time
+async def test_session_does_not_give_the_remainder_to_the_same_partition_every_time():
+    small = batch_of([SampleRecord(value=b"")])
+    assert len(BATCH) // len(small) == 2
+    async with single_broker(log_settings=FOLDER_ENGINE) as broker:
+        await broker.log.create_topic("a", 20)
+        for _ in range(30):
+            await broker.log.append_all(
+                [NewBatch(TopicPartition("a", n), small) for n in range(20)]
+            )
+        consumer = Consumer(broker, 20, 39 * len(small), wants_session=True)
+        for _ in range(10):
+            assert len(await consumer.fetch()) == 20
+        assert max(consumer.offsets) - min(consumer.offsets) <= 1

@@ -52,20 +52,22 @@ room for all of them, the next request checks `WIDTH_GROWTH` times as many.
 class Plan(NamedTuple):
     """The order of the next request."""
 
-    waiting: Sequence[TopicPartition] = ()
+    waiting: Sequence[TopicPartition]
     """The partitions that have records, and got none."""
-    served: Sequence[TopicPartition] = ()
+    served: Sequence[TopicPartition]
     """The partitions that go last."""
-    served_count: int = 0
-    is_full: bool = False
+    served_count: int
+    is_uneven: bool
+    """Whether any partition got less than its share, so that the order matters."""
+    is_full: bool
     """Whether the limits of the response kept records out."""
-    is_client_full: bool = False
+    is_client_full: bool
     """Whether a small limit of the client did."""
 
     async def queue_without_session(self) -> Mapping[TopicPartition, int]:
         """Return the partitions that the next request reads first, each with its rank."""
         queue: dict[TopicPartition, int] = {}
-        if self.waiting and not self.is_client_full:
+        if self.is_uneven and not self.is_client_full:
             async for names in slices([*self.waiting, *self.served]):
                 for name in names:
                     queue.setdefault(name, len(queue))
@@ -77,7 +79,7 @@ class Plan(NamedTuple):
         `loading_count` is the number of the request's reads of a remote store.
         """
         session.requeue(self.served)
-        if self.waiting and self.served_count:
+        if self.is_uneven and self.served_count:
             # Those reads must run concurrently, unless the client is the limit.
             count = max(self.served_count, 0 if self.is_full else loading_count)
             session.width = max(WIDTH_MIN, 2 * count)
@@ -188,6 +190,7 @@ async def plan_next_fetch(
         [fetch.name for fetch in waiting],
         [fetch.name for fetch in served] + finished,
         count,
+        is_uneven=bool(waiting or short),
         is_full=has_exceeded or 2 * sent_bytes >= size_bytes_max,
         is_client_full=is_client_full and sent_bytes < RESPONSE_BYTES,
     )
