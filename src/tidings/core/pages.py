@@ -252,6 +252,11 @@ def covers(offset: Offset) -> IndexPredicate:
     return lambda part: part.last_offset >= offset
 
 
+def from_offset(start: Offset, reaches: IndexPredicate) -> IndexPredicate:
+    """Return a predicate that skips the entries below an offset."""
+    return lambda part: part.last_offset >= start and reaches(part)
+
+
 def first_reaching(entries: Sequence[IndexEntry], reaches: IndexPredicate) -> int:
     """Return the index of the first matching entry of a section, or the number of its entries."""
     # A reader enters most sections at their start, and each step of a search decodes an entry.

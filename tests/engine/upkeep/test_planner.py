@@ -60,7 +60,8 @@ async def test_only_topics_with_work_get_jobs_and_the_largest_excess_comes_first
             await log.create_topic(topic, configs=own)
             await append(log, (b"key", bytes(2000)), name=TopicPartition(topic, 0))
         await asyncio.sleep(1)
-    topics = [job.partition.topic for job in planned(Purpose.RETENTION, log.state)]
-    assert topics == ["large-excess", "small-excess", "by-age"]
+    search, *expiries = planned(Purpose.RETENTION, log.state)
+    assert [job.partition.topic for job in expiries] == ["large-excess", "small-excess", "by-age"]
+    assert search.partitions == tuple(job.partition for job in expiries)
     compacted = jobs.CompactPartition(TopicPartition("compacted", 0))
     assert planned(Purpose.COMPACTION, log.state) == [compacted]

@@ -1,8 +1,10 @@
 """Retention and garbage collection: what is deleted, what is kept, and bounds."""
 
 import asyncio
+from bisect import bisect_left
 from dataclasses import replace
 from random import Random
+from unittest import mock
 
 import pytest
 
@@ -18,6 +20,8 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep import jobs
+from tidings.engine.upkeep.jobs import Purpose
 from tidings.errors import OffsetOutOfRange
 from tidings.types import Offset, TopicPartition
 
@@ -344,3 +348,65 @@ async def test_first_retention_check_after_restart_uses_default_cleanup_policy()
         log.set_topic_defaults({})
         await asyncio.sleep(10)
         assert log.state.log_start_offset(A) == 1
+
+
+MANY = [TopicPartition("many", partition) for partition in range(300)]
+UNCACHED = replace(SETTINGS, page_cache_bytes=1, retention_interval_s=1000)
+
+
+async def fill_many(log):
+    """Spread batches with rising timestamps over many pages; return each partition's timestamps."""
+    await log.create_topic("many", len(MANY), configs={"retention.ms": "-1"})
+    rng, timestamps_ms = Random(1), {name: [] for name in MANY}
+    for time_ms in range(0, 200_000, 1000):
+        async with asyncio.TaskGroup() as tasks:
+            for name in rng.sample(MANY, 20):
+                tasks.create_task(log.append(name, b"1", max_timestamp_ms=time_ms))
+                timestamps_ms[name].append(time_ms)
+    await asyncio.sleep(10)
+    return timestamps_ms
+
+
+@pytest.mark.parametrize("expired_before_ms", [0, 100_500, 500_000])
+@on_virtual_time
+async def test_partitions_share_the_pages_in_which_retention_searches(expired_before_ms):
+    order = WatchedOrder()
+    log = new_log(order, WatchedBlobs(order), UNCACHED)
+    async with running(log):
+        timestamps_ms = await fill_many(log)
+        await log.alter_topic("many", configs={"retention.ms": str(10**6 - expired_before_ms)})
+        page_count, pages = log.state.durable_pages, log._reader.sections._pages
+        with mock.patch.object(pages, "fetch", side_effect=pages.fetch) as loads:
+            with mock.patch.object(LoopClock, "now_ms", return_value=10**6):
+                await log._parts.executor._agendas[Purpose.RETENTION].request().wait()
+            # There are two groups of partitions, and two searches for each.
+            assert 0 < loads.call_count <= 4 * page_count
+        assert {name: log.state.log_start_offset(name) for name in MANY} == {
+            name: bisect_left(times_ms, expired_before_ms)
+            for name, times_ms in timestamps_ms.items()
+        }
+
+
+@pytest.mark.parametrize("change", ["longer retention", "new topic", "deletion"])
+@on_virtual_time
+async def test_retention_ignores_a_search_that_a_change_has_outdated(change):
+    order = WatchedOrder()
+    log = new_log(order, WatchedBlobs(order), UNCACHED)
+    async with running(log):
+        timestamps_ms, retention = await fill_many(log), log._parts.executor.workers.retention
+        configs = {"retention.ms": str(LoopClock().now_ms() + 10**6 - 100_500)}
+        await log.alter_topic("many", configs=configs)
+        name = max(MANY, key=lambda name: bisect_left(timestamps_ms[name], 100_500))
+        with mock.patch.object(LoopClock, "now_ms", return_value=LoopClock().now_ms() + 10**6):
+            await retention.search(jobs.SearchExpired(tuple(MANY), applies_defaults=True))
+            if change == "longer retention":
+                await log.alter_topic("many", configs={"retention.ms": str(10**9)})
+            elif change == "deletion":
+                await log.delete_records(name, Offset(bisect_left(timestamps_ms[name], 100_500)))
+            else:
+                await log.delete_topic("many")
+                await log.create_topic("many", len(MANY), configs=configs)
+                for _ in timestamps_ms[name]:
+                    await log.append(name, b"1", max_timestamp_ms=200_000)
+            report = await retention.expire(jobs.ExpireRecords(name, applies_defaults=True))
+        assert not report.operations

@@ -17,6 +17,7 @@ from tidings.core.pages import (
     covers,
     end_within,
     first_reaching,
+    from_offset,
     size_of,
 )
 from tidings.core.partition import Partition
@@ -228,7 +229,7 @@ class Locator:
         # The first candidate usually matches, so the others are not decoded with it.
         count_max = 1
         while start < end:
-            entries = await self.find(name, _from(start, may_match), count_max)
+            entries = await self.find(name, from_offset(start, may_match), count_max)
             first = next(filter(matches, entries), None)
             if first is not None or not entries:
                 return first
@@ -270,7 +271,3 @@ def _entries_from(
     if size_bytes_max is not None and len(entries) - first > SEARCHED_ENTRIES_MIN:
         count_max = min(count_max, end_within(entries, first, size_bytes_max) + 1 - first)
     return found.entries(first, count_max)
-
-
-def _from(start: Offset, reaches: IndexPredicate) -> IndexPredicate:
-    return lambda part: part.last_offset >= start and reaches(part)

@@ -331,28 +331,48 @@ class SharedWalks:
                 await asyncio.sleep(0)
         return added
 
-    # Searches by time ---------------------------------------------------------------------------
+    # Searches -----------------------------------------------------------------------------------
 
-    async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
-        """Find the first batch with a timestamp in each partition, for `take_by_time`."""
-        times_ms: dict[TopicPartition, int] = {}
+    async def find_together(
+        self, searches: Iterable[tuple[TopicPartition, IndexPredicate]]
+    ) -> dict[TopicPartition, IndexEntry]:
+        """Return the first matching index entry of many partitions, loading each page once.
+
+        A partition is left out if that entry is in memory or unreadable, or if it has extents.
+        """
         wanted: dict[TopicPartition, tuple[Partition, IndexPredicate]] = {}
-        async for chunk in slices(islice(searches, PARTY_MAX)):
-            for name, time_ms in chunk:
+        async for chunk in slices(searches):
+            for name, reaches in chunk:
                 partition = self._journal.state.partitions.get(name)
-                is_in_pages = partition and partition.log_start_offset < partition.start_offset
-                if partition and is_in_pages and not partition.extents:
-                    times_ms[name], wanted[name] = time_ms, (partition, _reaches_time(time_ms))
+                if partition and _may_be_in_pages(partition, reaches):
+                    wanted[name] = partition, reaches
+        entries: dict[TopicPartition, IndexEntry] = {}
 
         def keep(name: TopicPartition, found: FoundSection) -> None:
             partition, reaches = wanted[name]
-            (entry,) = found.entries(first_reaching(found.section.entries, reaches), 1)
-            self._by_time.put((name, times_ms[name]), (partition, entry), 1)
+            if self._journal.state.partitions.get(name) is partition and not partition.extents:
+                (entries[name],) = found.entries(first_reaching(found.section.entries, reaches), 1)
 
         if len(wanted) >= PARTY_MIN:
             with suppress(Unavailable):
-                async with self._walks:
-                    await self._descend(wanted, keep)
+                await self._descend(wanted, keep)
+        return entries
+
+    async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
+        """Find the first batch with a timestamp in each partition, for `take_by_time`."""
+        wanted: dict[TopicPartition, tuple[Partition, int]] = {}
+        async for chunk in slices(islice(searches, PARTY_MAX)):
+            for name, time_ms in chunk:
+                if partition := self._journal.state.partitions.get(name):
+                    wanted[name] = partition, time_ms
+        async with self._walks:
+            entries = await self.find_together(
+                (name, _reaches_time(time_ms)) for name, (_, time_ms) in wanted.items()
+            )
+        async for found in slices(entries.items()):
+            for name, entry in found:
+                partition, time_ms = wanted[name]
+                self._by_time.put((name, time_ms), (partition, entry), 1)
 
     def take_by_time(self, name: TopicPartition, time_ms: int, start: int) -> IndexEntry | None:
         """Return the first batch from `start` on with this or a later timestamp, if it is known."""
@@ -413,6 +433,12 @@ class SharedWalks:
 
         await run_concurrently(numbers, load, len(numbers))
         return pages
+
+
+def _may_be_in_pages(partition: Partition, reaches: IndexPredicate) -> bool:
+    if partition.extents or partition.start_offset <= partition.log_start_offset:
+        return False
+    return not partition.entries or reaches(partition.entries[0])
 
 
 def _reaches_time(time_ms: int) -> IndexPredicate:

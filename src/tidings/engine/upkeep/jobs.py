@@ -39,6 +39,13 @@ class Job(msgspec.Struct, frozen=True):
 # Jobs that only write to the journal --------------------------------------------------------------
 
 
+class SearchExpired(Job, frozen=True):
+    """Search the index for the `ExpireRecords` jobs that follow, reading each page once for all."""
+
+    partitions: tuple[TopicPartition, ...]
+    applies_defaults: bool
+
+
 class ExpireRecords(Job, frozen=True):
     """Move a partition's log start offset past its expired records."""
 

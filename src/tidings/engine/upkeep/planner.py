@@ -25,7 +25,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import islice, takewhile
+from itertools import islice, takewhile, zip_longest
 from typing import NamedTuple, TypeVar
 
 from tidings.core.entry import BlobRange
@@ -49,10 +49,10 @@ T = TypeVar("T")
 
 FOREVER_MS = 2**63 - 1
 
-FIRST_RELEASE_PARTITIONS = 64
-RELEASE_GROWTH = 8
-"""Release jobs begin small, so that a short-lived program records progress, and grow by this
-factor, so that a page is read only a few times for all partitions.
+FIRST_GROUP_PARTITIONS = 64
+GROUP_GROWTH = 8
+"""Jobs for many partitions begin small, so that a short-lived program records progress, and grow by
+this factor, so that a page is read only a few times for all partitions.
 """
 
 EXCESS_BYTES_MIN = MIB
@@ -167,9 +167,11 @@ def _retention(state: State, situation: Situation) -> Steps[Plan]:
             elif config.retention_ms >= 0:
                 excess[name] = 0
     planned: list[Job] = []
-    for names in _chunks(sorted(excess, key=excess.__getitem__, reverse=True)):
-        yield
-        planned += [jobs.ExpireRecords(name, situation.applies_defaults) for name in names]
+    for group in _groups(sorted(excess, key=excess.__getitem__, reverse=True), situation.settings):
+        planned.append(jobs.SearchExpired(group, situation.applies_defaults))
+        for names in _chunks(group):
+            yield
+            planned += [jobs.ExpireRecords(name, situation.applies_defaults) for name in names]
     return Plan(planned)
 
 
@@ -184,16 +186,10 @@ def _release(state: State, situation: Situation) -> Steps[Plan]:
             if part.collected_offset < part.dead_offset
             and not _is_known_live(state, name, part, situation.findings)
         ]
-    live, condemned = iter(names), iter(list(state.collection.condemned))
-    planned: list[Job] = []
-    count = FIRST_RELEASE_PARTITIONS
-    while True:
-        count = min(count, situation.settings.collect_partitions_max)
-        job = jobs.ReleaseDeadSections(tuple(islice(live, count)), tuple(islice(condemned, count)))
-        if not (job.partitions or job.condemned):
-            return Plan(planned)
-        planned.append(job)
-        count *= RELEASE_GROWTH
+    live = _groups(names, situation.settings)
+    condemned = _groups(list(state.collection.condemned), situation.settings)
+    pairs = zip_longest(live, condemned, fillvalue=())
+    return Plan([jobs.ReleaseDeadSections(*pair) for pair in pairs])
 
 
 def _is_known_live(state: State, name: TopicPartition, part: Partition, findings: Findings) -> bool:
@@ -601,6 +597,14 @@ def _chunks(items: Iterable[T]) -> Iterator[list[T]]:
     snapshot = list(items)
     for start in range(0, len(snapshot), ENTRIES_PER_STEP):
         yield snapshot[start : start + ENTRIES_PER_STEP]
+
+
+def _groups(partitions: Iterable[T], settings: Settings) -> Iterator[tuple[T, ...]]:
+    """Split partitions into growing groups, each of which shares its reads of the index."""
+    left, count = iter(partitions), FIRST_GROUP_PARTITIONS
+    while group := tuple(islice(left, min(count, settings.collect_partitions_max))):
+        yield group
+        count = GROUP_GROWTH * len(group)
 
 
 def _interleaved(kinds: Sequence[Sequence[Job]]) -> Iterator[Job]:

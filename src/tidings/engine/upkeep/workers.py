@@ -168,6 +168,8 @@ class Workers:
         """
         findings = self.findings
         match job:
+            case jobs.SearchExpired():
+                return await self.retention.search(job)
             case jobs.ExpireRecords():
                 return await self.retention.expire(job)
             case jobs.ReleaseDeadSections():
