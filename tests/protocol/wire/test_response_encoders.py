@@ -131,3 +131,19 @@ def test_fetch_response_does_not_copy_large_batches() -> None:
     buffers = fetch_response.encode(12, [topic])
     views = [buffer for buffer in buffers if isinstance(buffer, memoryview)]
     assert [view.obj for view in views] == [LARGE]
+
+
+@pytest.mark.parametrize("version", versions_of("fetch"))
+def test_fetch_response_of_one_large_topic_is_encoded_in_steps(version):
+    partitions = [FetchedPartition(n, ErrorCode.none, records=[SMALL]) for n in range(10_001)]
+    topics = [FetchedTopic(name, bytes(16), partitions) for name in "ab"]
+    steps = fetch_response.encode_paced(version, topics, session_id=0, lists_aborted=False)
+    step_count = 0
+    with pytest.raises(StopIteration) as end:  # noqa: PT012 -- the coroutine is driven by hand
+        while True:
+            steps.send(None)
+            step_count += 1
+    buffers = end.value.value
+    assert b"".join(buffers) == b"".join(fetch_response.encode(version, topics))
+    assert step_count >= 40
+    assert max(map(len, buffers)) < sum(map(len, buffers)) / 20

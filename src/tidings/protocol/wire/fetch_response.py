@@ -100,9 +100,12 @@ class _Output:
                 pending += buffer
                 continue
             if pending:
-                self._buffers.append(bytes(pending))
-                pending.clear()
+                self.flush()
             self._buffers.append(buffer)
+
+    def flush(self) -> None:
+        self._buffers.append(bytes(self.pending))
+        self.pending.clear()
 
     def finish(self) -> list[bytes | memoryview]:
         self._buffers.append(bytes(self.pending))
@@ -123,7 +126,11 @@ def encode(
     aborted transactions; otherwise that field is null.
     """
     out = _start(version, len(topics), error_code, session_id)
-    _write_topics(out, version, topics, lists_aborted=lists_aborted)
+    write = _write_flexible_partitions if version >= FLEXIBLE_FROM else _write_partitions
+    for topic in topics:
+        _begin_topic(out, version, topic)
+        write(out, version, topic.partitions, lists_aborted=lists_aborted)
+        _end_struct(out, version)
     return _finish(out, version)
 
 
@@ -132,13 +139,19 @@ async def encode_paced(
 ) -> list[bytes | memoryview]:
     """Like `encode`, but in steps, for a large response."""
     out = _start(version, len(topics), ErrorCode.none, session_id)
+    write = _write_flexible_partitions if version >= FLEXIBLE_FROM else _write_partitions
     partition_count = 0
     for topic in topics:
-        _write_topics(out, version, [topic], lists_aborted=lists_aborted)
-        partition_count += len(topic.partitions)
-        if partition_count >= _PARTITIONS_PER_TURN:
-            partition_count = 0
-            await asyncio.sleep(0)
+        _begin_topic(out, version, topic)
+        for first in range(0, len(topic.partitions), _PARTITIONS_PER_TURN):
+            partitions = topic.partitions[first : first + _PARTITIONS_PER_TURN]
+            write(out, version, partitions, lists_aborted=lists_aborted)
+            partition_count += len(partitions)
+            if partition_count >= _PARTITIONS_PER_TURN:
+                partition_count = 0
+                out.flush()
+                await asyncio.sleep(0)
+        _end_struct(out, version)
     return _finish(out, version)
 
 
@@ -155,9 +168,13 @@ def _start(version: int, topic_count: int, error_code: ErrorCode, session_id: in
     return out
 
 
-def _finish(out: _Output, version: int) -> list[bytes | memoryview]:
+def _end_struct(out: _Output, version: int) -> None:
     if version >= FLEXIBLE_FROM:
         out.pending.append(0)
+
+
+def _finish(out: _Output, version: int) -> list[bytes | memoryview]:
+    _end_struct(out, version)
     return out.finish()
 
 
@@ -170,68 +187,64 @@ def throttled(
     return [_COUNT.pack(delay_ms) + first[len(_NO_THROTTLE) :], *others]
 
 
-def _write_topics(
-    out: _Output, version: int, topics: Sequence[FetchedTopic], *, lists_aborted: bool
-) -> None:
-    if version >= FLEXIBLE_FROM:
-        _write_flexible_topics(out, version, topics, lists_aborted=lists_aborted)
+def _begin_topic(out: _Output, version: int, topic: FetchedTopic) -> None:
+    pending, name = out.pending, topic.name.encode()
+    if version < FLEXIBLE_FROM:
+        pending += _SIZE.pack(len(name)) + name + _COUNT.pack(len(topic.partitions))
         return
-    for topic in topics:
-        name = topic.name.encode()
-        out.pending += _SIZE.pack(len(name))
-        out.pending += name
-        out.pending += _COUNT.pack(len(topic.partitions))
-        for partition in topic.partitions:
-            out.pending += _PARTITION.pack(
-                partition.partition,
-                partition.error_code,
-                partition.high_watermark,
-                partition.last_stable_offset,
-            )
-            if version >= _LOG_START_OFFSET_FROM:
-                out.pending += _LOG_START_OFFSET.pack(partition.log_start_offset)
-            out.pending += _COUNT.pack(len(partition.aborted)) if lists_aborted else _NULL_ARRAY
-            if lists_aborted:
-                for transaction in partition.aborted:
-                    out.pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
-            if version >= _PREFERRED_REPLICA_FROM:
-                out.pending += _COUNT.pack(partition.preferred_replica)
-            out.pending += _COUNT.pack(partition.size_bytes)
-            out.add_records(partition.records)
+    if version >= TOPIC_IDS_FROM:
+        pending += topic.topic_id
+    else:
+        write_uvarint(pending, len(name) + 1)
+        pending += name
+    write_uvarint(pending, len(topic.partitions) + 1)
 
 
-def _write_flexible_topics(
-    out: _Output, version: int, topics: Sequence[FetchedTopic], *, lists_aborted: bool
+def _write_partitions(
+    out: _Output, version: int, partitions: Sequence[FetchedPartition], *, lists_aborted: bool
+) -> None:
+    for partition in partitions:
+        out.pending += _PARTITION.pack(
+            partition.partition,
+            partition.error_code,
+            partition.high_watermark,
+            partition.last_stable_offset,
+        )
+        if version >= _LOG_START_OFFSET_FROM:
+            out.pending += _LOG_START_OFFSET.pack(partition.log_start_offset)
+        out.pending += _COUNT.pack(len(partition.aborted)) if lists_aborted else _NULL_ARRAY
+        if lists_aborted:
+            for transaction in partition.aborted:
+                out.pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
+        if version >= _PREFERRED_REPLICA_FROM:
+            out.pending += _COUNT.pack(partition.preferred_replica)
+        out.pending += _COUNT.pack(partition.size_bytes)
+        out.add_records(partition.records)
+
+
+def _write_flexible_partitions(
+    out: _Output, _version: int, partitions: Sequence[FetchedPartition], *, lists_aborted: bool
 ) -> None:
     # `add_records` may empty it, but keeps the object.
     pending = out.pending
     empty_tail = _EMPTY_TAIL_COMMITTED if lists_aborted else _EMPTY_TAIL
-    for topic in topics:
-        if version >= TOPIC_IDS_FROM:
-            pending += topic.topic_id
-        else:
-            name = topic.name.encode()
-            write_uvarint(pending, len(name) + 1)
-            pending += name
-        write_uvarint(pending, len(topic.partitions) + 1)
-        for partition in topic.partitions:
-            pending += _FLEXIBLE_PARTITION.pack(
-                partition.partition,
-                partition.error_code,
-                partition.high_watermark,
-                partition.last_stable_offset,
-                partition.log_start_offset,
-            )
-            if not partition.records and not partition.aborted and partition.preferred_replica < 0:
-                pending += empty_tail
-                continue
-            write_uvarint(pending, len(partition.aborted) + 1 if lists_aborted else 0)
-            if lists_aborted:
-                for transaction in partition.aborted:
-                    pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
-                    pending.append(0)
-            pending += _COUNT.pack(partition.preferred_replica)
-            write_uvarint(pending, partition.size_bytes + 1)
-            out.add_records(partition.records)
-            pending.append(0)
+    for partition in partitions:
+        pending += _FLEXIBLE_PARTITION.pack(
+            partition.partition,
+            partition.error_code,
+            partition.high_watermark,
+            partition.last_stable_offset,
+            partition.log_start_offset,
+        )
+        if not partition.records and not partition.aborted and partition.preferred_replica < 0:
+            pending += empty_tail
+            continue
+        write_uvarint(pending, len(partition.aborted) + 1 if lists_aborted else 0)
+        if lists_aborted:
+            for transaction in partition.aborted:
+                pending += _ABORTED.pack(transaction.producer_id, transaction.first_offset)
+                pending.append(0)
+        pending += _COUNT.pack(partition.preferred_replica)
+        write_uvarint(pending, partition.size_bytes + 1)
+        out.add_records(partition.records)
         pending.append(0)
