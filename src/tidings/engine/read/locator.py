@@ -44,9 +44,6 @@ from tidings.types import Offset, TopicPartition
 SEARCHED_ENTRIES_MIN = 128
 """Fewer index entries are decoded sooner than they are searched for the end of a fetch."""
 
-REMOTE_PAGES_AT_ONCE = 8
-"""The number of pages that a shared walk requests together from a remote store."""
-
 
 class Locator:
     """The part of `Reader` that finds batches without reading their bytes."""
@@ -65,8 +62,8 @@ class Locator:
         self.sections = SectionFinder(
             journal, self._index_pages, page_reads, index_bytes - run_bytes
         )
-        pages_at_once = REMOTE_PAGES_AT_ONCE if settings.has_remote_blobs else 1
-        self.walks = SharedWalks(journal, self.sections, run_bytes, pages_at_once)
+        is_remote = settings.has_remote_blobs
+        self.walks = SharedWalks(journal, self.sections, run_bytes, is_remote=is_remote)
 
     def _partition(self, name: TopicPartition) -> Partition:
         """Return a partition from the state."""

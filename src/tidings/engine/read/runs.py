@@ -24,7 +24,17 @@ class Run:
     The entries are encoded, because decoded ones take six times the memory.
     """
 
-    __slots__ = ("_count", "_data", "_end_bytes", "end", "name", "partition", "room_bytes", "start")
+    __slots__ = (
+        "_count",
+        "_data",
+        "_end_bytes",
+        "_end_max",
+        "end",
+        "name",
+        "partition",
+        "room_bytes",
+        "start",
+    )
 
     def __init__(
         self, name: TopicPartition, partition: Partition, start: Offset, size_bytes_max: int
@@ -35,6 +45,8 @@ class Run:
         self.start = self.end = start
         self.room_bytes = size_bytes_max
         """The size of the batches that may still be added. It is 0 once the run is complete."""
+        # The later entries are in memory.
+        self._end_max = partition.start_offset
         self._data = bytearray()
         self._count = self._end_bytes = 0
 
@@ -45,26 +57,26 @@ class Run:
 
     def extend(self, found: FoundSection, count_max: int) -> int:
         """Add the entries of a section that follow the run, and return their number."""
-        entries = found.entries(first_reaching(found.section.entries, covers(self.end)), count_max)
-        if not entries:
+        # This runs for every section of a backlog, and most sections are taken whole.
+        stored = found.section.entries
+        first = 0 if stored[0].last_offset >= self.end else first_reaching(stored, covers(self.end))
+        if not (entries := found.entries(first, count_max)):
             return 0
         head = entries[0]
-        head_bytes = head.where.size_bytes
+        start_bytes = head.end_bytes - head.where.size_bytes
+        end_bytes = start_bytes + self.room_bytes
         # The section between them may be in a page that could not be read.
-        has_gap = self._count and (head.base_offset, head.end_bytes - head_bytes) != (
-            self.end,
-            self._end_bytes,
-        )
-        if has_gap or (self._count and head_bytes > self.room_bytes):
+        has_gap = head.base_offset != self.end or start_bytes != self._end_bytes
+        if self._count and (has_gap or head.end_bytes > end_bytes):
             self.room_bytes = 0
             return 0
-        count = end_within(entries, 0, self.room_bytes)
-        last = entries[count - 1]
-        self.room_bytes -= last.end_bytes - head.end_bytes + head_bytes
+        if entries[-1].end_bytes > end_bytes:
+            del entries[end_within(entries, 0, self.room_bytes) :]
+            end_bytes = entries[-1].end_bytes
+        last, count = entries[-1], len(entries)
         self.end, self._end_bytes = Offset(last.last_offset + 1), last.end_bytes
-        if count < len(entries) or self.room_bytes < 0 or self.end >= self.partition.start_offset:
-            self.room_bytes = 0
-        self._data += _encode(entries[:count])[len(array_header(count)) :]
+        self.room_bytes = end_bytes - last.end_bytes if self.end < self._end_max else 0
+        self._data += _encode(entries)[len(array_header(count)) :]
         self._count += count
         return count
 

@@ -21,6 +21,7 @@ meets the error then.
 """
 
 import asyncio
+import math
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -59,6 +60,12 @@ PARTY_MIN: Final = 2
 PARTY_MAX: Final = 2048
 """The numbers of partitions in a party."""
 
+FETCH_SECTIONS: Final = 300
+"""A fetch from a local store takes about as long as loading a page with this many sections."""
+
+BALANCED_PARTY_MIN: Final = 64
+"""No party is made smaller than this to save fetches."""
+
 SECTION_BYTES_PER_MEMBER: Final = 16 * KIB
 """A party needs a partition for this many bytes of its average section, or it would gain little."""
 
@@ -71,15 +78,19 @@ EXPECTED_MAX: Final = 8 * PARTY_MAX
 FETCH_BYTES_MIN: Final = 64 * KIB
 """A run may describe this many bytes of records even if its fetch is smaller."""
 
-WALKS_MAX: Final = 2
-"""The number of concurrent walks. Each holds a few pages, and the runs that it builds."""
+REMOTE_PAGES_AT_ONCE: Final = 8
+"""The number of pages that a walk requests together from a remote store."""
 
-WALK_SHARE_MIN: Final = 1 / 64
-WALK_SHARE_MAX: Final = 1 / 4
+REMOTE_WALKS_MAX: Final = 2
+"""The number of concurrent walks. A local store has no latency to hide, so it has one at a time."""
+
+WALK_SHARE_MIN: Final = 1 / 32
+WALK_SHARE_MAX: Final = 1 / 2
 WALK_SHARE_GROWTH: Final = 1.1
-"""The share of the memory for runs that the entries of one walk may take.
+WALK_SHARE_DECLINE: Final = 0.75
+"""The share of the memory for runs that the entries of all concurrent walks may take.
 
-The share is halved when a walk evicts runs that are still needed, because many readers would
+The share declines when a walk evicts runs that are still needed, because many readers would
 otherwise keep walking for each other's evicted runs. It grows after every other walk.
 """
 
@@ -132,12 +143,13 @@ class SharedWalks:
     """The walks of all readers of a node."""
 
     def __init__(
-        self, journal: Journal, sections: SectionFinder, size_bytes_max: int, pages_at_once: int
+        self, journal: Journal, sections: SectionFinder, size_bytes_max: int, *, is_remote: bool
     ) -> None:
-        """`size_bytes_max` is the memory for runs, and a walk loads `pages_at_once` together."""
+        """`size_bytes_max` is the memory for runs."""
         self._journal = journal
         self._sections = sections
-        self._pages_at_once = pages_at_once
+        self._is_remote = is_remote
+        self._pages_at_once = REMOTE_PAGES_AT_ONCE if is_remote else 1
         self.runs = Runs(size_bytes_max)
         self._parties: Cache[tuple[TopicPartition, Offset], _Party] = Cache(EXPECTED_MAX)
         self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
@@ -146,16 +158,25 @@ class SharedWalks:
         self._share = WALK_SHARE_MAX
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
-        self._walks = asyncio.Semaphore(WALKS_MAX)
+        self._walks_max = REMOTE_WALKS_MAX if is_remote else 1
+        self._walks = asyncio.Semaphore(self._walks_max)
 
     @property
     def _walk_bytes(self) -> int:
-        return int(self._share * self.runs.size_bytes_max)
+        return int(self._share * self.runs.size_bytes_max / self._walks_max)
 
     @property
     def _members_max(self) -> int:
         # Even without entries, a run takes memory.
-        return min(PARTY_MAX, max(PARTY_MIN, self._walk_bytes // RUN_BYTES))
+        count = self._walk_bytes // RUN_BYTES
+        if not self._is_remote:
+            # A larger party loads each page for more partitions, but its runs are shorter, and each
+            # costs a fetch. The sum is lowest where both costs are equal.
+            entry_count = self._walk_bytes // ENTRY_BYTES
+            partition_count = len(self._journal.state.partitions)
+            balanced = math.isqrt(partition_count * entry_count // FETCH_SECTIONS)
+            count = min(count, max(BALANCED_PARTY_MIN, balanced))
+        return min(PARTY_MAX, max(PARTY_MIN, count))
 
     # Fetches ------------------------------------------------------------------------------------
 
@@ -285,7 +306,8 @@ class SharedWalks:
             for run in built:
                 if run.end > run.start:
                     self.runs.add(run)
-        factor = 0.5 if self.runs.wasted_count > wasted_count else WALK_SHARE_GROWTH
+        has_wasted = self.runs.wasted_count > wasted_count
+        factor = WALK_SHARE_DECLINE if has_wasted else WALK_SHARE_GROWTH
         self._share = min(WALK_SHARE_MAX, max(WALK_SHARE_MIN, factor * self._share))
 
     async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
