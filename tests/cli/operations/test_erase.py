@@ -1,9 +1,13 @@
 """`tidings erase` against a real broker."""
 
+import asyncio
 import re
+import signal
 
 import pytest
 from confluent_kafka import Producer
+
+from tests.support.cluster.real_cluster import wait_until
 
 pytestmark = pytest.mark.real
 
@@ -29,3 +33,23 @@ def test_erase_compacts_and_says_what_stays(run, kafka):
     assert "Iceberg tables, older backups" in said
     assert [record.value for record in kafka.records("people")] == [b"Rome", None]
     assert run("topics", "describe", "people").stdout.count("=") == configs
+
+
+def test_pass_goes_on_after_ctrl_c_and_no_config_has_changed(run, kafka, monkeypatch):
+    run("topics", "create", "visitors", "--config", "cleanup.policy=compact")
+    configs = run("topics", "describe", "visitors").stdout.count("=")
+    producer = Producer({"bootstrap.servers": kafka.bootstrap_servers})
+    for value in "Oslo", "Rome":
+        producer.produce("visitors", value, "ben")
+    assert producer.flush(60) == 0
+
+    async def interrupted(*_):
+        signal.raise_signal(signal.SIGINT)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("tidings.cli.operations.erase._follow", interrupted)
+    result = run("erase", status=130)
+    assert "The pass goes on without this command." in " ".join(result.stdout.split())
+    assert "is gone" not in result.stdout
+    wait_until(lambda: [record.value for record in kafka.records("visitors")] == [b"Rome"])
+    assert run("topics", "describe", "visitors").stdout.count("=") == configs
