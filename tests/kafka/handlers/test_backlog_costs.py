@@ -120,7 +120,9 @@ async def test_lookup_by_time_loads_each_page_at_most_once(store):
 )
 @on_virtual_time
 async def test_batch_that_does_not_fit_into_a_response_is_read_once(store, limits):
-    async with written(store, Shape(40, 80, 150_000)) as (broker, backlog, blobs):
+    # The memory holds only a part of the first batches.
+    shape = Shape(40, 80, 150_000)
+    async with written(store, shape, blob_cache_bytes=4 * MIB) as (broker, backlog, blobs):
         responses = await consumer(broker, backlog, **limits)
         assert blobs.counts["range_bytes"] < 1.1 * backlog.size_bytes
         assert longest_wait(responses) == 1

@@ -467,6 +467,8 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                 partition = await _fetch_one(
                     log, item, batches, size_bytes, may_exceed=not has_batch, turn=turn
                 )
+                if reads and batches and not partition.records:
+                    reads.put_back(item.name, item.offset)
             left_bytes -= partition.size_bytes
             turn.held.add(partition.size_bytes)
             if has_batch and not reads:

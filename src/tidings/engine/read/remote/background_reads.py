@@ -111,6 +111,11 @@ class BackgroundReads:
         if (name, offset) in self._running:
             self._overtaken.add((name, offset))
 
+    def put_back(self, name: TopicPartition, offset: Offset) -> None:
+        """Keep batches that did not fit into a response, so that no further read evicts them."""
+        if (stream := self._reader.streams.resume(name, offset)) and stream.batches:
+            self._reader.streams.keep_awaited(stream, stream.batches)
+
     def poll(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
