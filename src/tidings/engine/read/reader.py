@@ -91,15 +91,12 @@ class Reader(Locator, ABC):
             joins and self._is_located(name, offset)
         )
 
-    def form_party(
-        self, fetches: Iterable[Upcoming], *, joins: bool = False, is_concurrent: bool = False
-    ) -> None:
+    def form_party(self, fetches: Iterable[Upcoming], *, joins: bool = False) -> None:
         """Let a reader's next fetches share a walk through the index; see `shared_walks`.
 
-        The fetches are in their order, and only the first ones are taken from the iterable. If they
-        run concurrently, the party consists of those that really begin, and one call is enough.
+        The fetches are in their order, and only the first ones are taken from the iterable.
         """
-        self.walks.expect(fetches, self._is_located if joins else None, is_concurrent=is_concurrent)
+        self.walks.expect(fetches, self._is_located if joins else None)
 
     @abstractmethod
     def _is_located(self, name: TopicPartition, offset: Offset) -> bool:

@@ -13,8 +13,8 @@ walks for the whole party, and leaves a *run* of index entries for each partitio
 2. The pages from the oldest of those sections on are scanned, until the runs have used their
    memory. The partitions that lag get the most, and so the party stays together.
 
-Fetches that run concurrently need no announcement. While their topic is read by a party, those
-without a run gather in an *open party*. So does a fetch whose run was evicted.
+While a topic is read by a party, its fetches that have no run and were not announced gather in an
+*open party*. Their runs may have been evicted.
 
 A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
 meets the error then.
@@ -81,14 +81,11 @@ FETCH_BYTES_MIN: Final = 64 * KIB
 REMOTE_PAGES_AT_ONCE: Final = 8
 """The number of pages that a walk requests together from a remote store."""
 
-REMOTE_WALKS_MAX: Final = 2
-"""The number of concurrent walks. A local store has no latency to hide, so it has one at a time."""
-
 WALK_SHARE_MIN: Final = 1 / 32
 WALK_SHARE_MAX: Final = 1 / 2
 WALK_SHARE_GROWTH: Final = 1.1
 WALK_SHARE_DECLINE: Final = 0.75
-"""The share of the memory for runs that the entries of all concurrent walks may take.
+"""The share of the memory for runs that the entries of one walk may take.
 
 The share declines when a walk evicts runs that are still needed, because many readers would
 otherwise keep walking for each other's evicted runs. It grows after every other walk.
@@ -109,7 +106,9 @@ EMPTY_PAGES_MAX: Final = 4
 
 LONE_PAGES_MAX: Final = 8
 PARTY_S: Final = 10.0
-"""For `PARTY_S` after a topic had a party, no partition is read ahead alone through more pages."""
+"""For `PARTY_S` after a topic was read by a party, none of its partitions is read ahead alone
+through more pages.
+"""
 
 WORK_PER_TURN: Final = 2 * ENTRIES_PER_STEP
 """The number of index entries that a walk handles before it lets other tasks run."""
@@ -158,12 +157,12 @@ class SharedWalks:
         self._share = WALK_SHARE_MAX
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
-        self._walks_max = REMOTE_WALKS_MAX if is_remote else 1
-        self._walks = asyncio.Semaphore(self._walks_max)
+        # One walk runs at a time. Meanwhile, the open party grows.
+        self._walking = asyncio.Lock()
 
     @property
     def _walk_bytes(self) -> int:
-        return int(self._share * self.runs.size_bytes_max / self._walks_max)
+        return int(self._share * self.runs.size_bytes_max)
 
     @property
     def _members_max(self) -> int:
@@ -205,8 +204,6 @@ class SharedWalks:
         self,
         fetches: Iterable[Upcoming],
         is_located: Callable[[TopicPartition, Offset], bool] | None,
-        *,
-        is_concurrent: bool,
     ) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
         members: dict[TopicPartition, Upcoming] = {}
@@ -218,15 +215,11 @@ class SharedWalks:
                 if not (self._has_walk(name, offset) or (is_located and is_located(name, offset))):
                     members[name] = fetch
                     size_bytes += section_bytes
-                # An open party only needs to know that there are enough partitions.
-                is_enough = (
-                    is_concurrent and count * SECTION_BYTES_PER_MEMBER >= LARGE_SECTION_BYTES
-                )
-                if is_enough or size_bytes >= PARTY_BYTES_MAX:
+                if size_bytes >= PARTY_BYTES_MAX:
                     break
         if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
             party = _Party(members)
-            for name, offset, _ in () if is_concurrent else members.values():
+            for name, offset, _ in members.values():
                 self._parties.put((name, offset), party, 1)
             for topic in {name.topic: None for name in members}:
                 self._party_times.put(topic, now_s(), 1)
@@ -251,14 +244,16 @@ class SharedWalks:
         partition = self._journal.state.partitions.get(name)
         if partition is None or offset < partition.compacted_offset:
             return None
-        return self.runs.find(name, partition, offset)
+        if run := self.runs.find(name, partition, offset):
+            self._party_times.put(name.topic, now_s(), 1)
+        return run
 
     async def _walk_for(self, party: _Party) -> None:
         count = 0
         while party is self._open and count < len(party.fetches):
             count = len(party.fetches)
             await yield_to_requests()
-        async with self._walks:
+        async with self._walking:
             if party is self._open:
                 self._open = None
             # If the store is down, each member reports that for itself.
@@ -387,7 +382,7 @@ class SharedWalks:
             for name, time_ms in chunk:
                 if partition := self._journal.state.partitions.get(name):
                     wanted[name] = partition, time_ms
-        async with self._walks:
+        async with self._walking:
             entries = await self.find_together(
                 (name, _reaches_time(time_ms)) for name, (_, time_ms) in wanted.items()
             )

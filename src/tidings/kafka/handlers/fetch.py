@@ -430,7 +430,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     has_batch = is_full = False
     topic, refusal = None, None
     announced = 0
-    has_begun = has_open_party = False
+    has_begun = False
     reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
     loop, reader = asyncio.get_running_loop(), reader_of(log)
     deadline_s = loop.time() + READING_S_MAX
@@ -449,10 +449,8 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
-            is_new = batches is None and not has_open_party
-            if is_new and reader.needs_party(item.name, item.offset, joins=True):
-                has_open_party = reads is not None
-                _form_party(log, turn, places, count - 1, is_concurrent=has_open_party)
+            if batches is None and reader.needs_party(item.name, item.offset, joins=True):
+                _form_party(log, turn, places, count - 1)
             if batches is None and reads and _is_in_range(log, item):
                 partition = _poll_one(
                     log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
@@ -487,9 +485,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     return fetched
 
 
-def _form_party(
-    log: Log, turn: _Turn, places: Sequence[int], first: int, *, is_concurrent: bool
-) -> None:
+def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> None:
     """Let the partitions from `places[first]` on share their search of the index."""
     items = chain(
         map(turn.wanted.__getitem__, places[first:]),
@@ -498,7 +494,7 @@ def _form_party(
     )
     allows = turn.context.allows_silently
     readable = (item for item in items if allows(READ_TOPIC, item.name.topic))
-    reader_of(log).form_party(upcoming_fetches(readable), joins=True, is_concurrent=is_concurrent)
+    reader_of(log).form_party(upcoming_fetches(readable), joins=True)
 
 
 def _is_in_range(log: Log, item: SessionPartition) -> bool:
