@@ -2,6 +2,7 @@
 
 import asyncio
 import tracemalloc
+from unittest import mock
 
 import pytest
 
@@ -10,7 +11,7 @@ from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import FIRST_MS, TOPIC, Shape, connection_to
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import covers
-from tidings.engine.read.shared_walks import SCAN_S, Upcoming
+from tidings.engine.read.shared_walks import PARTY_S, SCAN_S, Upcoming
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable
 from tidings.types import TopicPartition
@@ -96,6 +97,31 @@ async def test_another_member_takes_over_a_cancelled_walk(store):
         first.cancel()
         assert (await second)[0].base_offset == 0
         assert broker.log._reader.walks.runs.size_bytes
+
+
+@on_virtual_time
+async def test_waiting_members_get_their_runs_although_those_are_evicted_at_once(store):
+    async with written(store, SHAPE, page_cache_bytes=1) as (broker, _, blobs):
+        reader = broker.log._reader
+        with mock.patch.object(type(reader.walks), "_members_max", len(NAMES)):
+            form_party(broker.log)
+        with mock.patch.object(reader.walks.runs, "add"):
+            async with asyncio.TaskGroup() as tasks:
+                located = [tasks.create_task(reader._locate(name, 0, MIB)) for name in NAMES]
+        assert [task.result()[0].base_offset for task in located] == [0] * len(NAMES)
+        assert blobs.counts["pages"] <= 2 * broker.log.state.durable_pages
+
+
+@on_virtual_time
+async def test_no_partition_is_read_ahead_alone_while_a_slow_party_uses_its_runs(store):
+    async with written(store, SHAPE) as (broker, _, _):
+        await walk(broker.log)
+        for name in NAMES[1:4]:
+            await asyncio.sleep(PARTY_S / 2)
+            await broker.log.fetch(name, 0, MIB)
+        assert not broker.log._reader.walks.may_go_ahead(NAMES[0], 0, MIB)
+        await asyncio.sleep(PARTY_S)
+        assert broker.log._reader.walks.may_go_ahead(NAMES[0], 0, MIB)
 
 
 @on_virtual_time

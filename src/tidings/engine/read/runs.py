@@ -55,6 +55,10 @@ class Run:
         """The memory that the run takes."""
         return RUN_BYTES + len(self._data)
 
+    def has(self, partition: Partition, offset: Offset) -> bool:
+        """Whether the run has the batch at an offset of this partition."""
+        return self.start <= offset < self.end and self.partition is partition
+
     def extend(self, found: FoundSection, count_max: int) -> int:
         """Add the entries of a section that follow the run, and return their number."""
         # This runs for every section of a backlog, and most sections are taken whole.
@@ -103,7 +107,7 @@ class Runs:
         found = None
         for run in self._by_partition.get(name, ()):
             is_further = found is None or found.end < run.end
-            if is_further and run.start <= offset < run.end and run.partition is partition:
+            if is_further and run.has(partition, offset):
                 found = run
         return found
 

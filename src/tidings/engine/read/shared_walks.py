@@ -130,6 +130,8 @@ class _Party:
         """The members that wait for the walk."""
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
+        self.runs: Mapping[TopicPartition, Run] = {}
+        """The result, for the fetches that wait. The next walk may evict it before their turn."""
 
 
 class _Search(NamedTuple):
@@ -244,7 +246,10 @@ class SharedWalks:
         partition = self._journal.state.partitions.get(name)
         if partition is None or offset < partition.compacted_offset:
             return None
-        if run := self.runs.find(name, partition, offset):
+        run = party.runs.get(name) if party else None
+        if run is None or not run.has(partition, offset):
+            run = self.runs.find(name, partition, offset)
+        if run:
             self._party_times.put(name.topic, now_s(), 1)
         return run
 
@@ -258,7 +263,7 @@ class SharedWalks:
                 self._open = None
             # If the store is down, each member reports that for itself.
             with suppress(Unavailable):
-                await self._walk([*party.fetches.values()])
+                party.runs = await self._walk([*party.fetches.values()])
         for name, offset, _ in party.fetches.values():
             self._parties.drop((name, offset))
         party.fetches = {}
@@ -273,7 +278,7 @@ class SharedWalks:
         section_bytes = self.had_party(name.topic) and self._small_section_bytes(name, offset)
         return not section_bytes or size_bytes <= LONE_PAGES_MAX * section_bytes
 
-    async def _walk(self, fetches: Sequence[Upcoming]) -> None:
+    async def _walk(self, fetches: Sequence[Upcoming]) -> dict[TopicPartition, Run]:
         runs: dict[TopicPartition, Run] = {}
         async for chunk in slices(fetches):
             for name, offset, size_bytes in chunk:
@@ -304,6 +309,7 @@ class SharedWalks:
         has_wasted = self.runs.wasted_count > wasted_count
         factor = WALK_SHARE_DECLINE if has_wasted else WALK_SHARE_GROWTH
         self._share = min(WALK_SHARE_MAX, max(WALK_SHARE_MIN, factor * self._share))
+        return runs
 
     async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
         """Extend runs with the sections of consecutive pages, by about `room` entries in all."""
