@@ -88,7 +88,8 @@ async def test_partitions_share_the_pages_that_they_load(store, read):
 
 @on_both_stores
 @on_virtual_time
-async def test_groups_at_different_positions_do_not_walk_for_evicted_runs(store):
+async def test_groups_at_different_positions_do_not_walk_for_evicted_runs(store, monkeypatch):
+    monkeypatch.setattr("tidings.engine.read.remote.background_reads.READS_MAX", 32)
     async with written(store, Shape(200, 8000, 20, "random")) as (broker, backlog, _):
         walks, starts = broker.log._reader.walks, range(0, 40, 5)
         with mock.patch.object(walks.runs, "add", side_effect=walks.runs.add) as added:

@@ -13,8 +13,8 @@ walks for the whole party, and leaves a *run* of index entries for each partitio
 2. The pages from the oldest of those sections on are scanned, until the runs have used their
    memory. The partitions that lag get the most, and so the party stays together.
 
-While a topic is read by a party, its fetches that have no run and were not announced gather in an
-*open party*. Their runs may have been evicted.
+One walk runs at a time. Meanwhile, an *open party* gathers the fetches whose runs were evicted. On
+a remote store it also gathers the announced fetches of all readers.
 
 A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
 meets the error then.
@@ -25,6 +25,7 @@ import math
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from heapq import heappop, heappush, nsmallest
 from itertools import islice
 from operator import attrgetter
@@ -88,7 +89,8 @@ WALK_SHARE_DECLINE: Final = 0.75
 """The share of the memory for runs that the entries of one walk may take.
 
 The share declines when a walk evicts runs that are still needed, because many readers would
-otherwise keep walking for each other's evicted runs. It grows after every other walk.
+otherwise keep walking for each other's evicted runs. It grows after a walk that has filled half of
+it without that.
 """
 
 SCANNED_PAGES_MIN: Final = 16
@@ -124,20 +126,23 @@ class Upcoming(NamedTuple):
     size_bytes_max: int
 
 
+_Start = tuple[TopicPartition, Offset]
+
+
 class _Party:
-    def __init__(self, fetches: dict[TopicPartition, Upcoming]) -> None:
+    def __init__(self, fetches: dict[_Start, Upcoming]) -> None:
         self.fetches = fetches
         """The members that wait for the walk."""
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
-        self.runs: Mapping[TopicPartition, Run] = {}
+        self.runs: Mapping[_Start, Run] = {}
         """The result, for the fetches that wait. The next walk may evict it before their turn."""
 
 
 class _Search(NamedTuple):
     name: TopicPartition
     reaches: IndexPredicate
-    tree: SectionRef
+    on_found: Callable[[FoundSection], None]
 
 
 class SharedWalks:
@@ -152,14 +157,13 @@ class SharedWalks:
         self._is_remote = is_remote
         self._pages_at_once = REMOTE_PAGES_AT_ONCE if is_remote else 1
         self.runs = Runs(size_bytes_max)
-        self._parties: Cache[tuple[TopicPartition, Offset], _Party] = Cache(EXPECTED_MAX)
+        self._parties: Cache[_Start, _Party] = Cache(EXPECTED_MAX)
         self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
             EXPECTED_MAX
         )
         self._share = WALK_SHARE_MAX
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
-        # One walk runs at a time. Meanwhile, the open party grows.
         self._walking = asyncio.Lock()
 
     @property
@@ -208,22 +212,24 @@ class SharedWalks:
         is_located: Callable[[TopicPartition, Offset], bool] | None,
     ) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
-        members: dict[TopicPartition, Upcoming] = {}
+        members: dict[_Start, Upcoming] = {}
         count = all_bytes = size_bytes = 0
         for fetch in islice(fetches, self._members_max):
             name, offset, _ = fetch
             if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
                 if not (self._has_walk(name, offset) or (is_located and is_located(name, offset))):
-                    members[name] = fetch
+                    members[name, offset] = fetch
                     size_bytes += section_bytes
                 if size_bytes >= PARTY_BYTES_MAX:
                     break
         if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
-            party = _Party(members)
-            for name, offset, _ in members.values():
-                self._parties.put((name, offset), party, 1)
-            for topic in {name.topic: None for name in members}:
+            # Background reads compete for their places, so each reader announces only a few.
+            party = self._open_for(len(members)) if self._is_remote else _Party({})
+            party.fetches.update(members)
+            for start in members:
+                self._parties.put(start, party, 1)
+            for topic in {name.topic: None for name, _ in members}:
                 self._party_times.put(topic, now_s(), 1)
 
     async def run_at(self, fetch: Upcoming, *, is_ahead: bool) -> Run | None:
@@ -235,10 +241,8 @@ class SharedWalks:
             and self.had_party(name.topic)
             and self.needs_party(name, offset)
         ):
-            party = self._open
-            if not party or name in party.fetches or len(party.fetches) >= self._members_max:
-                party = self._open = _Party({})
-            party.fetches[name] = fetch
+            party = self._open_for(1)
+            party.fetches[name, offset] = fetch
         if party:
             async with party.lock:
                 if party.fetches:
@@ -246,12 +250,18 @@ class SharedWalks:
         partition = self._journal.state.partitions.get(name)
         if partition is None or offset < partition.compacted_offset:
             return None
-        run = party.runs.get(name) if party else None
+        run = party.runs.get((name, offset)) if party else None
         if run is None or not run.has(partition, offset):
             run = self.runs.find(name, partition, offset)
         if run:
             self._party_times.put(name.topic, now_s(), 1)
         return run
+
+    def _open_for(self, count: int) -> _Party:
+        """Return the open party. Open another one if it has no room for further members."""
+        if self._open is None or len(self._open.fetches) + count > self._members_max:
+            self._open = _Party({})
+        return self._open
 
     async def _walk_for(self, party: _Party) -> None:
         count = 0
@@ -264,8 +274,8 @@ class SharedWalks:
             # If the store is down, each member reports that for itself.
             with suppress(Unavailable):
                 party.runs = await self._walk([*party.fetches.values()])
-        for name, offset, _ in party.fetches.values():
-            self._parties.drop((name, offset))
+        for start in party.fetches:
+            self._parties.drop(start)
         party.fetches = {}
 
     def had_party(self, topic: str) -> bool:
@@ -278,26 +288,28 @@ class SharedWalks:
         section_bytes = self.had_party(name.topic) and self._small_section_bytes(name, offset)
         return not section_bytes or size_bytes <= LONE_PAGES_MAX * section_bytes
 
-    async def _walk(self, fetches: Sequence[Upcoming]) -> dict[TopicPartition, Run]:
-        runs: dict[TopicPartition, Run] = {}
+    async def _walk(self, fetches: Sequence[Upcoming]) -> dict[_Start, Run]:
+        runs: dict[_Start, Run] = {}
         async for chunk in slices(fetches):
             for name, offset, size_bytes in chunk:
                 if self._small_section_bytes(name, offset):
                     partition = self._journal.state.partitions[name]
-                    runs[name] = Run(name, partition, offset, max(size_bytes, FETCH_BYTES_MIN))
+                    size_bytes_max = max(size_bytes, FETCH_BYTES_MIN)
+                    runs[name, offset] = Run(name, partition, offset, size_bytes_max)
         room = max(1, self._walk_bytes // ENTRY_BYTES)
         share = max(1, room // max(1, 2 * len(runs)))
         by_first_page: dict[int, list[Run]] = {}
 
-        def begin(name: TopicPartition, found: FoundSection) -> None:
+        def begin(run: Run, found: FoundSection) -> None:
             nonlocal room
-            room -= runs[name].extend(found, share)
-            if runs[name].room_bytes:
-                by_first_page.setdefault(found.page, []).append(runs[name])
+            room -= run.extend(found, share)
+            if run.room_bytes:
+                by_first_page.setdefault(found.page, []).append(run)
 
         begun_s = now_s()
         await self._descend(
-            {name: (run.partition, covers(run.start)) for name, run in runs.items()}, begin
+            (run.partition, _Search(run.name, covers(run.start), partial(begin, run)))
+            for run in runs.values()
         )
         await self._scan(by_first_page, room, now_s() + max(SCAN_S, now_s() - begun_s))
         wasted_count = self.runs.wasted_count
@@ -306,9 +318,10 @@ class SharedWalks:
             for run in built:
                 if run.end > run.start:
                     self.runs.add(run)
-        has_wasted = self.runs.wasted_count > wasted_count
-        factor = WALK_SHARE_DECLINE if has_wasted else WALK_SHARE_GROWTH
-        self._share = min(WALK_SHARE_MAX, max(WALK_SHARE_MIN, factor * self._share))
+        if self.runs.wasted_count > wasted_count:
+            self._share = max(WALK_SHARE_MIN, WALK_SHARE_DECLINE * self._share)
+        elif 2 * sum(run.size_bytes for run in runs.values()) >= self._walk_bytes:
+            self._share = min(WALK_SHARE_MAX, WALK_SHARE_GROWTH * self._share)
         return runs
 
     async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
@@ -363,22 +376,24 @@ class SharedWalks:
 
         A partition is left out if that entry is in memory or unreadable, or if it has extents.
         """
-        wanted: dict[TopicPartition, tuple[Partition, IndexPredicate]] = {}
+        entries: dict[TopicPartition, IndexEntry] = {}
+
+        def keep(
+            name: TopicPartition, partition: Partition, reaches: IndexPredicate, found: FoundSection
+        ) -> None:
+            if self._journal.state.partitions.get(name) is partition and not partition.extents:
+                (entries[name],) = found.entries(first_reaching(found.section.entries, reaches), 1)
+
+        wanted: list[tuple[Partition, _Search]] = []
         async for chunk in slices(searches):
             for name, reaches in chunk:
                 partition = self._journal.state.partitions.get(name)
                 if partition and _may_be_in_pages(partition, reaches):
-                    wanted[name] = partition, reaches
-        entries: dict[TopicPartition, IndexEntry] = {}
-
-        def keep(name: TopicPartition, found: FoundSection) -> None:
-            partition, reaches = wanted[name]
-            if self._journal.state.partitions.get(name) is partition and not partition.extents:
-                (entries[name],) = found.entries(first_reaching(found.section.entries, reaches), 1)
-
+                    on_found = partial(keep, name, partition, reaches)
+                    wanted.append((partition, _Search(name, reaches, on_found)))
         if len(wanted) >= PARTY_MIN:
             with suppress(Unavailable):
-                await self._descend(wanted, keep)
+                await self._descend(wanted)
         return entries
 
     async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
@@ -410,38 +425,34 @@ class SharedWalks:
 
     # Pages --------------------------------------------------------------------------------------
 
-    async def _descend(
-        self,
-        wanted: Mapping[TopicPartition, tuple[Partition, IndexPredicate]],
-        on_found: Callable[[TopicPartition, FoundSection], None],
-    ) -> None:
+    async def _descend(self, wanted: Iterable[tuple[Partition, _Search]]) -> None:
         """Do `SectionFinder.search` for many partitions. Leave out those whose search fails."""
-        by_page: dict[int, list[_Search]] = {}
+        by_page: dict[int, list[tuple[_Search, SectionRef]]] = {}
         newest_first: list[int] = []
         pace = Pace()
 
-        def enqueue(name: TopicPartition, reaches: IndexPredicate, tree: SectionRef) -> None:
+        def enqueue(search: _Search, tree: SectionRef) -> None:
             if tree.page not in by_page:
                 heappush(newest_first, -tree.page)
-            by_page.setdefault(tree.page, []).append(_Search(name, reaches, tree))
+            by_page.setdefault(tree.page, []).append((search, tree))
 
-        async for chunk in slices(wanted.items()):
-            for name, (partition, reaches) in chunk:
-                if tree := find_tree(partition.spine, reaches):
-                    enqueue(name, reaches, tree)
+        async for chunk in slices(wanted):
+            for partition, search in chunk:
+                if tree := find_tree(partition.spine, search.reaches):
+                    enqueue(search, tree)
         while newest_first:
             numbers = [-negated for negated in nsmallest(self._pages_at_once, newest_first)]
             pages = await self._load(numbers)
             while newest_first and -newest_first[0] in numbers:
                 number = -heappop(newest_first)
                 searches = by_page.pop(number)
-                for name, reaches, tree in searches if number in pages else ():
+                for search, tree in searches if number in pages else ():
                     with suppress(Corrupt):
-                        found = pages[number].root_of(name, tree)
-                        if child := step_down(found.section, reaches):
-                            enqueue(name, reaches, child)
+                        found = pages[number].root_of(search.name, tree)
+                        if child := step_down(found.section, search.reaches):
+                            enqueue(search, child)
                         else:
-                            on_found(name, found)
+                            search.on_found(found)
                         await pace.add(
                             len(found.section.entries) + SECTION_COST, per_turn=WORK_PER_TURN
                         )

@@ -30,7 +30,7 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import asynccontextmanager
-from itertools import chain
+from itertools import chain, islice
 from operator import attrgetter
 
 import msgspec
@@ -449,8 +449,10 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
             batches = (
                 log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
             )
-            if batches is None and reader.needs_party(item.name, item.offset, joins=True):
-                _form_party(log, turn, places, count - 1)
+            party_max = 2 * reads.room_count if reads else None
+            may_read = batches is None and party_max != 0
+            if may_read and reader.needs_party(item.name, item.offset, joins=True):
+                _form_party(log, turn, places, count - 1, party_max)
             if batches is None and reads and _is_in_range(log, item):
                 partition = _poll_one(
                     log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
@@ -485,7 +487,9 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     return fetched
 
 
-def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> None:
+def _form_party(
+    log: Log, turn: _Turn, places: Sequence[int], first: int, count_max: int | None
+) -> None:
     """Let the partitions from `places[first]` on share their search of the index."""
     items = chain(
         map(turn.wanted.__getitem__, places[first:]),
@@ -494,7 +498,7 @@ def _form_party(log: Log, turn: _Turn, places: Sequence[int], first: int) -> Non
     )
     allows = turn.context.allows_silently
     readable = (item for item in items if allows(READ_TOPIC, item.name.topic))
-    reader_of(log).form_party(upcoming_fetches(readable), joins=True)
+    reader_of(log).form_party(upcoming_fetches(islice(readable, count_max)), joins=True)
 
 
 def _is_in_range(log: Log, item: SessionPartition) -> bool:

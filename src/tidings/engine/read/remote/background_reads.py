@@ -69,6 +69,11 @@ class BackgroundReads:
             for stream in self._reader.streams.by_partition.get(name, ())
         )
 
+    @property
+    def room_count(self) -> int:
+        """The number of further reads that may begin."""
+        return max(0, READS_MAX - len(self._running))
+
     def lacks_room(self, name: TopicPartition, offset: Offset) -> bool:
         """Whether a read is not in progress, and too many others are."""
         return len(self._running) >= READS_MAX and (name, offset) not in self._running
