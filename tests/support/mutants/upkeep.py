@@ -235,8 +235,8 @@ UPKEEP_MUTANTS = [
     Mutant(
         "deleted topics are not collected",
         PLANNER,
-        "iter(list(state.collection.condemned))",
-        "iter(list(state.collection.condemned)[1:])",
+        "list(state.collection.condemned),",
+        "list(state.collection.condemned)[1:],",
     ),
     Mutant(
         "a blob is deleted before the fold has doomed its number",
