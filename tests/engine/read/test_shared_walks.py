@@ -11,7 +11,7 @@ from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import FIRST_MS, TOPIC, Shape, connection_to
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import covers
-from tidings.engine.read.shared_walks import PARTY_S, SCAN_S, Upcoming
+from tidings.engine.read.shared_walks import MEMBERS_PER_TURN, PARTY_S, SCAN_S, Upcoming
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable
 from tidings.types import TopicPartition
@@ -110,6 +110,22 @@ async def test_waiting_members_get_their_runs_although_those_are_evicted_at_once
                 located = [tasks.create_task(reader._locate(name, 0, MIB)) for name in NAMES]
         assert [task.result()[0].base_offset for task in located] == [0] * len(NAMES)
         assert blobs.counts["pages"] <= 2 * broker.log.state.durable_pages
+
+
+@on_virtual_time
+async def test_several_waiting_members_continue_in_each_turn_of_the_event_loop(store):
+    async with written(store, Shape(200, 8000, 20)) as (broker, _, _):
+        walks = broker.log._reader.walks
+        fetches = [Upcoming(TopicPartition(TOPIC, number), 0, MIB) for number in range(60)]
+        broker.log._reader.form_party(fetches)
+        async with asyncio.TaskGroup() as tasks:
+            members = [tasks.create_task(walks.run_at(one, is_ahead=False)) for one in fetches]
+            await members[0]
+            counts = []
+            while not counts or counts[-1] < len(members):
+                counts.append(sum(member.done() for member in members))
+                await asyncio.sleep(0)
+        assert len(members) / MEMBERS_PER_TURN < len(counts) < len(members) / 2
 
 
 @on_virtual_time

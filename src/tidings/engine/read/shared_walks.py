@@ -24,7 +24,7 @@ import asyncio
 import math
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from heapq import heappop, heappush, nsmallest
 from itertools import islice
@@ -112,6 +112,9 @@ PARTY_S: Final = 10.0
 through more pages.
 """
 
+MEMBERS_PER_TURN: Final = 16
+"""The number of waiting fetches that continue in one iteration of the event loop, after a walk."""
+
 WORK_PER_TURN: Final = 2 * ENTRIES_PER_STEP
 """The number of index entries that a walk handles before it lets other tasks run."""
 
@@ -133,6 +136,7 @@ class _Party:
     def __init__(self, fetches: dict[_Start, Upcoming]) -> None:
         self.fetches = fetches
         """The members that wait for the walk."""
+        self.turns = asyncio.Semaphore(MEMBERS_PER_TURN)
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
         self.runs: Mapping[_Start, Run] = {}
@@ -244,7 +248,7 @@ class SharedWalks:
             party = self._open_for(1)
             party.fetches[name, offset] = fetch
         if party:
-            async with party.lock:
+            async with party.turns, party.lock if party.fetches else nullcontext():
                 if party.fetches:
                     await self._walk_for(party)
         partition = self._journal.state.partitions.get(name)
