@@ -7,7 +7,7 @@ a turn, the executor confirms the node's history (J3). Copies go through its `co
 import asyncio
 import logging
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from tidings.core import entry
@@ -111,6 +111,18 @@ class _Agenda:
             self.request()
 
 
+class _Agendas(dict[Purpose, _Agenda]):
+    """Creates each agenda at its first use, because a test broker pays for it at every reset."""
+
+    def __init__(self, wakeups: Mapping[Track, Wakeup]) -> None:
+        self._wakeups = wakeups
+
+    def __missing__(self, purpose: Purpose) -> _Agenda:
+        (track,) = (track for track in self._wakeups if purpose in track.value)
+        agenda = self[purpose] = _Agenda(purpose, self._wakeups[track])
+        return agenda
+
+
 class Executor:
     """Runs the upkeep of one node."""
 
@@ -167,11 +179,7 @@ class Executor:
             settings=settings,
         )
         self._wakeups = {track: Wakeup() for track in Track}
-        self._agendas = {
-            purpose: _Agenda(purpose, self._wakeups[track])
-            for track in Track
-            for purpose in track.value
-        }
+        self._agendas = _Agendas(self._wakeups)
         intervals_s = {
             Event.RETENTION_TIMER: settings.retention_interval_s,
             Event.COLLECTION_TIMER: settings.collect_interval_s,
@@ -232,9 +240,14 @@ class Executor:
         await self._journal.recovered.wait()
         self._started_s = self._loop.time()
         self.workers.eraser.note_start()
-        # In a cluster, the node first learns of the others, which may be erasing.
-        delay_s = 0 if self._journal.store.is_exclusive else self._settings.collect_interval_s
-        self._agendas[Purpose.ERASURE].request(self._started_s + delay_s)
+        if not self._journal.store.is_exclusive:
+            # The node first learns of the others, which may be erasing.
+            due_s = self._started_s + self._settings.collect_interval_s
+        elif self._journal.state.next_slot:
+            due_s = self._started_s
+        else:
+            due_s = self.workers.eraser.next_look_s()
+        self._agendas[Purpose.ERASURE].request(due_s)
         async with asyncio.TaskGroup() as tasks:
             for event, schedule in self._schedules.items():
                 tasks.create_task(self._run_timer(event, schedule))
@@ -296,13 +309,13 @@ class Executor:
 
     async def run(self, track: Track) -> None:
         """Give the purposes of a track their turns, until cancelled."""
-        wakeup = self._wakeups[track]
+        wakeup, purposes, is_known = self._wakeups[track], track.value, self._agendas.__contains__
         while True:
-            for purpose in track.value:
+            for purpose in filter(is_known, purposes):
                 if self._wait_s(purpose) <= TIMER_TOLERANCE_S:
                     await self._take_turn(purpose)
             wakeup.clear()
-            wait_s = min(map(self._wait_s, track.value))
+            wait_s = min(map(self._wait_s, filter(is_known, purposes)), default=math.inf)
             await (wakeup.wait_for(wait_s) if wait_s > TIMER_TOLERANCE_S else asyncio.sleep(0))
 
     def _wait_s(self, purpose: Purpose) -> float:

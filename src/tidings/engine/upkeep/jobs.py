@@ -31,6 +31,9 @@ class Purpose(enum.Enum):
     TOMBSTONES = "removing expired tombstones"
     GATHERING = "gathering records of idle topics"
 
+    # The executor looks up purposes in every turn, and `Enum` computes its hash in Python.
+    __hash__ = object.__hash__
+
 
 class Job(msgspec.Struct, frozen=True):
     """The base of all jobs. Jobs of different types are never equal."""

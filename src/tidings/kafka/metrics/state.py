@@ -5,8 +5,6 @@ import time
 from collections.abc import Iterator
 from itertools import islice
 
-import psutil
-
 import tidings
 from tidings.core.extents import compacted_part, end_of
 from tidings.core.levels import NEWEST_LEVEL
@@ -229,6 +227,8 @@ def _process() -> Iterator[Family]:
     )
     if (files_max := open_files_max()) is not None:
         yield _gauge("process_max_fds", "The limit of open files.", files_max)
+    import psutil  # noqa: PLC0415 -- a faster start
+
     process = psutil.Process()
     yield _gauge("process_resident_memory_bytes", "Resident memory.", process.memory_info().rss)
     if sys.platform != "win32":
