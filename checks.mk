@@ -158,6 +158,7 @@ bench: setup  ## Run every benchmark that the manual cites (two hours; needs idl
 	$(BIN)/python -m benchmarks.replays --memory --blobs 100
 	$(BIN)/python benchmarks/deletion.py erase
 	$(BIN)/python benchmarks/deletion.py erase --shared 0.1 --overdue
+	$(BIN)/python benchmarks/deletion.py compact
 	$(BIN)/python benchmarks/data.py
 	$(BIN)/python benchmarks/data.py --schemas --rows 100000
 	$(BIN)/python benchmarks/designs.py --rounds 1 --time-limit 10
