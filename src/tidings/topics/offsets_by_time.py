@@ -15,7 +15,7 @@ from typing import NamedTuple
 from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.shared_walks import PARTY_MAX
+from tidings.engine.read.shared_searches import TIME_SEARCHES_MAX
 from tidings.errors import InvalidRequest, OffsetOutOfRange
 from tidings.protocol.batches.record_times import record_times
 from tidings.topics.workers import NO_THREADS, Workers
@@ -83,8 +83,10 @@ async def first_at_each(
 ) -> dict[TopicPartition, TimeLookup]:
     """Do `first_at` for many partitions, which share their search of the index."""
     searches, found = [*times_ms.items()], {}
-    for first in range(0, len(searches), PARTY_MAX):
-        await reader_of(log).walks.search_by_time(party := searches[first : first + PARTY_MAX])
+    for first in range(0, len(searches), TIME_SEARCHES_MAX):
+        await reader_of(log).searches.search_by_time(
+            party := searches[first : first + TIME_SEARCHES_MAX]
+        )
         for name, time_ms in party:
             found[name] = await first_at(log, name, time_ms)
     return found

@@ -129,6 +129,18 @@ async def test_several_waiting_members_continue_in_each_turn_of_the_event_loop(s
 
 
 @on_virtual_time
+async def test_search_by_time_does_not_wait_for_a_walk_that_hangs(store):
+    async with written(store, SHAPE) as (broker, _, blobs), asyncio.TaskGroup() as tasks:
+        form_party(broker.log)
+        blobs.delay_s = 5
+        fetch = tasks.create_task(broker.log.fetch(NAMES[0], 0, MIB))
+        await asyncio.sleep(1)
+        await broker.log._reader.searches.search_by_time((name, 2 * FIRST_MS) for name in NAMES)
+        assert not broker.log._reader.walks.runs.size_bytes
+        fetch.cancel()
+
+
+@on_virtual_time
 async def test_no_partition_is_read_ahead_alone_while_a_slow_party_uses_its_runs(store):
     async with written(store, SHAPE) as (broker, _, _):
         await walk(broker.log)
@@ -161,7 +173,7 @@ async def test_scan_of_a_slow_store_ends_early(store):
 async def test_recreated_topic_gets_none_of_the_old_entries(store):
     async with written(store, SHAPE) as (broker, _, _):
         await walk(broker.log)
-        await broker.log._reader.walks.search_by_time((name, FIRST_MS) for name in NAMES)
+        await broker.log._reader.searches.search_by_time((name, FIRST_MS) for name in NAMES)
         (old, *_) = await broker.log.fetch(NAMES[1], 0, MIB)
         await broker.log.delete_topic(TOPIC)
         await backlogs.write(await connection_to(broker), Shape(40, 4000, 30))
@@ -174,7 +186,7 @@ async def test_recreated_topic_gets_none_of_the_old_entries(store):
 async def test_deleted_records_are_not_served_from_a_run(store):
     async with written(store, SHAPE) as (broker, _, _):
         await walk(broker.log)
-        await broker.log._reader.walks.search_by_time((name, FIRST_MS) for name in NAMES)
+        await broker.log._reader.searches.search_by_time((name, FIRST_MS) for name in NAMES)
         await broker.log.delete_records(NAMES[1], 5)
         with pytest.raises(OffsetOutOfRange):
             await broker.log.fetch(NAMES[1], 4, MIB)
@@ -188,7 +200,7 @@ async def test_records_that_move_after_a_walk_are_found_again(store):
     async with written(store, SHAPE, **settings) as (broker, _, blobs):
         log, kept = broker.log, NAMES[:16]
         await walk(log)
-        await log._reader.walks.search_by_time((name, FIRST_MS) for name in NAMES)
+        await log._reader.searches.search_by_time((name, FIRST_MS) for name in NAMES)
         (entry,) = await log._reader.find(kept[1], covers(0))
         for name in NAMES[16:]:
             await log.delete_records(name, END)

@@ -34,6 +34,7 @@ from tidings.engine.read.joining import (
 )
 from tidings.engine.read.runs import Run
 from tidings.engine.read.sections import FoundSection, SectionFinder, decoded
+from tidings.engine.read.shared_searches import SharedSearches
 from tidings.engine.read.shared_walks import SharedWalks, Upcoming
 from tidings.engine.settings import Settings
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
@@ -63,7 +64,8 @@ class Locator:
             journal, self._index_pages, page_reads, index_bytes - run_bytes
         )
         is_remote = settings.has_remote_blobs
-        self.walks = SharedWalks(journal, self.sections, run_bytes, is_remote=is_remote)
+        self.searches = SharedSearches(journal, self.sections, is_remote=is_remote)
+        self.walks = SharedWalks(journal, self.searches, run_bytes, is_remote=is_remote)
 
     def _partition(self, name: TopicPartition) -> Partition:
         """Return a partition from the state."""

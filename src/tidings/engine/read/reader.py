@@ -390,7 +390,7 @@ class Reader(Locator, ABC):
         self, name: TopicPartition, timestamp_ms: int, from_offset: int
     ) -> RecordBatch | None:
         start = Offset(max(from_offset, self._partition(name).log_start_offset))
-        if known := self.walks.take_by_time(name, timestamp_ms, start):
+        if known := self.searches.take_by_time(name, timestamp_ms, start):
             # Its location may be outdated.
             with suppress(Corrupt):
                 return await self._read_one(known)

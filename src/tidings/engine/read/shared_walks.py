@@ -7,8 +7,7 @@ small sections, and the next partition loads the same pages again.
 So a reader announces the fetches that it is about to make, as a *party*. The first of these fetches
 walks for the whole party, and leaves a *run* of index entries for each partition:
 
-1. The trees of all partitions are descended together. A child is always in an older page than its
-   parent, so going from the newest page to the oldest loads each page once. Every partition gets a
+1. The trees of all partitions are descended together; see `shared_searches`. Every partition gets a
    part of its first section, so none has to wait for the others.
 2. The pages from the oldest of those sections on are scanned, until the runs have used their
    memory. The partitions that lag get the most, and so the party stays together.
@@ -26,32 +25,25 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
-from heapq import heappop, heappush, nsmallest
 from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 from tidings.core.pages import (
     ENTRY_BYTES,
-    IndexEntry,
-    IndexPredicate,
-    SectionRef,
     covers,
-    find_tree,
-    first_reaching,
-    step_down,
 )
-from tidings.core.partition import Partition
-from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST
+from tidings.core.steps import SECTION_COST
 from tidings.engine.journal import Journal
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import RUN_BYTES
 from tidings.engine.read.runs import Run, Runs
-from tidings.engine.read.sections import FoundSection, LoadedPage, SectionFinder
+from tidings.engine.read.sections import FoundSection, LoadedPage
+from tidings.engine.read.shared_searches import WORK_PER_TURN, Search, SharedSearches
 from tidings.engine.read.streams import now_s
 from tidings.engine.settings import KIB, MIB
 from tidings.errors import Corrupt, Unavailable
-from tidings.pacing import Pace, run_concurrently, slices, yield_to_requests
+from tidings.pacing import slices, yield_to_requests
 from tidings.types import Offset, TopicPartition
 
 LARGE_SECTION_BYTES: Final = 256 * KIB
@@ -74,13 +66,10 @@ PARTY_BYTES_MAX: Final = 32 * MIB
 """The maximum size of the records in one section of each partition of a party."""
 
 EXPECTED_MAX: Final = 8 * PARTY_MAX
-"""The number of announced fetches and searches that are remembered."""
+"""The number of announced fetches that are remembered."""
 
 FETCH_BYTES_MIN: Final = 64 * KIB
 """A run may describe this many bytes of records even if its fetch is smaller."""
-
-REMOTE_PAGES_AT_ONCE: Final = 8
-"""The number of pages that a walk requests together from a remote store."""
 
 WALK_SHARE_MIN: Final = 1 / 32
 WALK_SHARE_MAX: Final = 1 / 2
@@ -115,9 +104,6 @@ through more pages.
 MEMBERS_PER_TURN: Final = 16
 """The number of waiting fetches that continue in one iteration of the event loop, after a walk."""
 
-WORK_PER_TURN: Final = 2 * ENTRIES_PER_STEP
-"""The number of index entries that a walk handles before it lets other tasks run."""
-
 _weight_of = attrgetter("weight")
 
 
@@ -143,28 +129,18 @@ class _Party:
         """The result, for the fetches that wait. The next walk may evict it before their turn."""
 
 
-class _Search(NamedTuple):
-    name: TopicPartition
-    reaches: IndexPredicate
-    on_found: Callable[[FoundSection], None]
-
-
 class SharedWalks:
     """The walks of all readers of a node."""
 
     def __init__(
-        self, journal: Journal, sections: SectionFinder, size_bytes_max: int, *, is_remote: bool
+        self, journal: Journal, searches: SharedSearches, size_bytes_max: int, *, is_remote: bool
     ) -> None:
         """`size_bytes_max` is the memory for runs."""
         self._journal = journal
-        self._sections = sections
+        self._searches = searches
         self._is_remote = is_remote
-        self._pages_at_once = REMOTE_PAGES_AT_ONCE if is_remote else 1
         self.runs = Runs(size_bytes_max)
         self._parties: Cache[_Start, _Party] = Cache(EXPECTED_MAX)
-        self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
-            EXPECTED_MAX
-        )
         self._share = WALK_SHARE_MAX
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
@@ -186,8 +162,6 @@ class SharedWalks:
             balanced = math.isqrt(partition_count * entry_count // FETCH_SECTIONS)
             count = min(count, max(BALANCED_PARTY_MIN, balanced))
         return min(PARTY_MAX, max(PARTY_MIN, count))
-
-    # Fetches ------------------------------------------------------------------------------------
 
     def _small_section_bytes(self, name: TopicPartition, offset: Offset) -> int:
         """Estimate the size of the records in the section with an offset, if it is a small one.
@@ -311,8 +285,8 @@ class SharedWalks:
                 by_first_page.setdefault(found.page, []).append(run)
 
         begun_s = now_s()
-        await self._descend(
-            (run.partition, _Search(run.name, covers(run.start), partial(begin, run)))
+        await self._searches.descend(
+            (run.partition, Search(run.name, covers(run.start), partial(begin, run)))
             for run in runs.values()
         )
         await self._scan(by_first_page, room, now_s() + max(SCAN_S, now_s() - begun_s))
@@ -343,7 +317,7 @@ class SharedWalks:
             end = min(number + width, self._journal.state.open_page)
             if end <= number:
                 return
-            pages = await self._load(range(number, end))
+            pages = await self._searches.load(range(number, end))
             for each in range(number, end):
                 if starts and starts[-1] == each:
                     growing += by_first_page[starts.pop()]
@@ -354,7 +328,7 @@ class SharedWalks:
                 if room <= 0:
                     return
             pages_left -= end - number
-            number, width = end, min(2 * width, self._pages_at_once)
+            number, width = end, min(2 * width, self._searches.pages_at_once)
 
     async def _extend(self, runs: Sequence[Run], page: LoadedPage) -> int:
         added = work = 0
@@ -370,114 +344,3 @@ class SharedWalks:
                 work = 0
                 await asyncio.sleep(0)
         return added
-
-    # Searches -----------------------------------------------------------------------------------
-
-    async def find_together(
-        self, searches: Iterable[tuple[TopicPartition, IndexPredicate]]
-    ) -> dict[TopicPartition, IndexEntry]:
-        """Return the first matching index entry of many partitions, loading each page once.
-
-        A partition is left out if that entry is in memory or unreadable, or if it has extents.
-        """
-        entries: dict[TopicPartition, IndexEntry] = {}
-
-        def keep(
-            name: TopicPartition, partition: Partition, reaches: IndexPredicate, found: FoundSection
-        ) -> None:
-            if self._journal.state.partitions.get(name) is partition and not partition.extents:
-                (entries[name],) = found.entries(first_reaching(found.section.entries, reaches), 1)
-
-        wanted: list[tuple[Partition, _Search]] = []
-        async for chunk in slices(searches):
-            for name, reaches in chunk:
-                partition = self._journal.state.partitions.get(name)
-                if partition and _may_be_in_pages(partition, reaches):
-                    on_found = partial(keep, name, partition, reaches)
-                    wanted.append((partition, _Search(name, reaches, on_found)))
-        if len(wanted) >= PARTY_MIN:
-            with suppress(Unavailable):
-                await self._descend(wanted)
-        return entries
-
-    async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
-        """Find the first batch with a timestamp in each partition, for `take_by_time`."""
-        wanted: dict[TopicPartition, tuple[Partition, int]] = {}
-        async for chunk in slices(islice(searches, PARTY_MAX)):
-            for name, time_ms in chunk:
-                if partition := self._journal.state.partitions.get(name):
-                    wanted[name] = partition, time_ms
-        async with self._walking:
-            entries = await self.find_together(
-                (name, _reaches_time(time_ms)) for name, (_, time_ms) in wanted.items()
-            )
-        async for found in slices(entries.items()):
-            for name, entry in found:
-                partition, time_ms = wanted[name]
-                self._by_time.put((name, time_ms), (partition, entry), 1)
-
-    def take_by_time(self, name: TopicPartition, time_ms: int, start: int) -> IndexEntry | None:
-        """Return the first batch from `start` on with this or a later timestamp, if it is known."""
-        known = self._by_time.get((name, time_ms))
-        if known is None:
-            return None
-        self._by_time.drop((name, time_ms))
-        partition, entry = known
-        is_current = self._journal.state.partitions.get(name) is partition and not partition.extents
-        is_match = entry.last_offset >= start and entry.max_timestamp_ms >= time_ms
-        return entry if is_current and is_match else None
-
-    # Pages --------------------------------------------------------------------------------------
-
-    async def _descend(self, wanted: Iterable[tuple[Partition, _Search]]) -> None:
-        """Do `SectionFinder.search` for many partitions. Leave out those whose search fails."""
-        by_page: dict[int, list[tuple[_Search, SectionRef]]] = {}
-        newest_first: list[int] = []
-        pace = Pace()
-
-        def enqueue(search: _Search, tree: SectionRef) -> None:
-            if tree.page not in by_page:
-                heappush(newest_first, -tree.page)
-            by_page.setdefault(tree.page, []).append((search, tree))
-
-        async for chunk in slices(wanted):
-            for partition, search in chunk:
-                if tree := find_tree(partition.spine, search.reaches):
-                    enqueue(search, tree)
-        while newest_first:
-            numbers = [-negated for negated in nsmallest(self._pages_at_once, newest_first)]
-            pages = await self._load(numbers)
-            while newest_first and -newest_first[0] in numbers:
-                number = -heappop(newest_first)
-                searches = by_page.pop(number)
-                for search, tree in searches if number in pages else ():
-                    with suppress(Corrupt):
-                        found = pages[number].root_of(search.name, tree)
-                        if child := step_down(found.section, search.reaches):
-                            enqueue(search, child)
-                        else:
-                            search.on_found(found)
-                        await pace.add(
-                            len(found.section.entries) + SECTION_COST, per_turn=WORK_PER_TURN
-                        )
-
-    async def _load(self, numbers: Sequence[int]) -> dict[int, LoadedPage]:
-        """Return those of these pages that can be read."""
-        pages: dict[int, LoadedPage] = {}
-
-        async def load(number: int) -> None:
-            with suppress(Corrupt):
-                pages[number] = await self._sections.page(number)
-
-        await run_concurrently(numbers, load, len(numbers))
-        return pages
-
-
-def _may_be_in_pages(partition: Partition, reaches: IndexPredicate) -> bool:
-    if partition.extents or partition.start_offset <= partition.log_start_offset:
-        return False
-    return not partition.entries or reaches(partition.entries[0])
-
-
-def _reaches_time(time_ms: int) -> IndexPredicate:
-    return lambda part: part.highest_ms >= time_ms

@@ -98,7 +98,7 @@ class Retention:
                 if due := self._due(name, applies_defaults=job.applies_defaults):
                     partition = self._journal.state.partitions[name]
                     searched[name] = _Searched(partition, partition.log_start_offset, due)
-        find_together = self._reader.walks.find_together
+        find_together = self._reader.searches.find_together
         kept = await find_together(
             (name, from_offset(each.start, each.due.may_keep)) for name, each in searched.items()
         )

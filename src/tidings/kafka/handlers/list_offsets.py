@@ -21,7 +21,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
-from tidings.engine.read.shared_walks import PARTY_MAX, PARTY_MIN
+from tidings.engine.read.shared_searches import TIME_SEARCHES_MAX
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
@@ -126,10 +126,10 @@ async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
             for topic, partition in chunk
             if partition.timestamp >= 0 or partition.timestamp == MAX_TIMESTAMP
         ]
-    for first in range(0, len(by_time), PARTY_MAX):
-        party = by_time[first : first + PARTY_MAX]
-        if query.outage is None and len(party) >= PARTY_MIN:
-            await reader_of(log).walks.search_by_time(
+    for first in range(0, len(by_time), TIME_SEARCHES_MAX):
+        party = by_time[first : first + TIME_SEARCHES_MAX]
+        if query.outage is None and len(party) > 1:
+            await reader_of(log).searches.search_by_time(
                 (TopicPartition(topic, partition.partition_index), partition.timestamp)
                 for topic, partition in party
                 if partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic)
