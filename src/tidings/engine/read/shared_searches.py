@@ -25,6 +25,7 @@ from tidings.core.pages import (
 )
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST
+from tidings.core.topics import Topic
 from tidings.engine.journal import Journal
 from tidings.engine.read.cache import Cache
 from tidings.engine.read.sections import FoundSection, LoadedPage, SectionFinder
@@ -62,7 +63,7 @@ class SharedSearches:
         self._sections = sections
         self.pages_at_once = REMOTE_PAGES_AT_ONCE if is_remote else 1
         self._running = asyncio.Semaphore(RUNNING_MAX)
-        self._by_time: Cache[tuple[TopicPartition, int], tuple[Partition, IndexEntry]] = Cache(
+        self._by_time: Cache[tuple[TopicPartition, int], tuple[Topic, IndexEntry]] = Cache(
             FOUND_BY_TIME_MAX
         )
 
@@ -96,18 +97,18 @@ class SharedSearches:
 
     async def search_by_time(self, searches: Iterable[tuple[TopicPartition, int]]) -> None:
         """Find the first batch with a timestamp in each partition, for `take_by_time`."""
-        wanted: dict[TopicPartition, tuple[Partition, int]] = {}
+        wanted: dict[TopicPartition, tuple[Topic, int]] = {}
         async for chunk in slices(islice(searches, TIME_SEARCHES_MAX)):
             for name, time_ms in chunk:
-                if partition := self._journal.state.partitions.get(name):
-                    wanted[name] = partition, time_ms
+                if topic := self._journal.state.topics.get(name.topic):
+                    wanted[name] = topic, time_ms
         entries = await self.find_together(
             (name, _reaches_time(time_ms)) for name, (_, time_ms) in wanted.items()
         )
         async for found in slices(entries.items()):
             for name, entry in found:
-                partition, time_ms = wanted[name]
-                self._by_time.put((name, time_ms), (partition, entry), 1)
+                topic, time_ms = wanted[name]
+                self._by_time.put((name, time_ms), (topic, entry), 1)
 
     def take_by_time(self, name: TopicPartition, time_ms: int, start: int) -> IndexEntry | None:
         """Return the first batch from `start` on with this or a later timestamp, if it is known."""
@@ -115,8 +116,8 @@ class SharedSearches:
         if known is None:
             return None
         self._by_time.drop((name, time_ms))
-        partition, entry = known
-        is_current = self._journal.state.partitions.get(name) is partition and not partition.extents
+        (topic, entry), state = known, self._journal.state
+        is_current = state.topics.get(name.topic) is topic and not state.partitions[name].extents
         is_match = entry.last_offset >= start and entry.max_timestamp_ms >= time_ms
         return entry if is_current and is_match else None
 
