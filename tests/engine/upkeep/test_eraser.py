@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from dataclasses import replace
+from unittest import mock
 
 import msgspec
 import pytest
@@ -429,3 +430,15 @@ async def test_short_runs_continue_one_pass_although_each_adds_records(delay_s):
     assert len(starts_ms) > 1
     assert starts_ms[0] <= eraser_of(log).last_pass.started_ms < starts_ms[1]
     assert not stored(stores)
+
+
+@on_virtual_time
+async def test_empty_log_does_not_read_the_clock_right_after_its_start():
+    """Another thread must not do so while an old freezegun ends its patch, as between two tests."""
+    async with running(log := new_stores().log()):
+        await log.wait_until_recovered()
+        await asyncio.sleep(0.001)
+        with mock.patch.object(LoopClock, "now_ms", return_value=0) as now_ms:
+            eraser_of(log).set_max_lag(123_456_789)
+            await asyncio.sleep(0.001)
+        assert not now_ms.called

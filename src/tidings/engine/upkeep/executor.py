@@ -232,7 +232,8 @@ class Executor:
             agenda.restart()
 
     def _look_for_pass(self) -> None:
-        if self._started_s < math.inf:
+        # An empty journal has nothing to erase before the next regular look.
+        if self._started_s < math.inf and self._journal.state.next_slot:
             self._agendas[Purpose.ERASURE].request()
 
     async def run_timers(self) -> None:
