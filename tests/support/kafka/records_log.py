@@ -88,7 +88,7 @@ class RecordsLog(ConfiguredLog):
             note_sent=lambda *_: None,
             needs_party=lambda *_, **__: False,
         )
-        self._reader.walks = SimpleNamespace(search_by_time=lambda _: asyncio.sleep(0))
+        self._reader.searches = SimpleNamespace(search_by_time=lambda _: asyncio.sleep(0))
         self.background_reads = None
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []
