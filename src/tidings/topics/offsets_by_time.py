@@ -84,10 +84,9 @@ async def first_at_each(
     """Do `first_at` for many partitions, which share their search of the index."""
     searches, found = [*times_ms.items()], {}
     for first in range(0, len(searches), TIME_SEARCHES_MAX):
-        await reader_of(log).searches.search_by_time(
-            party := searches[first : first + TIME_SEARCHES_MAX]
-        )
-        for name, time_ms in party:
+        group = searches[first : first + TIME_SEARCHES_MAX]
+        await reader_of(log).searches.search_by_time(group)
+        for name, time_ms in group:
             found[name] = await first_at(log, name, time_ms)
     return found
 

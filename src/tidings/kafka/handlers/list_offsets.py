@@ -127,15 +127,15 @@ async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
             if partition.timestamp >= 0 or partition.timestamp == MAX_TIMESTAMP
         ]
     for first in range(0, len(by_time), TIME_SEARCHES_MAX):
-        party = by_time[first : first + TIME_SEARCHES_MAX]
-        if query.outage is None and len(party) > 1:
+        group = by_time[first : first + TIME_SEARCHES_MAX]
+        if query.outage is None and len(group) > 1:
             await reader_of(log).searches.search_by_time(
                 (TopicPartition(topic, partition.partition_index), partition.timestamp)
-                for topic, partition in party
+                for topic, partition in group
                 if partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic)
             )
         await run_concurrently(
-            party, search, CONCURRENT_SEARCHES_MAX if log.background_reads else 1
+            group, search, CONCURRENT_SEARCHES_MAX if log.background_reads else 1
         )
 
 
