@@ -26,7 +26,7 @@ SOUND = "sound"
 """The variant of a service that has no bug."""
 
 _RUN_LINE = re.compile(r"^seed \S+, .* s: (.*)", re.MULTILINE)
-_REMEDY = re.compile(r"^If that is intended, add: (.*)", re.MULTILINE)
+_REMEDY = re.compile(r"^[A-Z][a-z ]+, add: (.*)", re.MULTILINE)
 
 
 class Search(NamedTuple):
@@ -111,7 +111,8 @@ def _search_once(
     verdicts = _RUN_LINE.findall(log)
     if not verdicts or (status == FAILED and verdicts[-1] in ("ok", "inconclusive")):
         raise NoVerdict(f"the search ended without a verdict; see {folder / 'output.txt'}")
-    remedy = "".join(_REMEDY.findall(log)[-1:])  # The last one has the options of all doubts.
+    doubts = log.split("Only you can judge this:")[1:]  # The last summary has all options.
+    remedy = " ".join(_REMEDY.findall("".join(doubts[-1:])))
     return Search(verdicts, time.perf_counter() - started_s, status, remedy)
 
 
