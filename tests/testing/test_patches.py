@@ -119,6 +119,25 @@ with concurrent.futures.ThreadPoolExecutor() as pool:
 assert before_ms <= min(readings.result()) <= max(readings.result()) <= time.time() * 1000
 """
 
+FREEZES = """
+import concurrent.futures, sys, time, freezegun
+from tidings.clock import SystemClock
+
+def freeze():
+    for _ in range(100):
+        with freezegun.freeze_time("1970-01-01"):
+            time.sleep(0.001)
+
+sys.setswitchinterval(1e-6)
+readings, before_ms = set(), int(time.time() * 1000)
+with concurrent.futures.ThreadPoolExecutor() as pool:
+    freezes = pool.submit(freeze)
+    while not freezes.done():
+        readings.add(SystemClock().now_ms())
+frozen, first, *_, last = sorted(readings)
+assert frozen == 0 and before_ms <= first <= last <= time.time() * 1000
+"""
+
 SCOPES = pytest.mark.parametrize("scope", ["session", "function"])
 """The patch begins before the broker is imported, or after it has started."""
 
@@ -216,6 +235,10 @@ class TestRealLibraries:
         option = "ignore=['kafka']" if "freezegun" in freeze else "tick=False"
         patch = f"{freeze}('{year}-05-01', {option})"
         run_suite(f"import {freeze.split('.')[0]}", patch, scope, FROZEN + REGISTRY)
+
+    def test_freeze_may_end_while_the_broker_reads_the_clock(self, tmp_path):
+        (tmp_path / "freezes.py").write_text(FREEZES)
+        run_module(tmp_path, "freezes")
 
     @SCOPES
     def test_fake_files(self, run_suite, scope):
