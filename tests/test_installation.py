@@ -83,18 +83,14 @@ def test_install_hint_for_extra_matches_installer(tmp_path, monkeypatch, tool, c
     ("package", "version", "is_outdated"),
     [("duckdb", "1.5.0", True), ("pyarrow", "9.0.0", True), ("pyarrow", "100.0.0", False)],
 )
-def test_outdated_package_of_an_application_gets_one_warning(
-    tmp_path, package, version, is_outdated
-):
+def test_outdated_package_of_an_application_is_refused(tmp_path, package, version, is_outdated):
     folder = tmp_path / f"{package}-{version}.dist-info"
     folder.mkdir()
     (folder / "METADATA").write_text(f"Name: {package}\nVersion: {version}\n")
-    program = "from tidings.system.extras import SQL; SQL.require('SQL'); SQL.require('SQL')"
-    result = subprocess.run(
-        [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True
-    )
-    warning = rf"{package} {version} is installed, .* Upgrade it with: .* '{package}\S*>=.*\n"
-    assert re.fullmatch(warning if is_outdated else "", result.stderr)
+    command = [sys.executable, "-m", "tidings", "sql", "--broker=127.0.0.1:1", "--to=a.txt"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    refusal = rf"requires {package} .* installed {version} .* Upgrade it with: .* '{package}\S*>="
+    assert re.search(refusal if is_outdated else "must end in .csv", result.stderr)
 
 
 @pytest.mark.parametrize("source_url", ["", "https://code.example/tidings/blob/v1"])

@@ -1,6 +1,5 @@
 """Detects optional dependencies (extras), and explains how to install missing ones."""
 
-import logging
 import os
 import re
 import shlex
@@ -23,8 +22,6 @@ _WRONG_IF_OUTDATED = frozenset({"duckdb", "pyarrow"})
 An application may have its own version, which pip keeps unless Tidings is installed with the extra.
 """
 
-logger = logging.getLogger(__name__)
-
 
 class Extra(msgspec.Struct, frozen=True):
     """An extra defined in pyproject.toml, and the modules that show whether it is installed."""
@@ -37,15 +34,14 @@ class Extra(msgspec.Struct, frozen=True):
         return all(find_spec(module) is not None for module in self.modules)
 
     def require(self, feature: str) -> None:
-        """Raise InvalidRequest with an installation command if the extra is not installed."""
+        """Raise InvalidRequest with an installation command unless the extra can be used.
+
+        It cannot be used if one of its packages is so old that results can be wrong.
+        """
         if not self.is_installed():
             raise InvalidRequest(self.missing_message(feature))
-        self.warn_if_outdated()
-
-    def warn_if_outdated(self) -> None:
-        """Log a warning, once, if an installed package is so old that results can be wrong."""
         if _WRONG_IF_OUTDATED.intersection(self.modules):
-            _check_versions(self)
+            _check_versions(self, feature)
 
     def missing_message(self, feature: str) -> str:
         """Return an error message saying that `feature` requires the extra, and how to install it.
@@ -69,8 +65,8 @@ def _packages_of(extra: Extra) -> list[str]:
     return [match["package"].strip() for match in matches if match["extra"] == extra.name]
 
 
-@cache  # It has at most one entry for each extra.
-def _check_versions(extra: Extra) -> None:
+@cache  # It has at most one entry for each feature.
+def _check_versions(extra: Extra, feature: str) -> None:
     from importlib import metadata  # noqa: PLC0415 -- slow to import
 
     for floor in filter(None, map(_FLOOR.fullmatch, _packages_of(extra))):
@@ -79,12 +75,10 @@ def _check_versions(extra: Extra) -> None:
         with suppress(metadata.PackageNotFoundError):
             installed = metadata.version(floor["name"])
             if _numbers(installed) < _numbers(floor["version"]):
-                logger.warning(
-                    "%s %s is installed, and can give wrong values in queries and tables. "
-                    "Upgrade it with: %s",
-                    floor["name"],
-                    installed,
-                    _install_command([floor[0]]),
+                raise InvalidRequest(
+                    f"{feature} requires {floor['name']} {floor['version']} or newer, because the "
+                    f"installed {installed} can give wrong values. Upgrade it with: "
+                    f"{_install_command([floor[0]])}"
                 )
 
 

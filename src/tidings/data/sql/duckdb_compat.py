@@ -92,12 +92,10 @@ def read(
         for name, type_, *_ in result.description:
             if is_lossy(type_):
                 raise InvalidRequest(f"the column {name} cannot be returned: cast it with ::text")
-    # DuckDB 1.4 has only `fetch_record_batch`.
-    open_reader = getattr(result, "to_arrow_reader", None) or result.fetch_record_batch
     with warnings.catch_warnings():
         # DuckDB 2 advises against `execute`, which a pipe needs.
         warnings.filterwarnings("ignore", "Arrow output on a DB-API result")
-        return open_reader(batch_rows)
+        return result.to_arrow_reader(batch_rows)
 
 
 def _reads_pipe(statement: str) -> bool:

@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from tidings.data.columns.registered.schemas import Schemas, apply_records
 from tidings.data.schemas.catalog import Catalog
-from tidings.errors import Unavailable
+from tidings.errors import InvalidRequest, Unavailable
 from tidings.services.iceberg.addresses import Addresses
 from tidings.services.iceberg.format import RebuildRefused, StoredBatch
 from tidings.services.iceberg.worker import messages
@@ -53,12 +53,13 @@ class Worker:
 
     def _respond(self, request: messages.WorkerRequest) -> messages.Done | messages.Failed:
         try:
+            extras.TABLES.require("Writing Iceberg tables")
             return messages.Done(self._execute(request))
         except ChildExited:
             raise
         except RebuildRefused as error:
             return messages.Failed(str(error), is_refusal=True)
-        except Unavailable as error:
+        except (InvalidRequest, Unavailable) as error:
             return messages.Failed(str(error))
         except Exception as error:
             logger.exception("the table worker failed")
@@ -126,7 +127,6 @@ def main() -> None:
     pa.set_cpu_count(1)
     logging.getLogger().addHandler(_ToBroker(channel))
     logging.getLogger("tidings").setLevel(logging.INFO)
-    extras.TABLES.warn_if_outdated()
     Worker(channel, Addresses(*sys.argv[1:3])).run()
 
 
