@@ -96,13 +96,34 @@ def test_command_writes_table_json_csv_and_parquet(kafka: RunningBroker, tmp_pat
 
 
 def test_csv_escapes_formulas_unless_exact_csv_is_set(kafka: RunningBroker) -> None:
-    query = """select '=1+1' as "@a", ' -1', '+1'::blob, e'x\\r=1', 'x;=1', -5, -'inf'::double"""
+    query = """select '=1+1' as "@a", ' -1', '+a'::blob, e'x\\r=1', 'x;=1', -5, -'inf'::double"""
     options = (query, "--broker", kafka.bootstrap_servers, "--format", "csv")
     header, row = run(*options).stdout_bytes.decode().rstrip().split("\n")
     assert header.startswith("'@a,")
-    assert row == """'=1+1,' -1,'+1,"x\r=1","x;=1",-5,-Infinity"""
-    assert "\n=1+1, -1,+1," in run(*options, "--exact-csv").output
+    assert row == """'=1+1,' -1,'+a,"x\r=1","x;=1",-5,-Infinity"""
+    assert "\n=1+1, -1,+a," in run(*options, "--exact-csv").output
     assert "requires CSV" in run(*options[:-2], "--exact-csv").output
+
+
+def test_csv_keeps_signed_numbers_but_escapes_whatever_resembles_them(kafka: RunningBroker) -> None:
+    numbers = ["-12.50", "+4915112345678", "-.5", "+1."]
+    formulas = [
+        "-1+1",
+        "+1e5",
+        "-1.2.3",
+        "--1",
+        "-",
+        "+.",
+        "-1\n",
+        "-1 ",
+        "-\u0661",
+        "\uff0d1",
+        "=1",
+    ]
+    query = f"select unnest({numbers + formulas})".replace("\\n", "\n")
+    result = run(query, "--broker", kafka.bootstrap_servers, "--format", "csv")
+    _, *cells = (cell for (cell,) in csv.reader(result.stdout.splitlines(keepends=True)))
+    assert cells == numbers + [f"'{formula}" for formula in formulas]
 
 
 def test_query_succeeds_if_describe_configs_fails(

@@ -23,8 +23,13 @@ Write = Callable[[pa.RecordBatchReader, IO[bytes]], None]
 _NOT_FINITE = {math.inf: "Infinity", -math.inf: "-Infinity"}
 """Names for the infinities, which JSON cannot represent and msgspec would write as null."""
 
-_FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
-"""The cell prefixes that OWASP lists under CSV injection, including full-width forms."""
+_FORMULA = re.compile(
+    r"(?![+-](?:[0-9]+\.?[0-9]*|\.[0-9]+)\Z)(?:[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20])"
+)
+"""The cell prefixes that OWASP lists under CSV injection, including full-width forms.
+
+A signed number is left out, because it runs nothing.
+"""
 
 _SPECIAL = re.compile(r'[",;\t\r\n]')
 """Characters that force quoting. Spreadsheets also split lines at semicolons and tabs."""
