@@ -81,6 +81,28 @@ def test_tsv_with_stray_quotes_is_read_without_quoting(titles: list, plain_rows:
     assert "so they are kept" in file.notes[0]
 
 
+@pytest.mark.parametrize("marker", ["NA", "null", "NULL", " n/a", "#N/A", "NaN", "None", "\\N"])
+@pytest.mark.parametrize(("delimiter", "number"), [(",", "52.5"), (";", "52,5")])
+def test_marker_is_null_only_in_a_declared_number(marker: str, delimiter: str, number: str) -> None:
+    data = f"country|latitude\nNA|{marker}\nDE|{number}\nGH|8\n".replace("|", delimiter).encode()
+    assert values(open_file(data, types={"latitude": "number"})) == [
+        {"country": "NA", "latitude": None},
+        {"country": "DE", "latitude": Decimal("52.5")},
+        {"country": "GH", "latitude": 8},
+    ]
+    inferred = open_file(data)
+    assert [row["latitude"] for row in values(inferred)] == [marker, number, "8"]
+    assert "add --type latitude=number." in inferred.notes[0]
+
+
+@pytest.mark.parametrize("other", ["NA", "007"])
+def test_declared_number_with_an_ambiguous_decimal_mark_is_refused(other: str) -> None:
+    data = f"city;area\nBonn;1,234\nUlm;{other}\n".encode()
+    with pytest.raises(InvalidRequest, match="'area' is ambiguous"):
+        open_file(data, types={"area": "number"})
+    assert [row["area"] for row in values(open_file(data))] == ["1,234", other]
+
+
 def test_tsv_with_ambiguous_quoting_suggests_no_quoting_option() -> None:
     data = b'id\ttitle\n1\t"Giliap"\n'
     assert values(open_file(data)) == [{"id": 1, "title": "Giliap"}]

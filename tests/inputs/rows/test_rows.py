@@ -134,8 +134,9 @@ def test_column_type_is_inferred_from_all_cells(cells, options, values) -> None:
 def test_late_string_cell_makes_column_string_and_adds_note() -> None:
     file = open_file("a,b\n" + "x,1\n" * 1000 + "x,n/a\n")
     assert next(file.rows()).document == b'{"a":"x","b":"1"}'
+    advice = "For numbers and nulls, add --type b=number."
     assert file.notes == [
-        "Column 'b' is sent as strings, because line 1002 has 'n/a'.",
+        f"Column 'b' is sent as strings, because line 1002 has 'n/a'. {advice}",
         "Columns: a (string), b (string)",
     ]
 

@@ -2,10 +2,12 @@
 
 A column is numeric or boolean only if every cell is, so a field has the same type in all records.
 Digits are copied, never converted to floats. Integers with leading zeros or more than 15 digits are
-identifiers, and make their column a string column. Empty cells are null.
+identifiers, and make their column a string column. Empty cells are null, and so are markers such as
+NA in a column that was declared a number.
 """
 
 import re
+import shlex
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -51,6 +53,8 @@ _LOCAL_DATE = re.compile(
     r"(?:[0-9]{1,2}([./ -])(?:[0-9]{1,2}|[A-Z][a-z]{2})\1[0-9]{4}|[0-9]{4}/[0-9]{2}/[0-9]{2})\b"
 )
 _BOOLEANS = {"true": b"true", "false": b"false"}
+_MISSING = frozenset(("na", "n/a", "#n/a", "nan", "null", "none", "\\n"))
+"""What R, Excel, NumPy, Python and databases write for a missing number, in lowercase."""
 _SHOWN_CHARACTERS = 40
 
 _encode_lines = msgspec.json.Encoder().encode_lines
@@ -75,6 +79,7 @@ class Column:
         self._ambiguous = ""  # the value depends on the decimal mark, as in 1.234
         self._rounded = ""
         self._local_date = ""
+        self._missing = ""  # a marker, which says nothing about the decimal mark
         self._has_ambiguous_comma = False
 
     def observe(self, lines: Sequence[int], cells: Sequence[str]) -> None:
@@ -105,6 +110,9 @@ class Column:
         self.filled += 1
         if _SMALL_INTEGER.fullmatch(cell):
             self._numbers += 1
+            return
+        if cell.lower() in _MISSING:
+            self._missing = self._missing or _describe(line, cell)
             return
         self._booleans += cell.lower() in _BOOLEANS
         if self._is_settled(cell):
@@ -160,9 +168,10 @@ class Column:
         """Whether a comma could be a decimal mark or a thousands separator, as in 1,234."""
         return self._has_ambiguous_comma
 
-    def check_unambiguous(self) -> None:
-        """Raise InvalidRequest if the column's decimal mark is ambiguous."""
-        if self._ambiguous and not self._misfits and not self._is_identifier:
+    def check_unambiguous(self, *, is_declared: bool) -> None:
+        """Raise InvalidRequest if the column has numbers, and their decimal mark is ambiguous."""
+        is_text = not is_declared and (self._missing or self._is_identifier)
+        if self._ambiguous and not self._misfits and not is_text:
             raise InvalidRequest(
                 f"column {self.name!r} is ambiguous: {self._ambiguous}. Give the decimal mark with "
                 f"--decimal . or --decimal , or keep the text with --type {self.name}=string."
@@ -172,7 +181,7 @@ class Column:
         """Return the type of the column, given the decimal mark."""
         if self.filled and self._booleans == self.filled:
             return BOOLEAN
-        if not self.filled or mark in self._misfits or self._is_identifier:
+        if not self.filled or mark in self._misfits or self._is_identifier or self._missing:
             return STRING
         # Without a decimal fraction, values such as 192.168.100.200 and 100,200,300 are unlikely to
         # be numbers.
@@ -188,6 +197,9 @@ class Column:
             return []
         if self._local_date:
             return [f"Column {self.name!r} has dates that are not ISO 8601: {self._local_date}."]
+        if self._numbers and self._missing and mark not in self._misfits:
+            advice = f"For numbers and nulls, add --type {shlex.quote(f'{self.name}={NUMBER}')}."
+            return [f"Column {self.name!r} is sent as strings, because {self._missing}. {advice}"]
         if self.filled and 2 * self._numbers >= self.filled:
             cause = self._misfits.get(mark, self._first)
             return [f"Column {self.name!r} is sent as strings, because {cause}."]
@@ -225,7 +237,7 @@ def converter(kind: str, mark: str) -> Converter:
         cell = cell.strip()
         if _SMALL_INTEGER.fullmatch(cell):
             return cell.encode()
-        if not cell:
+        if not cell or cell.lower() in _MISSING:
             return b"null"
         if (plain := _PLAIN_DECIMAL.fullmatch(cell)) and plain[1] == mark:
             return cell.replace(",", ".").encode()

@@ -28,7 +28,7 @@ SAMPLE_LINES = 200
 _ESCAPE_BYTES = 6
 """The maximum size of a character in JSON."""
 
-_NO_VALUE = re.compile(r"|-|n/?a|nan|null|none|[+-]?inf(?:inity)?|#.*", re.IGNORECASE)
+_NO_VALUE = re.compile(r"|-|n/?a|nan|null|none|\\n|[+-]?inf(?:inity)?|#.*", re.IGNORECASE)
 _TOTAL = re.compile(
     r"(?:grand |sub)?totals?:?|sum(?:me|a)?:?|gesamt:?|合計|合计|итого:?", re.IGNORECASE
 )
@@ -297,7 +297,7 @@ def _converters(
         mark = options.decimal or own_mark or file_mark
         is_in_doubt = delimiter == ";" or column.has_ambiguous_comma
         if mark is None and is_in_doubt and chosen in (None, NUMBER):
-            column.check_unambiguous()
+            column.check_unambiguous(is_declared=chosen is not None)
         mark = mark or "."
         kind = chosen or column.infer_type(mark, is_mark_certain=options.decimal is not None)
         if chosen is None:
