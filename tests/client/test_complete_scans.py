@@ -50,6 +50,7 @@ def truncated_to(size):
                 partition_index=partition.partition_index,
                 error_code=partition.error_code,
                 last_stable_offset=partition.last_stable_offset,
+                high_watermark=partition.high_watermark,
                 aborted_transactions=None,
                 records=bytes(partition.records)[:size],
             )

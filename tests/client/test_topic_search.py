@@ -1,14 +1,14 @@
 """Topic search returns each match once, in time order, with few requests."""
 
 import asyncio
-from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tidings.client import topic_search
-from tidings.client.consumer import ConsumedRecord, Marked
+from tidings.client.consumer import ConsumedRecord
+from tidings.client.marked_reader import Marked
 from tidings.client.topic_search import TopicSearch
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
@@ -45,9 +45,7 @@ class FakeTopic:
             if batches
         }
 
-    async def fetch(
-        self, _cluster: Any, _topic: str, _leaders: Any, fetch_offsets: dict, **_: object
-    ) -> list[Marked]:
+    async def fetch(self, fetch_offsets: dict, **_: object) -> list[Marked]:
         """Return the next two batches of each partition."""
         self.fetches += 1
         results = []
@@ -58,7 +56,7 @@ class FakeTopic:
                 if base + len(times) > offset
             ]
             data = b"".join(_encoded(base, times) for base, times in remaining[:2])
-            results.append(Marked(number, data))
+            results.append(Marked(number, data, {}))
         return results
 
 
@@ -113,7 +111,7 @@ def test_search_returns_every_match_once_in_time_order(
 ) -> None:
     topic = FakeTopic(partitions)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(topic_search, "fetch_marked", topic.fetch)
+        patch.setattr(topic_search, "MarkedReader", lambda *_: topic)
         timestamps = search(topic, newest_first=newest_first, count=count, only_even=only_even)
     times = [time for batches in partitions for _, times in batches for time in times]
     expected = [time for time in times if not (only_even and time % 2)]
@@ -124,6 +122,6 @@ def test_search_skips_compacted_gaps_in_few_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     topic = FakeTopic([[(0, [1]), (50_000_000, [2])]])
-    monkeypatch.setattr(topic_search, "fetch_marked", topic.fetch)
+    monkeypatch.setattr(topic_search, "MarkedReader", lambda *_: topic)
     assert search(topic, newest_first=True, count=50) == [2, 1]
     assert topic.fetches < 300

@@ -10,7 +10,7 @@ from tidings.client.cluster import Cluster
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_duration
-from tidings.inputs.times import EPOCH_MS_MIN, epoch_ms, epoch_seconds_hint, read_time
+from tidings.inputs.times import EPOCH_MS_MIN, TimeRange, epoch_ms, epoch_seconds_hint, read_time
 
 Position = int | datetime | str
 """`beginning`, `end`, an offset, a time, or a timestamp in milliseconds."""
@@ -82,17 +82,42 @@ async def offsets_of_position(
     Raises:
         ClickException: An explicit offset is out of range, or is given for several partitions.
     """
-    match start:
-        case "end":
-            return dict(ends)
-        case int() if start < 0 or (start >= EPOCH_MS_MIN and start > max(ends.values())):
-            return await _at_time(cluster, topic, leaders, start, ends)
-        case int():
-            return await _at(cluster, topic, leaders, start, ends)
-        case datetime():
-            return await _at_time(cluster, topic, leaders, epoch_ms(start), ends)
-        case _:
-            return await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
+    if (time_ms := _time_of(start, ends)) is not None:
+        return await _at_time(cluster, topic, leaders, time_ms, ends)
+    if isinstance(start, int):
+        return await _at(cluster, topic, leaders, start, ends)
+    if start == "end":
+        return dict(ends)
+    return await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
+
+
+async def range_between(
+    cluster: Cluster,
+    topic: str,
+    leaders: dict[int, int],
+    positions: tuple[Position, Position],
+    ends: dict[int, int],
+) -> tuple[dict[int, range], TimeRange]:
+    """Return the offsets to read for a start and a stop, and the timestamps to select there.
+
+    A time does not end the offsets, because any later record may be older.
+
+    Raises:
+        ClickException: See `offsets_of_position`.
+    """
+    start, stop = positions
+    times = TimeRange(_time_of(start, ends), _time_of(stop, ends))
+    starts = await offsets_of_position(cluster, topic, leaders, start, ends)
+    if times.stop_ms is None:
+        ends = await offsets_of_position(cluster, topic, leaders, stop, ends)
+    return {number: range(starts[number], ends[number]) for number in leaders}, times
+
+
+def _time_of(place: Position, ends: dict[int, int]) -> int | None:
+    """Return the timestamp that a position stands for, or None if it is not a time."""
+    if isinstance(place, int) and (place < 0 or place >= max(EPOCH_MS_MIN, max(ends.values()) + 1)):
+        return place
+    return epoch_ms(place) if isinstance(place, datetime) else None
 
 
 async def _at_time(

@@ -5,6 +5,7 @@ request over a `connection`.
 
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
   groups. `fetch_order` rotates the partitions of Fetch requests.
+- `marked_reader` reads past open transactions.
 - `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
 - `loading` sends many records to a topic.
 - `idempotence` lets the producer retry.

@@ -7,8 +7,7 @@ offsets therefore passes `must_advance`, and gets either records or an error.
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
-from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -95,19 +94,6 @@ class Fetched(NamedTuple):
     """The base offsets of aborted batches. Set only when reading committed records."""
 
 
-class Marked(NamedTuple):
-    """The fetch response for one partition, with the state of its transactions."""
-
-    partition: int
-    data: bytes
-    aborted: Sequence[int] = ()
-    is_open: bool = False
-    """Whether the batches belong to transactions that are still open."""
-
-
-_Result = TypeVar("_Result", Fetched, Marked)
-
-
 async def fetch(
     cluster: Cluster,
     topic: str,
@@ -130,7 +116,7 @@ async def fetch(
     """
 
     async def fetch_once() -> list[Fetched]:
-        responses = await _request(
+        responses = await request_partitions(
             cluster,
             topic,
             leaders,
@@ -139,43 +125,15 @@ async def fetch(
             isolation_level=int(committed),
             max_wait=max_wait_ms,
         )
-        return [*map(_fetched, responses)]
+        return [*map(fetched_of, responses)]
 
-    return await (_until_advanced(fetch_once, topic, positions) if must_advance else fetch_once())
-
-
-async def fetch_marked(
-    cluster: Cluster,
-    topic: str,
-    leaders: Mapping[int, int],
-    positions: Mapping[int, int],
-    *,
-    partition_bytes: int = PARTITION_BYTES_MAX,
-    max_wait_ms: int = 0,
-    must_advance: bool = False,
-) -> list[Marked]:
-    """Like `fetch`, but include uncommitted records, with the state of their transactions."""
-    request = partial(_request, cluster, topic, leaders, partition_bytes=partition_bytes)
-
-    async def fetch_once() -> list[Marked]:
-        committed = await request(positions, isolation_level=1, max_wait=max_wait_ms)
-        marked = [Marked(*_fetched(response)) for response in committed if response.records]
-        # Committed records end before the first open transaction.
-        unstable = {
-            response.partition_index: positions[response.partition_index]
-            for response in committed
-            if not response.records
-            and positions[response.partition_index] >= response.last_stable_offset
-        }
-        others = await request(unstable, isolation_level=0, max_wait=0) if unstable else []
-        return marked + [Marked(*_fetched(response), is_open=True) for response in others]
-
-    return await (_until_advanced(fetch_once, topic, positions) if must_advance else fetch_once())
+    return await (until_advanced(fetch_once, topic, positions) if must_advance else fetch_once())
 
 
-async def _until_advanced(
-    fetch_once: Callable[[], Awaitable[list[_Result]]], topic: str, positions: Mapping[int, int]
-) -> list[_Result]:
+async def until_advanced(
+    fetch_once: Callable[[], Awaitable[list[Fetched]]], topic: str, positions: Mapping[int, int]
+) -> list[Fetched]:
+    """Repeat a fetch until it has a complete batch; raise Unavailable if it never does."""
     for _ in range(EMPTY_FETCHES_MAX):
         results = await fetch_once()
         if any(_advances(result.data, positions[result.partition]) for result in results):
@@ -201,7 +159,7 @@ def _advances(data: bytes, position: int) -> bool:
     )
 
 
-async def _request(
+async def request_partitions(
     cluster: Cluster,
     topic: str,
     leaders: Mapping[int, int],
@@ -270,7 +228,7 @@ async def fetch_partitions(
             out_of_range.append(name)
             continue
         with naming_partition(name):
-            fetched = _fetched(response)
+            fetched = fetched_of(response)
             if _advances(fetched.data, requests[name][0]):
                 results[name] = fetched
     if not results and not out_of_range:
@@ -325,7 +283,8 @@ async def _fetch_from(
         await asyncio.sleep(reply.throttle_time.total_seconds())
 
 
-def _fetched(response: Entity) -> Fetched:
+def fetched_of(response: Entity) -> Fetched:
+    """Return the batches in the response for one partition."""
     data = bytes(response.records or b"")
     transactions = [
         (transaction.first_offset, transaction.producer_id)

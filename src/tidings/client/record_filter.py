@@ -1,6 +1,6 @@
 """Selects records by key, search terms and conditions, for `tidings consume` and the console."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from operator import attrgetter
@@ -20,7 +20,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.float32 import encodable
 from tidings.inputs.record_formats import RecordFormats
-from tidings.inputs.times import EPOCH
+from tidings.inputs.times import EPOCH, NO_TIME_MS, TimeRange
 from tidings.protocol.batches.records import Headers
 from tidings.system import extras
 
@@ -46,6 +46,8 @@ class RecordFilter:
         self._schemas = schemas
         self._topic = topic
         self.use_formats(RecordFormats())
+        self.times: Mapping[int, TimeRange] = {}
+        """The timestamps to select, in the partitions that have such a range."""
         self._failures: dict[str, str] = {}
         self._names_types = any(
             label in field.path
@@ -59,7 +61,7 @@ class RecordFilter:
         self._search = Search(search)
         self._scope = scope
         self._conditions = conditions
-        self._only_committed = only_committed
+        self.only_committed = only_committed
         self._required = self._search.literal_parts + [
             part
             for condition in conditions
@@ -91,7 +93,10 @@ class RecordFilter:
         Raises:
             InvalidRequest: The record has a schema, but the extra for decoding is not installed.
         """
-        if self._only_committed and record.transaction:
+        if self.only_committed and record.transaction:
+            return None
+        times = self.times.get(record.partition)
+        if times is not None and not times.has(record.fields.timestamp_ms):
             return None
         try:
             is_match = (
@@ -203,6 +208,6 @@ def _string(data: bytes | None) -> str | None:
 
 def _time(timestamp_ms: int) -> datetime | None:
     try:
-        return None if timestamp_ms < 0 else EPOCH + timedelta(milliseconds=timestamp_ms)
+        return None if timestamp_ms == NO_TIME_MS else EPOCH + timedelta(milliseconds=timestamp_ms)
     except OverflowError:
         return None

@@ -15,15 +15,8 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import (
-    ABORTED,
-    MAX_WAIT_MS,
-    OPEN,
-    PARTITION_BYTES_MAX,
-    ConsumedRecord,
-    Marked,
-    fetch_marked,
-)
+from tidings.client.consumer import MAX_WAIT_MS, PARTITION_BYTES_MAX, ConsumedRecord
+from tidings.client.marked_reader import Marked, MarkedReader
 from tidings.protocol.batches.compression import decompress
 from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
@@ -114,9 +107,7 @@ class TopicSearch(Generic[T]):
         """Search the offset range that `spans` gives for each partition."""
         self.looked_at = 0
         """The number of records searched so far."""
-        self._cluster = cluster
-        self._topic = topic
-        self._leaders = leaders
+        self._reader = MarkedReader(cluster, topic, leaders)
         self._filter = filter_
         self._newest_first = newest_first
         self._window = 0
@@ -221,13 +212,8 @@ class TopicSearch(Generic[T]):
         size_bytes = 2 * self._window * self._fetched_bytes // max(self._passed, 1)
         size_bytes = min(max(size_bytes, FEW_BYTES), MANY_BYTES)
         while positions:
-            fetched = await fetch_marked(
-                self._cluster,
-                self._topic,
-                self._leaders,
-                positions,
-                partition_bytes=size_bytes,
-                must_advance=True,
+            fetched = await self._reader.fetch(
+                positions, partition_bytes=size_bytes, must_advance=True
             )
             for result in fetched:
                 number = result.partition
@@ -283,30 +269,27 @@ async def follow(
     filter_: Filter[T],
     *,
     ends: Mapping[int, int] | None = None,
+    waits_for_transactions: bool = False,
 ) -> AsyncIterator[list[Match[T]]]:
     """Yield records from `positions` up to `ends`, or indefinitely as they arrive.
 
     Partitions are merged by time, but each keeps the order of its offsets. An empty list means that
-    no record arrived for a while.
+    no record arrived for a while. With `waits_for_transactions`, a partition stays before its first
+    open transaction until that has ended.
 
     Raises:
         BrokerRefused: For example, a position is out of range.
         Unavailable: A broker did not respond.
     """
     stops = dict.fromkeys(positions, 2**63 - 1) if ends is None else ends
+    reader = MarkedReader(cluster, topic, leaders)
+    read = reader.fetch_stable if waits_for_transactions else reader.fetch
     while True:
         positions = {index: start for index, start in positions.items() if start < stops[index]}
         if not positions:
             return
         by_partition: list[list[Match[T]]] = []
-        for result in await fetch_marked(
-            cluster,
-            topic,
-            leaders,
-            positions,
-            max_wait_ms=MAX_WAIT_MS,
-            must_advance=ends is not None,
-        ):
+        for result in await read(positions, max_wait_ms=MAX_WAIT_MS, must_advance=ends is not None):
             number = result.partition
             window = range(positions[number], stops[number])
             filtered = await _in_thread(partial(_sift, result, window, filter_))
@@ -332,8 +315,9 @@ async def records_at(
     unread = {n: sorted(o for o in offsets[n] if starts[n] <= o < ends[n]) for n in leaders}
     wanted = _AtOffsets({number: set(offsets[number]) for number in leaders})
     records: list[ConsumedRecord] = []
+    reader = MarkedReader(cluster, topic, leaders)
     while positions := {number: rest[0] for number, rest in unread.items() if rest}:
-        for result in await fetch_marked(cluster, topic, leaders, positions, must_advance=True):
+        for result in await reader.fetch(positions, must_advance=True):
             rest = unread[result.partition]
             filtered = await _in_thread(
                 partial(_sift, result, range(rest[0], rest[-1] + 1), wanted)
@@ -373,9 +357,7 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
             # This holds for the whole batch, even if only a part of it is in the window.
             times += [header.base_timestamp_ms, header.max_timestamp_ms]
             continue
-        transaction = ABORTED if base_offset in fetched.aborted else ""
-        if fetched.is_open and header.is_transactional:
-            transaction = OPEN
+        transaction = fetched.states.get(base_offset, "")
         for delta, fields in decode_batch(batch, overlap.start - base_offset):
             offset = base_offset + delta
             if offset in overlap:

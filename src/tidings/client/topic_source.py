@@ -9,8 +9,9 @@ from kio.schema.errors import ErrorCode
 from tidings.client import admin
 from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import fetch
+from tidings.client.consumer import MAX_WAIT_MS
 from tidings.client.errors import BrokerRefused
+from tidings.client.marked_reader import MarkedReader
 from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.errors import InvalidRequest
 from tidings.inputs.record_formats import FORMATS_CONFIG, RecordFormats, parse_formats
@@ -39,6 +40,7 @@ class ClusterSource:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._leaders: dict[str, dict[int, int]] = {}
+        self._readers: dict[str, MarkedReader] = {}
 
     async def topics(self) -> Sequence[str]:
         """See `Source`."""
@@ -71,8 +73,10 @@ class ClusterSource:
         with _refusals():
             leaders = self._leaders[topic] = await self._cluster.leaders(topic)
             starts = await admin.offsets(self._cluster, topic, leaders, admin.EARLIEST)
-            ends = await admin.offsets(self._cluster, topic, leaders, admin.LATEST, committed=True)
-        return {number: (starts[number], ends[number]) for number in leaders}
+            reader = MarkedReader(self._cluster, topic, leaders)
+            tails = await reader.take_snapshot()
+        self._readers[topic] = reader
+        return {number: (starts[number], tails[number].stop) for number in leaders}
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """See `Source`."""
@@ -85,14 +89,8 @@ class ClusterSource:
         leaders = {number: self._leaders[topic][number] for number in positions}
         with _refusals():
             try:
-                partitions = await fetch(
-                    self._cluster,
-                    topic,
-                    leaders,
-                    positions,
-                    committed=True,
-                    partition_bytes=size,
-                    must_advance=True,
+                partitions = await self._readers[topic].fetch(
+                    positions, partition_bytes=size, max_wait_ms=MAX_WAIT_MS, must_advance=True
                 )
             except ExceptionGroup as group:
                 if not any(map(_is_out_of_range, group.exceptions)):
@@ -105,8 +103,8 @@ class ClusterSource:
                     raise
                 return deleted
         return [
-            Part(number, data, aborted, positions[number], max(positions[number], end_of(data)))
-            for number, data, aborted in partitions
+            Part(number, data, [*states], positions[number], max(positions[number], end_of(data)))
+            for number, data, states in partitions
         ]
 
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from datetime import datetime
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.times import epoch_ms
 
 
 def whole(value: object, what: str) -> int:
@@ -64,7 +65,7 @@ def milliseconds(time: object) -> int:
     """
     if not isinstance(time, datetime) or time.tzinfo is None:
         raise InvalidRequest("the time must have a time zone, as in datetime.now(UTC)")
-    return max(int(time.timestamp() * 1000), 0)
+    return max(epoch_ms(time), 0)
 
 
 def _described(value: object) -> str:

@@ -29,10 +29,12 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.times import TimeRange
 from tidings.ports import Clock
 from tidings.protocol.batches.partitioning import partition_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.system import extras
+from tidings.topics.aborted import CommittedSnapshot
 from tidings.topics.append_rules import rules_of
 from tidings.topics.configs import own_configs, parse_configs
 from tidings.topics.names import colliding_name, name_refusal
@@ -43,10 +45,9 @@ from tidings.topics.workers import NoThreads
 from tidings.types import Offset, TopicPartition
 
 if TYPE_CHECKING:
-    from tidings.topics.schema_validation import SchemaValidator
-
-if TYPE_CHECKING:
     import pyarrow
+
+    from tidings.topics.schema_validation import SchemaValidator
 
 Start: TypeAlias = Literal["beginning", "end"] | int | Mapping[int, int]
 """Where to start reading: "beginning", "end", an offset (if a single partition is read), or offsets
@@ -349,8 +350,9 @@ class EmbeddedLog:
     ) -> Reading:
         """Return an iterator over the records currently in the topic.
 
-        Transactional records of Kafka clients are omitted until they are committed.
-        `committed=False` includes them.
+        Transactional records of Kafka clients are omitted until they are committed. A partition
+        ends at its first open transaction, with a warning, so that a commit of the records cannot
+        skip that transaction. `committed=False` includes all records.
 
         The iterator reads `partition`, or all partitions, each in order. With `group`, it starts at
         the group's committed offsets; partitions with no committed offset start at `start`. A
@@ -361,7 +363,33 @@ class EmbeddedLog:
             OffsetOutOfRange: The start offset is beyond the end, or its record was deleted.
             InvalidRequest: The start time has no time zone.
         """
-        return self._reading(topic, partition, start, group, committed=committed, follows=False)
+        reading = self._reading(topic, partition, start, group, committed=committed, follows=False)
+        state = self._log.state
+        for name in self._names(topic, partition) if committed else ():
+            if (stable := state.stable_offset(name)) < state.end_offset(name):
+                logger.warning(
+                    "reading partition %d of %s ends at offset %d, where an open transaction "
+                    "starts. `table` and `sql` include the committed records after it.",
+                    name.partition,
+                    topic,
+                    stable,
+                )
+        return reading
+
+    def read_past_transactions(self, topic: str) -> Reading:
+        """Like `read`, but include the committed records after open transactions."""
+        starts = self._starts(topic, None, "beginning", None)
+        snapshot = CommittedSnapshot(self._log, self._names(topic, None))
+        ends = {name.partition: end for name, end in snapshot.ends.items()}
+        return Reading(
+            self._log,
+            self._lifetime,
+            topic,
+            starts=starts,
+            ends=ends,
+            committed=True,
+            snapshot=snapshot,
+        )
 
     def follow(
         self,
@@ -458,22 +486,27 @@ class EmbeddedLog:
         Its columns are partition, offset, time, key, headers and value. If all values are JSON
         objects or have registered schemas, value is a struct with their fields; likewise for keys.
         `end` is an exclusive offset or time; partitions with no `end` are read to their end offset.
-        Records that are appended later are never in the table.
+        Times select records by their own timestamps. Records that are appended later are never in
+        the table.
 
         Raises:
             UnknownTopicOrPartition, OffsetOutOfRange: See `read`.
             InvalidRequest: The extra `tables` is not installed, or a time has no time zone.
         """
         extras.ARROW.require("Reading a topic as a table")
+        times = TimeRange(
+            *(milliseconds(t) if isinstance(t, datetime) else None for t in (start, end))
+        )
+        source = LogSource(self._log, self._lifetime, committed=committed)
         starts = await self._spots(topic, partition, start)
-        reading = self.read(topic, partition=partition, start=starts, committed=committed)
-        if isinstance(end, Mapping):
-            end = {**self._starts(topic, partition, "end", None), **end}
-        reading.stop_at(await self._spots(topic, partition, end))
+        ends = {number: stop for number, (_, stop) in (await source.spans(topic)).items()}
+        if not isinstance(end, datetime):
+            stop = {n: end.get(n, ends[n]) for n in starts} if isinstance(end, Mapping) else end
+            ends = self._starts(topic, partition, stop, None)
+        spans = {number: range(first, ends[number]) for number, first in starts.items()}
         from tidings.embedded.tables import table_of  # noqa: PLC0415 -- pyarrow is slow to import
 
-        source = LogSource(self._log, self._lifetime, committed=committed)
-        return await table_of(source, topic, reading.spans())
+        return await table_of(source, topic, spans, times)
 
     async def sql(
         self, query: str, parameters: Sequence[object] | Mapping[str, object] | None = None

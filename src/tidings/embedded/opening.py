@@ -108,7 +108,7 @@ async def open_source(path: Path) -> AsyncIterator[LogSource]:
     async with open_folder(path, rng) as folder:
         await check_owner(folder.order, folder.blobs, Owner(folder.cluster_id))
         async with _running(folder, SystemClock(), rng, is_read_only=True) as (log, lifetime):
-            yield LogSource(log, lifetime, skips_open_transactions=True)
+            yield LogSource(log, lifetime)
 
 
 @asynccontextmanager

@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from functools import partial
 
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
@@ -12,7 +13,7 @@ from tidings.engine.read.shared_walks import Upcoming
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import decode_batch
-from tidings.topics.aborted import committed_of
+from tidings.topics.aborted import CommittedSnapshot, committed_of
 from tidings.topics.offsets_by_time import NOTHING, first_at_each
 from tidings.types import Offset, TopicPartition
 
@@ -40,11 +41,13 @@ class Reading(AsyncIterator[Record]):
         ends: Mapping[int, int] | None,
         committed: bool,
         start_times_ms: Mapping[int, int] | None = None,
+        snapshot: CommittedSnapshot | None = None,
     ) -> None:
         """Read partitions of an existing topic from `starts`, up to `ends` if given.
 
         With `committed`, omit the records of open and aborted transactions. A partition in
         `start_times_ms` starts earlier than `starts` if it has a record at or after that time.
+        With a `snapshot`, `ends` may be beyond open transactions.
         """
         self._log = log
         self._lifetime = lifetime
@@ -52,6 +55,9 @@ class Reading(AsyncIterator[Record]):
         self._topic_id = log.state.topics[topic].topic_id
         self._ends = ends
         self._committed = committed
+        self._committed_of = (
+            partial(committed_of, log) if snapshot is None else snapshot.committed_of
+        )
         # The next offset by partition.
         self._next = dict(starts)
         # The partitions that had unread records at the last check, in the order of their turns.
@@ -60,16 +66,6 @@ class Reading(AsyncIterator[Record]):
         self._turns_until_check = 0
         self._start_times_ms = dict(start_times_ms or {})
         self._ready: Iterator[Record] = iter(())
-
-    def stop_at(self, ends: Mapping[int, int]) -> None:
-        """Set the end offsets. Call this before reading the first record."""
-        assert self._ends is not None, "only a bounded reading can be shortened"
-        self._ends = {number: min(end, ends[number]) for number, end in self._ends.items()}
-
-    def spans(self) -> dict[int, range]:
-        """Return the offsets to read, by partition. Call this before reading the first record."""
-        assert self._ends is not None, "a reading that follows a topic has no end offsets"
-        return {number: range(start, self._ends[number]) for number, start in self._next.items()}
 
     def __aiter__(self) -> "Reading":
         """See `AsyncIterator`."""
@@ -105,7 +101,7 @@ class Reading(AsyncIterator[Record]):
             reader.form_party(map(self._upcoming, self._queue))
         batches = await self._log.fetch(*fetch)
         if self._committed:
-            batches = committed_of(self._log, fetch.name, batches)
+            batches = self._committed_of(fetch.name, batches)
         self._turns_until_check -= 1
         self._served = self._queue.popleft()
         self._ready = self._records(self._served, batches)

@@ -9,7 +9,7 @@ from tidings.engine.log import Log
 from tidings.engine.read.shared_walks import Upcoming
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import add_stamped
-from tidings.topics.aborted import committed_of, without_uncommitted
+from tidings.topics.aborted import CommittedSnapshot
 from tidings.topics.offsets_by_time import NOTHING, first_at_each
 from tidings.types import Offset, TopicPartition
 
@@ -20,21 +20,10 @@ READ_BYTES = 32 * 1024 * 1024
 class LogSource:
     """A query source that reads an embedded log on the log's event loop."""
 
-    def __init__(
-        self,
-        log: Log,
-        lifetime: Lifetime,
-        *,
-        committed: bool = True,
-        skips_open_transactions: bool = False,
-    ) -> None:
-        """If `committed` is true, `read` omits the records of open and aborted transactions.
-
-        A partition then ends at its first open transaction, unless `skips_open_transactions` is
-        true. That is for a log in which no transaction can end.
-        """
+    def __init__(self, log: Log, lifetime: Lifetime, *, committed: bool = True) -> None:
+        """If `committed` is true, `read` omits the records of open and aborted transactions."""
         self._committed = committed
-        self._skips_open_transactions = skips_open_transactions
+        self._snapshots: dict[str, CommittedSnapshot] = {}
         self._log = log
         self._lifetime = lifetime
 
@@ -61,11 +50,9 @@ class LogSource:
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""
-        state = self._log.state
-        return {
-            name.partition: (state.log_start_offset(name), self._committed_end(name))
-            for name in self._names(topic)
-        }
+        snapshot = self._snapshots[topic] = CommittedSnapshot(self._log, self._names(topic))
+        start_of = self._log.state.log_start_offset
+        return {name.partition: (start_of(name), end) for name, end in snapshot.ends.items()}
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """See `Source`."""
@@ -94,14 +81,14 @@ class LogSource:
         """Return a partition's batches in Fetch response format, skipping deleted offsets."""
         state = self._log.state
         offset = max(offset, state.log_start_offset(name))
-        end = self._committed_end(name) if self._committed else state.end_offset(name)
+        snapshot = self._snapshots[name.topic]
+        end = min(snapshot.ends.get(name, 0), state.end_offset(name))
         if offset >= end:
             if offset == state.log_start_offset(name) > 0:
                 return Part(name.partition, b"", (), offset, offset)
             raise OffsetOutOfRange(f"partition {name.partition} of {name.topic} ends at {end}")
         batches = await self._log.fetch(name, offset, size)
-        hide = without_uncommitted if self._skips_open_transactions else committed_of
-        visible = hide(self._log, name, batches) if self._committed else batches
+        visible = snapshot.committed_of(name, batches) if self._committed else batches
         data = bytearray()
         for batch in batches[: len(visible)]:
             add_stamped(data, batch.data, batch.base_offset)
@@ -113,10 +100,6 @@ class LogSource:
             # Without a batch, compaction has removed the remaining records.
             visible[-1].last_offset + 1 if visible else end,
         )
-
-    def _committed_end(self, name: TopicPartition) -> Offset:
-        state = self._log.state
-        return (state.end_offset if self._skips_open_transactions else state.stable_offset)(name)
 
     def _names(self, topic: str) -> list[TopicPartition]:
         topic_state = self._log.state.topics.get(topic)

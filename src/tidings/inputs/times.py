@@ -2,11 +2,15 @@
 
 import re
 from datetime import UTC, datetime, timedelta, tzinfo
+from typing import NamedTuple
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 EPOCH_MS_MIN = 10**11
 """The smallest number interpreted as milliseconds since the epoch (a time in March 1973)."""
+
+NO_TIME_MS = -1
+"""The timestamp that Kafka uses for records that have no timestamp."""
 
 _EPOCH_S_MIN = 10**9
 
@@ -15,6 +19,25 @@ _DATE = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:[Tt _]|\Z)|[0-9]{8}T")
 _DURATION = re.compile(
     r"P(?:([0-9]{1,9})D)?(?:T(?:([0-9]{1,9})H)?(?:([0-9]{1,9})M)?(?:([0-9]{1,9})(?:\.[0-9]+)?S)?)?"
 )
+
+
+class TimeRange(NamedTuple):
+    """Selects records by their own timestamps, which need not ascend. None is an open end."""
+
+    start_ms: int | None = None
+    stop_ms: int | None = None
+    """The first timestamp that is not in the range."""
+
+    def has(self, timestamp_ms: int) -> bool:
+        """Whether a record is in the range. A record without a timestamp is only in `ALL_TIMES`."""
+        return (
+            (self.start_ms is None or self.start_ms <= timestamp_ms)
+            and (self.stop_ms is None or timestamp_ms < self.stop_ms)
+            and (timestamp_ms != NO_TIME_MS or self == ALL_TIMES)
+        )
+
+
+ALL_TIMES = TimeRange()
 
 
 def read_duration_ms(text: str) -> int | None:

@@ -192,7 +192,12 @@ class BrokerHandle:
 
         async def read(log: EmbeddedLog) -> list[Record]:
             try:
-                records = [record async for record in log.read(topic, committed=committed)]
+                reading = (
+                    log.read_past_transactions(topic)
+                    if committed
+                    else log.read(topic, committed=False)
+                )
+                records = [record async for record in reading]
             except UnknownTopicOrPartition:
                 return []
             return sorted(records, key=lambda record: (record.partition, record.offset))

@@ -1,6 +1,6 @@
 """Recognizes the stored batches of aborted transactions."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -39,14 +39,32 @@ def committed_of(
     ]
 
 
-def without_uncommitted(
-    log: Log, name: TopicPartition, batches: Sequence[RecordBatch]
-) -> list[RecordBatch]:
-    """Like `committed_of`, but treat open transactions as aborted, and return every batch."""
-    if not batches:
-        return []
-    end = Offset(batches[-1].last_offset + 1)
-    hidden = [*log.state.aborted_between(name, batches[0].base_offset, end)]
-    open_since = log.state.partitions[name].isolation.open_since
-    hidden += [AbortedTransaction(producer, first, end) for producer, first in open_since.items()]
-    return [replace(batch, data=b"") if is_aborted(batch, hidden) else batch for batch in batches]
+class CommittedSnapshot:
+    """The records that some partitions have committed at one moment, up to their end offsets."""
+
+    def __init__(self, log: Log, names: Iterable[TopicPartition]) -> None:
+        self._log = log
+        self.ends = {name: log.state.end_offset(name) for name in names}
+        self._open = {
+            name: [
+                AbortedTransaction(producer_id, first, end)
+                for producer_id, first in log.state.partitions[name].isolation.open_since.items()
+            ]
+            for name, end in self.ends.items()
+            if log.state.stable_offset(name) < end
+        }
+
+    def committed_of(
+        self, name: TopicPartition, batches: Sequence[RecordBatch]
+    ) -> list[RecordBatch]:
+        """Return the batches below the end, with the data of uncommitted batches removed."""
+        if not batches:
+            return []
+        stop = Offset(batches[-1].last_offset + 1)
+        aborted = self._log.state.aborted_between(name, batches[0].base_offset, stop)
+        hidden = [*aborted, *self._open.get(name, ())]
+        return [
+            replace(batch, data=b"") if is_aborted(batch, hidden) else batch
+            for batch in batches
+            if batch.base_offset < self.ends[name]
+        ]

@@ -175,7 +175,7 @@ def test_consume_reads_committed_records_by_default(run: Run, kafka: RunningBrok
     result = run("consume", "ledger")
     assert result.stdout == "commit_transaction\n"
     assert run("consume", "ledger", "--last", "2").stdout == result.stdout
-    assert "an open transaction starts at offset 4" in result.stderr
+    assert result.stderr == ""
     uncommitted = run("consume", "ledger", "--uncommitted").stdout
     assert uncommitted.split() == ["abort_transaction", "commit_transaction", "open"]
     producer.abort_transaction()

@@ -17,13 +17,14 @@ from tidings.cli.completion import topics_argument
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_final_output, say, say_bytes, sync_output, warn
-from tidings.cli.positions import Position, offsets_of_position, position
+from tidings.cli.positions import Position, offsets_of_position, position, range_between
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
 from tidings.client.errors import BrokerRefused
+from tidings.client.marked_reader import MarkedReader
 from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
@@ -38,6 +39,7 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.escaping import visible_json
+from tidings.inputs.times import ALL_TIMES
 from tidings.protocol.batches.fetched import end_of
 from tidings.system import extras
 from tidings.types import Json
@@ -50,6 +52,9 @@ CHUNK_RECORDS = 1000
 
 LAST_MAX = 1_000_000
 """The maximum value of `--last`. The selected records are held in memory."""
+
+STALL_ROUNDS = 10
+"""The rounds without records after which `--follow` looks for an open transaction."""
 
 HINT_LOOKUPS_MAX = 3
 """The number of binary values whose schema is looked up for the hint at `--decode`."""
@@ -75,7 +80,7 @@ _PRINTED = JsonDialect.PRINTED
     default="latest",
     show_default=True,
     callback=position,
-    help="Stop before this offset or time, which is written as for --from.",
+    help="Print only the records before this offset or time, which is written as for --from.",
 )
 @click.option(
     "--last",
@@ -189,7 +194,9 @@ def consume(  # noqa: PLR0913 -- one for each option
 
     async def act(cluster: Cluster) -> None:
         reader = _Reader(cluster, schemas, filters, printer, committer, uncommitted, count)
-        cursors = [await reader.open(topic, partition, start, stop) for topic in names]
+        cursors = [
+            await reader.open(topic, partition, start, stop, follows=follow) for topic in names
+        ]
         try:
             for cursor in cursors:
                 if group is not None:
@@ -320,6 +327,8 @@ class _Cursor:
     ends: Mapping[int, int]
     stops: Mapping[int, int]
     """Where reading stops: the end offset, or the first offset of an open transaction."""
+    snapshot: MarkedReader | None
+    """Reads the committed records, if reading may pass open transactions."""
 
 
 class _Reader:
@@ -352,22 +361,29 @@ class _Reader:
         self._hints_left = 0 if printer.schemas or printer.as_json else HINT_LOOKUPS_MAX
 
     async def open(
-        self, topic: str, partition: int | None, start: Position, stop: Position
+        self, topic: str, partition: int | None, start: Position, stop: Position, *, follows: bool
     ) -> _Cursor:
-        cluster = self._cluster
+        """Begin a topic. A position that lasts must not pass records that may yet be committed."""
+        cluster, selection = self._cluster, self._filters[topic]
         leaders = await cluster.leaders(topic, partition=partition)
-        stops = await admin.offsets(
-            cluster, topic, leaders, admin.LATEST, committed=self._only_committed
-        )
-        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-        if not self._only_committed:
-            stops = ends
-        positions = await offsets_of_position(cluster, topic, leaders, start, ends)
-        ends = await offsets_of_position(cluster, topic, leaders, stop, ends)
-        stops = {number: min(offset, ends[number]) for number, offset in stops.items()}
+        snapshot = MarkedReader(cluster, topic, leaders)
+        tails = await snapshot.take_snapshot()
+        ends = {number: tail.stop for number, tail in tails.items()}
+        spans, times = await range_between(cluster, topic, leaders, (start, stop), ends)
+        if self._group is not None and times.stop_ms is not None:
+            # The group would commit the newer records that a selection leaves out.
+            ends = await offsets_of_position(cluster, topic, leaders, stop, ends)
+        else:
+            ends = {number: span.stop for number, span in spans.items()}
+        if self._group is None and times != ALL_TIMES:
+            selection.times = dict.fromkeys(leaders, times)
+        waits = self._only_committed and (follows or self._group is not None)
+        stops = {n: min(tails[n].start, end) for n, end in ends.items()} if waits else ends
         if self._needs_schemas:
-            self._filters[topic].use_formats(await formats_of(cluster, topic))
-        return _Cursor(topic, leaders, positions, dict(positions), ends, stops)
+            selection.use_formats(await formats_of(cluster, topic))
+        positions = {number: span.start for number, span in spans.items()}
+        passing = snapshot if self._only_committed and not waits else None
+        return _Cursor(topic, leaders, positions, dict(positions), ends, stops, passing)
 
     async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
         """Seek to the group's committed offset in each partition that has one."""
@@ -375,6 +391,11 @@ class _Reader:
         committed = {number: offset for (_, number), offset in offsets.items()}
         await self._check_range(cursor, group, committed)
         cursor.positions |= committed
+        selection = self._filters[cursor.topic]
+        selection.times = {
+            number: times._replace(start_ms=None) if number in committed else times
+            for number, times in selection.times.items()
+        }
         cursor.committed = dict(cursor.positions)
         if offsets and warns:
             warn(
@@ -430,7 +451,7 @@ class _Reader:
 
     async def follow(self, cursors: Sequence[_Cursor]) -> None:
         """Poll the topics in turn, with long polling only after a round without records."""
-        wait_ms = 0
+        wait_ms = idle_rounds = 0
         while self._remaining != 0:
             count_before = self._read_count
             for cursor in cursors:
@@ -438,6 +459,19 @@ class _Reader:
                     await self._poll(cursor, dict(cursor.positions), None, wait_ms)
             is_idle = self._read_count == count_before
             wait_ms = max(MAX_WAIT_MS // len(cursors), 1) if is_idle else 0
+            idle_rounds = idle_rounds + 1 if is_idle else 0
+            if idle_rounds % STALL_ROUNDS == STALL_ROUNDS - 1 and self._only_committed:
+                for cursor in cursors:
+                    await self._report_stall(cursor)
+
+    async def _report_stall(self, cursor: _Cursor) -> None:
+        tails = await MarkedReader(self._cluster, cursor.topic, cursor.leaders).take_snapshot()
+        for number, tail in tails.items():
+            if cursor.positions[number] in tail:
+                self._printer.warn_once(
+                    f"{cursor.topic} {number}: waiting for the end of an open transaction, which "
+                    f"starts at offset {tail.start}."
+                )
 
     async def commit(self, cursor: _Cursor) -> None:
         """Commit the current offsets for a topic, if the reader has a group to commit for."""
@@ -457,15 +491,19 @@ class _Reader:
         stops: Mapping[int, int] | None,
         wait_ms: int,
     ) -> None:
-        results = await fetch(
-            self._cluster,
-            cursor.topic,
-            cursor.leaders,
-            positions,
-            committed=self._only_committed,
-            max_wait_ms=wait_ms,
-            must_advance=stops is not None,
-        )
+        if cursor.snapshot is None:
+            results = await fetch(
+                self._cluster,
+                cursor.topic,
+                cursor.leaders,
+                positions,
+                committed=self._only_committed,
+                max_wait_ms=wait_ms,
+                must_advance=stops is not None,
+            )
+        else:
+            marked = await cursor.snapshot.fetch(positions, max_wait_ms=wait_ms, must_advance=True)
+            results = [result.committed() for result in marked]
         self._schemas.expire()
         for fetched in results:
             number = fetched.partition
@@ -490,7 +528,8 @@ class _Reader:
             except ImportError as error:
                 feature = "Filtering records that have a schema"
                 raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
-        matches = filter(selection.keep, records) if selection.reads_content else records
+        is_selective = selection.reads_content or selection.times
+        matches = filter(selection.keep, records) if is_selective else records
         printed = [*islice(matches, self._remaining)]
         await self._hint_at_decoding(cursor, printed)
         self._print(cursor, printed)
@@ -530,7 +569,7 @@ def _report_open_transactions(cursor: _Cursor) -> None:
     for number, stop in cursor.stops.items():
         if stop < cursor.ends[number]:
             say(
-                f"{cursor.topic} {number}: an open transaction starts at offset {stop}. Add "
-                "--uncommitted to print the records after it.",
+                f"{cursor.topic} {number}: an open transaction starts at offset {stop}. The group "
+                "stays before it. Add --no-commit to print the committed records after it.",
                 err=True,
             )

@@ -10,12 +10,12 @@ import click
 from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.output import counted, say
-from tidings.cli.positions import Position, offsets_of_position, position
+from tidings.cli.positions import Position, position, range_between
 from tidings.cli.settings.values import FilePath
-from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.topic_source import ClusterSource
 from tidings.errors import InvalidRequest
+from tidings.inputs.times import TimeRange
 from tidings.system import extras
 
 SUFFIX = ".parquet"
@@ -44,8 +44,8 @@ SUFFIX = ".parquet"
     default="latest",
     show_default=True,
     callback=position,
-    help="Stop before this offset or time. Records that arrive during the export are never "
-    "included.",
+    help="Export only the records before this offset or time. Records that arrive during the "
+    "export are never included.",
 )
 @click.option("--partition", type=click.IntRange(min=0), help="Export this partition only.")
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
@@ -78,26 +78,24 @@ def export(
 
     async def act(cluster: Cluster) -> None:
         leaders = await cluster.leaders(topic, partition=partition)
-        latest = await admin.offsets(cluster, topic, leaders, admin.LATEST, committed=True)
-        starts = await offsets_of_position(cluster, topic, leaders, start, latest)
-        ends = await offsets_of_position(cluster, topic, leaders, end, latest)
-        ends = {number: min(offset, latest[number]) for number, offset in ends.items()}
-        spans = {number: range(starts[number], ends[number]) for number in leaders}
-        count = await _export(cluster, topic, spans, file)
+        source = ClusterSource(cluster)
+        ends = {n: stop for n, (_, stop) in (await source.spans(topic)).items() if n in leaders}
+        spans, times = await range_between(cluster, topic, leaders, (start, end), ends)
+        count = await _export(source, topic, spans, times, file)
         say(f"{counted(count, 'record')} {'is' if count == 1 else 'are'} in {file}")
 
     run_with_cluster(broker, act)
 
 
-async def _export(cluster: Cluster, topic: str, spans: Mapping[int, range], file: Path) -> int:
+async def _export(
+    source: ClusterSource, topic: str, spans: Mapping[int, range], times: TimeRange, file: Path
+) -> int:
     """Write records to a file atomically, and return the record count."""
     from tidings.data.columns.export import to_parquet  # noqa: PLC0415 -- slow to import
     from tidings.data.sql.reader import export_topic  # noqa: PLC0415
 
-    source = ClusterSource(cluster)
-    await source.spans(topic)  # Called to look up the partition leaders.
     write = partial(to_parquet, scratch=file.with_name(f".{file.name}.{os.getpid()}"), file=file)
-    count, warnings = await export_topic(source, topic, spans, write)
+    count, warnings = await export_topic(source, topic, spans, write, times)
     for warning in warnings:
         say(warning, err=True)
     return count

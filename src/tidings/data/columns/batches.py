@@ -12,6 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.times import NO_TIME_MS
 from tidings.protocol.batches.compression import decompress
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
@@ -43,8 +44,6 @@ RAW = pa.schema(
 TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
 """The supported timestamps: years 1 to 9999. Some readers cannot handle other years."""
 
-NO_TIME_MS = -1
-"""The timestamp that Kafka uses for records that have no timestamp."""
 
 _MAPPED_BYTES_MIN = 256 * 1024
 

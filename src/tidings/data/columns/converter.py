@@ -13,13 +13,14 @@ from typing import TypeVar
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from tidings.data.columns.batches import HEADERS, NO_TIME_MS, RAW, known_times, text_in
+from tidings.data.columns.batches import HEADERS, RAW, known_times, text_in
 from tidings.data.columns.column import FIELDS_REPORTED_MAX, Column, ColumnPurpose
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import Type, hints_for
 from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.serdes import header_text
 from tidings.inputs.record_formats import parse_formats
+from tidings.inputs.times import NO_TIME_MS
 
 CELLS_MAX = 4 * 1024 * 1024
 """The maximum number of fields per batch, summed over all rows and including nulls."""

@@ -15,6 +15,7 @@ from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.data.sql.source import BlockingSource, LoopReader, Part, Source
 from tidings.errors import OffsetOutOfRange, Unavailable
+from tidings.inputs.times import ALL_TIMES, TimeRange
 from tidings.protocol.batches.fetched import batches_of
 
 FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
@@ -74,14 +75,18 @@ async def export_topic(
     topic: str,
     spans: Mapping[int, range],
     write: Callable[[Converter, Iterator[pa.RecordBatch]], T],
+    times: TimeRange,
 ) -> tuple[T, list[str]]:
-    """Run a function from `tidings.data.columns.export` in a thread, and collect its warnings."""
+    """Run a function from `tidings.data.columns.export` in a thread, and collect its warnings.
+
+    It gets the records in `spans` whose timestamps are in `times`.
+    """
     loop = asyncio.get_running_loop()
     reader = LoopReader(source, loop)
 
     def batches() -> Iterator[pa.RecordBatch]:
         topic_id = reader.topic_id(topic)
-        yield from read_batches(reader, topic, spans)
+        yield from (_within(times, batch) for batch in read_batches(reader, topic, spans))
         if reader.topic_id(topic) != topic_id:
             raise Unavailable(f"{topic} was recreated while it was read. Try again.")
 
@@ -94,9 +99,16 @@ async def export_topic(
     return await loop.run_in_executor(None, export)
 
 
+def _within(times: TimeRange, batch: pa.RecordBatch) -> pa.RecordBatch:
+    if times == ALL_TIMES:
+        return batch
+    timestamps = batch["time"].cast(pa.int64()).to_pylist()
+    return batch.filter(pa.array(map(times.has, timestamps), pa.bool_()))
+
+
 def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
-    """Yield the stored batches, skipping those of aborted transactions."""
+    """Yield the stored batches, skipping those of open and aborted transactions."""
     for part in parts:
         for base_offset, data in batches_of(part.data):
-            if base_offset not in part.aborted:
+            if base_offset not in part.uncommitted:
                 yield Stored(part.partition, base_offset, data)

@@ -13,8 +13,8 @@ class Part(NamedTuple):
     partition: int
     data: bytes
     """Record batches as in a Fetch response. The last one may be truncated."""
-    aborted: Sequence[int]
-    """The base offsets of the batches whose transactions were aborted."""
+    uncommitted: Sequence[int]
+    """The base offsets of the batches whose transactions are open or aborted."""
     start: int
     """The requested position, or the log start offset if the records before it were deleted."""
     stop: int
@@ -46,7 +46,10 @@ class Source(Protocol):
         """Return the topic's configs, which are empty if the user may not describe them."""
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
-        """Return the start offset and the last stable offset of each partition."""
+        """Return the start offset and the end offset of each partition.
+
+        For `read`, a transaction that is open now stays open.
+        """
 
     async def offsets_at(self, topic: str, time_ms: int) -> Mapping[int, int]:
         """Return the first offset at or after a time, for each partition that has one."""

@@ -17,7 +17,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
-from tidings.client.topic_search import Filter, TopicSearch, follow
+from tidings.client.topic_search import TopicSearch, follow
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.lookup import origins_of
@@ -317,10 +317,13 @@ async def _spans(
 
 
 async def _follow(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], record_filter: Filter[Line]
+    cluster: Cluster, topic: str, leaders: Mapping[int, int], record_filter: View[Line]
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    async for matches in follow(cluster, topic, leaders, positions, record_filter):
+    waits = record_filter.selection.only_committed
+    async for matches in follow(
+        cluster, topic, leaders, positions, record_filter, waits_for_transactions=waits
+    ):
         newest = matches[-LIVE_STEP_MAX:]
         for match in newest:
             yield match.kept

@@ -303,7 +303,7 @@ async def _read_topics(log: EmbeddedLog) -> dict[str, tuple[TopicInfo, list[Reco
     count = 0
     for name, info in (await log.topics()).items():
         topics[name] = info, []
-        async for record in log.read(name, committed=True):
+        async for record in log.read_past_transactions(name):
             topics[name][1].append(record)
             if (count := count + 1) > RECORDS_MAX:
                 raise InvalidRequest(

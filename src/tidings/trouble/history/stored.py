@@ -30,7 +30,8 @@ async def stored_events(log: EmbeddedLog, events: Sequence[Event]) -> list[Event
             if (topic, record.partition, record.offset) not in recorded
         ]
         if missing:
-            committed = {(record.partition, record.offset) async for record in log.read(topic)}
+            reading = log.read_past_transactions(topic)
+            committed = {(record.partition, record.offset) async for record in reading}
             additions += [
                 event_of(0.0, record, is_committed=(record.partition, record.offset) in committed)
                 for record in missing
