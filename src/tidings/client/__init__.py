@@ -9,7 +9,8 @@ request over a `connection`.
 - `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
 - `loading` sends many records to a topic.
 - `idempotence` lets the producer retry.
-- `record_filter` selects records by conditions and full-text `search`.
+- `record_filter` selects records by conditions and full-text `search`. `filter_fields` checks the
+  types of the fields in those conditions.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.
 - `share_offsets` reads and sets share group offsets.
 - `group_reader` is a consumer group member for the REST proxy.

@@ -8,18 +8,23 @@ from operator import attrgetter
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
+from tidings.client.filter_fields import FilterField, Unfit
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
+from tidings.data.columns.lost_values import unknown_time
+from tidings.data.columns.types import BINARY, TEXT, hinted_type, hints_for
 from tidings.data.schemas.decoding import schema_header
 from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
 from tidings.data.schemas.serdes import header_text
+from tidings.data.sql.source import ColumnConfigs
 from tidings.errors import InvalidRequest
-from tidings.inputs.conditions.tree import Condition
+from tidings.inputs.conditions.tree import Condition, Incomparable
 from tidings.inputs.float32 import encodable
-from tidings.inputs.record_formats import RecordFormats
+from tidings.inputs.query_hints import QueryHints, UnfitValue
+from tidings.inputs.record_formats import RecordFormats, parse_formats
 from tidings.inputs.times import EPOCH, NO_TIME_MS, TimeRange
 from tidings.protocol.batches.records import Headers
 from tidings.system import extras
@@ -41,11 +46,19 @@ class RecordFilter:
         scope: str = "anywhere",
         conditions: Sequence[Condition] = (),
         only_committed: bool = False,
+        report: Callable[[str], None] | None = None,
     ) -> None:
-        """Raise InvalidRequest if the search has too many terms."""
+        """With `report`, a value that does not fit is reported there, and is no error.
+
+        Raises:
+            InvalidRequest: The search has too many terms.
+        """
         self._schemas = schemas
         self._topic = topic
-        self.use_formats(RecordFormats())
+        self._report = report
+        self._conditions = conditions
+        self._hints = QueryHints([call for each in conditions for call in each.hints.calls])
+        self.use_configs(ColumnConfigs())
         self.times: Mapping[int, TimeRange] = {}
         """The timestamps to select, in the partitions that have such a range."""
         self._failures: dict[str, str] = {}
@@ -60,7 +73,6 @@ class RecordFilter:
         self._keys = keys
         self._search = Search(search)
         self._scope = scope
-        self._conditions = conditions
         self.only_committed = only_committed
         self._required = self._search.literal_parts + [
             part
@@ -69,10 +81,20 @@ class RecordFilter:
             for part in literal_parts(fold(text))
         ]
 
-    def use_formats(self, formats: RecordFormats) -> None:
-        """Decode keys, values and headers as the topic config `record.formats` says."""
-        self.formats = formats
-        self.origins = origins_of(self._topic, formats)
+    def use_configs(self, configs: ColumnConfigs) -> None:
+        """Decode keys, values and headers, and give fields their types, as the topic says."""
+        self.formats = parse_formats(configs.formats)
+        self.origins = origins_of(self._topic, self.formats)
+        overrides = self._hints.types(self._topic)
+        self._has_hints = bool(configs.hints or overrides)
+        hints = {part: hints_for(part, configs.hints, overrides) for part in self.origins}
+        self._whole_types = {part: hinted_type(hints[part]) for part in hints}
+        references = {field.text: field for each in self._conditions for field in each.fields}
+        self._fields = [
+            FilterField(reference, hints[reference.column])
+            for reference in references.values()
+            if reference.path and reference.column in hints
+        ]
 
     @property
     def reads_content(self) -> bool:
@@ -81,7 +103,7 @@ class RecordFilter:
 
     def may_keep(self, records: bytes | memoryview) -> bool:
         """Return whether a batch may contain a match. This is much faster than decoding it."""
-        if not self._required or any(self.formats):
+        if not self._required or any(self.formats) or self._has_hints:
             return True
         data = bytes(records)
         lowered = data.lower()
@@ -91,7 +113,8 @@ class RecordFilter:
         """Return the record if it matches.
 
         Raises:
-            InvalidRequest: The record has a schema, but the extra for decoding is not installed.
+            InvalidRequest: A condition uses a value that does not fit. Or the record has a schema,
+                but the extra for decoding is not installed.
         """
         if self.only_committed and record.transaction:
             return None
@@ -138,20 +161,57 @@ class RecordFilter:
         fields = {}
         for name, read in self._columns:
             fields[name] = read(record)
-        for condition in self._conditions:  # noqa: SIM110 -- a generator costs as much as the rest
-            if not condition.matches(fields):
-                return False
+        for field in self._fields:
+            try:
+                fields[field.text] = field.read(fields[field.column])
+            except Unfit as error:
+                fields[field.text] = error.fallback
+                self._refuse_value(record, error.found)
+        try:
+            for condition in self._conditions:
+                if not condition.matches(fields):
+                    return False
+        except Incomparable as error:
+            where = f"offset {record.offset} in partition {record.partition} of {self._topic}"
+            self._refuse(f"{error} at {where}. Compare it with a value of its type.")
+            return False
         return True
+
+    def _refuse_value(self, record: ConsumedRecord, found: UnfitValue) -> None:
+        if found.usual_type or not self._hints.allows_null(self._topic, found.path):
+            position = record.partition, record.offset
+            self._refuse(found.describe(self._topic, *position, names_topic=False))
+
+    def _refuse(self, message: str) -> None:
+        if self._report is None:
+            raise InvalidRequest(message)
+        self._report(message)
+
+    def _time(self, record: ConsumedRecord) -> datetime | None:
+        time_ms = record.fields.timestamp_ms
+        try:
+            return None if time_ms == NO_TIME_MS else EPOCH + timedelta(milliseconds=time_ms)
+        except OverflowError:
+            self._refuse_value(record, unknown_time(time_ms))
+            return None
+
+    def _column(self, record: ConsumedRecord, part: str) -> object:
+        """Return a key or value. A hint for the whole of it turns off parsing."""
+        data = record.fields.key if part == "key" else record.fields.value
+        whole_type = self._whole_types[part]
+        if whole_type is not None and whole_type in (BINARY, TEXT):
+            return data if whole_type == BINARY else _string(data)
+        return self._value(record, part)
 
     def _column_reader(self, column: str) -> Callable[[ConsumedRecord], object]:
         match column:
             case "key" | "value":
-                return lambda record: self._value(record, column)
+                return lambda record: self._column(record, column)
             case "headers":
                 # As in SQL, the first header with a name wins.
                 return lambda record: {n: _string(v) for n, v in reversed(self._headers(record))}
             case "time":
-                return lambda record: _time(record.fields.timestamp_ms)
+                return self._time
             case _:
                 return attrgetter(column)
 
@@ -204,10 +264,3 @@ def parse_value(data: bytes | None) -> object:
 
 def _string(data: bytes | None) -> str | None:
     return None if data is None else data.decode(errors="backslashreplace")
-
-
-def _time(timestamp_ms: int) -> datetime | None:
-    try:
-        return None if timestamp_ms == NO_TIME_MS else EPOCH + timedelta(milliseconds=timestamp_ms)
-    except OverflowError:
-        return None

@@ -519,7 +519,8 @@ class EmbeddedLog:
         `parameters` is a list for the placeholders `?` or `$1`, or a dictionary for `$name`.
 
         A topic has the same columns as in `table`, plus `raw`, which holds the original bytes of
-        any value with a field that does not fit its column. A warning is logged for such values.
+        any value with a field that does not fit its column. A query that uses such a value fails,
+        and its error has a hint to begin the query with, such as `/*+ types(value.id:string) */`.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic.

@@ -15,6 +15,7 @@ shows a valid form.
 - `float32`: numbers that a schema declares as 32-bit floats.
 - `properties`: Java's properties files.
 - `quantities`: `64MiB`, `7d`.
+- `query_hints`: `/*+ types(value.total:double) */`.
 - `record_formats`: `key:long`.
 - `rows`: CSV, JSON and Parquet files.
 - `setting_keys`: `log.retention.ms` and `log-retention-ms`.

@@ -102,7 +102,7 @@ def test_unchanged_large_value_comes_from_earlier_event(caplog, key_types):
     ],
 )
 def test_difference_from_source_table_is_reported(caplog, events, warning):
-    current_rows(events)
+    current_rows(events, f"/*+ allow_null(value.after.id) */ {QUERY}")
     assert warning in caplog.text
 
 

@@ -70,7 +70,7 @@ def test_binary_key_is_shown_escaped() -> None:
     ) == [[{"key": "ada"}, {"key": "bob"}, {"key": r"\xff"}]]
 
 
-def test_out_of_range_time_is_null() -> None:
+def test_out_of_range_time_is_null_on_request() -> None:
     """Covers a timestamp sent in microseconds, and one that DuckDB cannot represent at all."""
     times = [1_700_000_000_000, 1_700_000_000_000_000, 2**62]
 
@@ -86,7 +86,8 @@ def test_out_of_range_time_is_null() -> None:
                 "time < '2030-01-01'": [0],
                 "time is null or time > '2030-01-01'": [1, 2],
             }.items():
-                result = await log.sql(f"select offset from clock where {condition} order by 1")
+                query = f"select offset from clock where {condition} order by 1"
+                result = await log.sql(f"/*+ allow_null(time) */ {query}")
                 assert result["offset"].to_pylist() == offsets
 
     asyncio.run(main())
@@ -442,7 +443,7 @@ def test_latest_returns_last_record_per_key_without_tombstones() -> None:
             await log.create_topic("db.users", 2)
             for number, records in enumerate(partitions):
                 await log.append_many("db.users", records, partition=number)
-            return await log.sql("select value.n from latest('db.users') order by 1")
+            return await log.sql("select value.n, raw from latest('db.users') order by 1")
 
     assert asyncio.run(main())["n"].to_pylist() == [2, 4, 5, 6, None]
 

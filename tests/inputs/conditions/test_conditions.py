@@ -65,7 +65,6 @@ def matches(text: str, zone=UTC) -> bool:
         "value.shipped > '2023-11-14 21:59' and value.shipped < time",
         "value.due = '2023-11-30'",
         "value.price = 19.9",
-        "value.status != 5",
     ],
 )
 def test_condition_evaluates_to_true(text: str) -> None:
@@ -97,7 +96,6 @@ def test_condition_evaluates_to_false(text: str) -> None:
         "value.missing != 1",
         "value.lines.7.sku = a-1",
         "value.status.deeper = paid",
-        "value.status > 5",
         "value.missing in (1, 2) or offset = 0",
     ],
 )
@@ -147,12 +145,19 @@ def test_invalid_condition_is_rejected_with_its_position(text, position, reason)
         read_condition(text, NOW_MS)
 
 
-def test_misspelled_fields_and_incompatible_types_cause_warnings() -> None:
-    condition = read_condition("value.stauts = paid or value.total > 10k or offset < 0", NOW_MS)
+def test_misspelled_field_causes_a_warning() -> None:
+    condition = read_condition("value.stauts = paid or offset < 0", NOW_MS)
     assert not condition.matches(RECORD)
-    missing, mismatch = condition.warnings()
+    (missing,) = condition.warnings()
     assert "value.stauts is missing" in missing
-    assert "value.total cannot be compared with 10k" in mismatch
+
+
+@pytest.mark.parametrize("text", ["value.status != 5", "value.status > 5", "value.total > 10k"])
+def test_incompatible_types_are_an_error(text: str) -> None:
+    with pytest.raises(
+        InvalidRequest, match=f"{text.split(maxsplit=1)[0]} cannot be compared with"
+    ):
+        read_condition(text, NOW_MS).matches(RECORD)
 
 
 TOKENS = [

@@ -18,13 +18,13 @@ def module_broker() -> Iterator[RunningBroker]:
 
 @pytest.fixture
 def run(kafka: RunningBroker) -> Callable[..., Result]:
-    """Run a command against the broker, and assert that it exits with `status`."""
+    """Run a command against the broker, and assert that it exits with `status`, if any."""
 
     def run_command(*arguments: str, status: int = 0, stdin: str | bytes | None = None) -> Result:
         result = CliRunner().invoke(
             main, [*arguments, "--broker", kafka.bootstrap_servers], input=stdin
         )
-        assert result.exit_code == status, result.output
+        assert status in (result.exit_code, None), result.output
         return result
 
     return run_command

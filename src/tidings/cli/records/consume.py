@@ -29,7 +29,7 @@ from tidings.client.record_filter import RecordFilter, with_text_headers
 from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_search import TopicSearch
-from tidings.client.topic_source import formats_of
+from tidings.client.topic_source import ClusterSource
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import Decoded, schema_header
 from tidings.data.schemas.lookup import Origin
@@ -185,6 +185,7 @@ def consume(  # noqa: PLR0913 -- one for each option
                 search=search,
                 conditions=conditions,
                 only_committed=not uncommitted,
+                report=warn if follow else None,
             )
             for topic in names
         }
@@ -380,7 +381,7 @@ class _Reader:
         waits = self._only_committed and (follows or self._group is not None)
         stops = {n: min(tails[n].start, end) for n, end in ends.items()} if waits else ends
         if self._needs_schemas:
-            selection.use_formats(await formats_of(cluster, topic))
+            selection.use_configs(await ClusterSource(cluster).column_configs(topic))
         positions = {number: span.start for number, span in spans.items()}
         passing = snapshot if self._only_committed and not waits else None
         return _Cursor(topic, leaders, positions, dict(positions), ends, stops, passing)

@@ -74,7 +74,8 @@ def sql(
 
     Each topic is a table with the columns partition, offset, time, key, headers and value. If most
     values are JSON objects or have a registered schema, value has typed fields, such as
-    value.total. The column raw has the original bytes of a value that does not fit its column.
+    value.total. The column raw has the original bytes of a value that does not fit its column. A
+    query that uses such a value fails, and prints a hint to begin the query with.
 
     There is no limit on how many records a query reads. With --json, each row is a JSON object on
     one line.

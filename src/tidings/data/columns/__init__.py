@@ -7,7 +7,8 @@ into rows. The key and the value each have a `column`, which works in three step
 2. `inference` derives a type from their `type_counts`, with `widening` for declared types. `types`
    is the type model.
 3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular JSON
-   takes a faster bulk path through `arrays`, with the same result.
+   takes a faster bulk path through `arrays`, with the same result. `lost_values` finds the values
+   that became null.
 
 Avro and Protobuf skip these steps where their schema declares the type: `registered` builds their
 columns directly.

@@ -15,6 +15,7 @@ from tidings.data.columns.coercion import Fitter
 from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.inference import Rules, has_conflicts, infer, rebuilt, with_json
 from tidings.data.columns.json_records import are_objects, parse_objects
+from tidings.data.columns.lost_values import lost_values
 from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.groups import (
     GROUPS_MAX,
@@ -31,6 +32,7 @@ from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.parsed_schema import Losses
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE, TopicTypes
+from tidings.inputs.query_hints import UnfitValue
 from tidings.inputs.record_formats import Format
 from tidings.inputs.type_hints import CONNECT, TIMES, Hint, ItemStep, Path
 
@@ -334,6 +336,22 @@ class Column:
         fields = list(dict.fromkeys(paths))[:FIELDS_REPORTED_MAX]
         paths.clear()
         return Converted(pa.array(values, self.arrow_type), pa.array(misfits, pa.bool_()), fields)
+
+    def lost_in(
+        self, records: pa.BinaryArray, headers: pa.ListArray, cells: pa.Array
+    ) -> Iterator[tuple[int, UnfitValue]]:
+        """Yield the values of some converted records that became null, each with its row."""
+        decoded = self.decode(records, headers)
+        for row, (record, cell) in enumerate(zip(decoded, cells.to_pylist(), strict=True)):
+            if record is None:
+                continue
+            value = record.value
+            if record.data is not None or value is _UNDECODABLE:
+                data = records[row].as_py()
+                value = data if b"\0" in data else text_in(data) or data
+                if cell is not None:
+                    continue
+            yield from ((row, lost) for lost in lost_values(value, cell, self.type, (self.name,)))
 
     def _plain_value(self, data: bytes) -> object:
         if self.type == BINARY:

@@ -8,19 +8,22 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from threading import Lock
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from tidings.data.columns.batches import HEADERS, RAW, known_times, text_in
 from tidings.data.columns.column import FIELDS_REPORTED_MAX, Column, ColumnPurpose
+from tidings.data.columns.lost_values import unknown_time
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import Type, hints_for
 from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.serdes import header_text
+from tidings.inputs.query_hints import UnfitValue
 from tidings.inputs.record_formats import parse_formats
 from tidings.inputs.times import NO_TIME_MS
+from tidings.inputs.type_hints import FIELDS_MAX, Hint, Path
 
 CELLS_MAX = 4 * 1024 * 1024
 """The maximum number of fields per batch, summed over all rows and including nulls."""
@@ -29,6 +32,9 @@ SAMPLE_RECORDS_MAX = 4000
 SAMPLE_BYTES_MAX = 4 * 1024 * 1024
 """The size limits of the sample used for type inference."""
 
+LOST_FIELDS_MAX = 2 * FIELDS_MAX
+"""The maximum number of fields for which a query remembers a value that became null."""
+
 RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
 """Maps each column to the raw column that keeps its original values."""
 
@@ -36,6 +42,14 @@ _TEXT_HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string())
 _TABLE_HEADERS = pa.list_(pa.struct([*_TEXT_HEADERS.value_type, ("raw", pa.binary())]))
 
 T = TypeVar("T")
+
+
+class LostValue(NamedTuple):
+    """A value that became null, and its record."""
+
+    unfit: UnfitValue
+    partition: int
+    offset: int
 
 
 class Converter:
@@ -51,10 +65,11 @@ class Converter:
         *,
         formats: str = "",
         can_retype: bool = False,
+        overrides: Sequence[Hint] = (),
     ) -> None:
         """`hints` and `formats` are the configs `table.types` and `record.formats`.
 
-        For the other arguments, see `Column`.
+        `overrides` are the hints of a query. For the other arguments, see `Column`.
         """
         stored = stored or {}
         self._formats = parse_formats(formats)
@@ -63,7 +78,7 @@ class Converter:
                 origin,
                 schemas,
                 target,
-                hints_for(name, hints),
+                hints_for(name, hints, overrides),
                 stored.get(name),
                 can_retype=can_retype,
             )
@@ -91,6 +106,8 @@ class Converter:
         self.misfits: Counter[str] = Counter()
         """The number of rows that did not convert exactly, for each of `key`, `value` and
         `time`."""
+        self.lost: dict[Path, LostValue] = {}
+        """In a query, the first value of each field that became null."""
         self._misfit_fields: dict[str, dict[str, None]] = {name: {} for name in RAW_COLUMNS}
         types = {"time": self._time, "headers": self._headers}
         types |= {column.name: column.arrow_type for column in self.columns}
@@ -182,6 +199,9 @@ class Converter:
             is_lost = pc.and_(times.is_null(), pc.not_equal(times_ms, NO_TIME_MS))
             arrays["time"] = times.cast(self._time)
             arrays["raw_time"] = self.originals("time", times_ms, is_lost)
+            if is_lost.true_count and self._target is ColumnPurpose.QUERY:
+                unfit = unknown_time(times_ms.filter(is_lost)[0].as_py())
+                self._note_lost(batch.filter(is_lost), [(0, unfit)])
         if "headers" in selected:
             arrays["headers"] = self.convert_headers(batch["headers"])
         for column in columns:
@@ -201,7 +221,23 @@ class Converter:
             ):
                 # Otherwise `group by key` would treat all non-UTF-8 keys as equal.
                 arrays["key"] = pc.coalesce(converted.array, _as_text(originals, _escaped))
+            elif self._target is ColumnPurpose.QUERY and converted.misfits.true_count:
+                rows, cells = (
+                    batch.filter(converted.misfits),
+                    converted.array.filter(converted.misfits),
+                )
+                self._note_lost(rows, column.lost_in(rows[column.name], rows["headers"], cells))
         return arrays
+
+    def _note_lost(self, rows: pa.RecordBatch, found: Iterable[tuple[int, UnfitValue]]) -> None:
+        for row, unfit in found:
+            if unfit.path not in self.lost:
+                # Beyond the limit, the whole column stands for its fields.
+                is_listed = len(self.lost) < LOST_FIELDS_MAX
+                position = rows["partition"][row].as_py(), rows["offset"][row].as_py()
+                self.lost.setdefault(
+                    unfit.path[: None if is_listed else 1], LostValue(unfit, *position)
+                )
 
     def originals(self, name: str, originals: pa.Array, misfits: pa.BooleanArray) -> pa.Array:
         """Count a column's type mismatches, and return the original values of those rows."""

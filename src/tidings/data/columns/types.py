@@ -4,7 +4,7 @@
 `storable` replace or remove it.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -88,9 +88,9 @@ def decimal(integer_digits: int, scale: int) -> Scalar:
     return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
 
 
-def hints_for(column: str, config: str) -> list[Hint]:
+def hints_for(column: str, config: str, overrides: Sequence[Hint] = ()) -> list[Hint]:
     """Return the `table.types` hints for `key` or `value`, with paths that begin inside it."""
-    hints = parse_hints(config)
+    hints = [*parse_hints(config), *overrides]
     return [hint._replace(path=hint.path[1:]) for hint in hints if hint.path[0] == column]
 
 

@@ -6,7 +6,8 @@ fields. `query_tables` registers each topic in a query as one of the `views`, wh
 records while DuckDB scans it. A table fetches records from a `source` through `reader`, within the
 `bounds` of the query's plan. `latest` finds the last record of each key, also in `change_events`.
 `floats` keeps arithmetic in double precision. `projection` casts the result's columns, and
-`results` writes the rows. `parameters` binds the values of placeholders.
+`results` writes the rows. `parameters` binds the values of placeholders. A query fails if one of
+its `used_fields` has a value that became null.
 
 Untrusted queries run in another process: `query_process` starts a `child`, and serves its
 `messages`.

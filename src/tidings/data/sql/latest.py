@@ -140,6 +140,12 @@ class LatestRecords:
             self._apply_truncate(is_truncate)
         self._run(f"DELETE FROM {self._result} WHERE NOT ({_HAS_KEY} AND {has_value})")
         self._restore_unchanged_values()
+        if self._table.converter.lost:
+            # A record that a later one has replaced is not part of the answer.
+            raws = (f"{raw} IS NOT NULL" for raw in self._table.converter.raw_columns)
+            query = f'SELECT partition, "offset" FROM {self._result} WHERE {" OR ".join(raws)}'
+            self._table.keep_lost_values_at({(number, at) for number, at in self._run(query)})
+        self._table.lacked_raw.clear()
         if self._has_rows:
             self._check_keys()
             self.warnings += self._column_changes()

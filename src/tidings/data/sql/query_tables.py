@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from difflib import get_close_matches
 from functools import cached_property, partial
+from itertools import takewhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -17,7 +18,10 @@ from tidings.data.sql.names import fields_of, identifier
 from tidings.data.sql.reader import ScanOvertaken, read_catalog
 from tidings.data.sql.source import BlockingSource
 from tidings.data.sql.table import TopicTable
+from tidings.data.sql.used_fields import UsedFields
 from tidings.errors import InvalidRequest, TidingsError, UnknownTopicOrPartition
+from tidings.inputs.query_hints import QueryHints, names_in
+from tidings.inputs.type_hints import ItemStep
 
 DELETIONS_MAX = 3
 """How often a query restarts because records were deleted before it reached them."""
@@ -26,13 +30,16 @@ DELETIONS_MAX = 3
 class QueryTables:
     """Registers topics as DuckDB reports them missing, and says when a step must restart."""
 
-    def __init__(self, connection: duckdb.DuckDBPyConnection, reader: BlockingSource) -> None:
+    def __init__(
+        self, connection: duckdb.DuckDBPyConnection, reader: BlockingSource, hints: QueryHints
+    ) -> None:
         self.tables: dict[str, TopicTable] = {}
         """The tables of all steps, keyed by the names used in the query."""
         self.warnings: dict[str, None] = {}
         """The warnings of the finished steps."""
         self._connection = connection
         self._reader = reader
+        self._hints = hints
         self._schemas = Schemas(partial(read_catalog, reader))
         # The names that the current step uses as tables, and as arguments of `latest`.
         self._viewed: dict[str, TopicTable] = {}
@@ -103,6 +110,28 @@ class QueryTables:
         """Whether the scans so far may have missed rows, or mixed those of two topics."""
         tables = self.active.values()
         return any(table.converter.has_changed or table.was_recreated() for table in tables)
+
+    def check_values(self, statements: Sequence[str]) -> None:
+        """Raise InvalidRequest if statements use a value that has become null."""
+        tables = [table for table in self.active.values() if table.converter.lost]
+        used = [UsedFields(self._connection, text) for text in statements] if tables else []
+        for table in tables:
+            names = table.names
+            for path, (unfit, *position) in table.converter.lost.items():
+                # The entries of a map have no names, so the map stands for them.
+                steps = takewhile(lambda step: step is not ItemStep.MAP, path)
+                field = tuple(step for step in steps if isinstance(step, str))
+                in_sql = names_in(
+                    [names.get(field[:n], field[n - 1]) for n in range(1, len(field) + 1)]
+                )
+                has_raw = field[0] not in table.lacked_raw
+                if not self._hints.allows_null(table.topic, field) and any(
+                    fields.has(in_sql, has_raw=has_raw) for fields in used
+                ):
+                    has_others = len(self.tables) > 1
+                    raise InvalidRequest(
+                        unfit.describe(table.topic, *position, names_topic=has_others)
+                    )
 
     def finish(self, query: str) -> None:
         """Collect the warnings of a step that has succeeded."""
@@ -234,10 +263,10 @@ class QueryTables:
 
     def _table(self, topic: str) -> TopicTable:
         try:
-            table = TopicTable(topic, self._reader, self._schemas)
+            table = TopicTable(topic, self._reader, self._schemas, self._hints.types(topic))
         except TidingsError:
             # The topic may have just been recreated. If not, this raises the same error again.
-            table = TopicTable(topic, self._reader, self._schemas)
+            table = TopicTable(topic, self._reader, self._schemas, self._hints.types(topic))
         if any(self.tables[name].topic == topic for name in self._latest):
             table.converter.add_raw_column("raw_key")
             table.restart()

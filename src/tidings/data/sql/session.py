@@ -20,7 +20,8 @@ from tidings.data.sql.reader import ScanOvertaken, read_catalog
 from tidings.data.sql.source import BlockingSource
 from tidings.data.sql.steps import QueryStep, steps_of
 from tidings.data.sql.table import TopicTable
-from tidings.errors import InvalidRequest, Unavailable
+from tidings.errors import InvalidRequest, Unavailable, UnknownTopicOrPartition
+from tidings.inputs.query_hints import QueryHints, read_hints
 
 BATCH_ROWS = 10_000
 """The number of rows per result batch. DuckDB keeps reading until a batch is full."""
@@ -78,7 +79,7 @@ class QuerySession:
             self._connection.execute("SET lock_configuration = true")
         latest.define_macro(self._connection)
         self._precision = DoublePrecision(self._connection)
-        self._tables = QueryTables(self._connection, reader)
+        self._tables = QueryTables(self._connection, reader, QueryHints())
 
     @property
     def tables(self) -> Mapping[str, TopicTable]:
@@ -115,12 +116,17 @@ class QuerySession:
         `is_printed`, `take` must read the rows with `results.rows_of`.
 
         Raises:
-            InvalidRequest: The query is invalid.
+            InvalidRequest: The query is invalid, or uses a value that does not fit its type.
             UnknownTopicOrPartition: There is no such topic.
             TidingsError: The source failed.
         """
         self._tables.unregister()
-        self._tables = QueryTables(self._connection, self._reader)
+        hints, start = read_hints(query)
+        query = query[start:]
+        self._tables = QueryTables(self._connection, self._reader, hints)
+        for topic in hints.topics:
+            if topic not in self.topics():
+                raise UnknownTopicOrPartition(f"topic {topic} of a hint does not exist")
         if parameters is not None:
             query = bind_parameters(self._connection, query, parameters)
         query = syntax.Parser(self._connection).quoted(query, self.topics)
@@ -202,10 +208,12 @@ class QuerySession:
             result = run_last(planned)
             if tables.are_stale:
                 raise _Stale
+            tables.check_values(step.statements)
             return result
         if tables.are_stale:
             raise _Stale
         with tables.staged():
+            tables.check_values(step.statements)
             self._has_started_effects = bool(tables.active)
             # Staging may have changed the types.
             self._precision.reset()

@@ -1,6 +1,6 @@
 """Exposes a topic as a table. Records are read lazily while DuckDB scans the table."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path as FilePath
 from typing import NamedTuple
 
@@ -9,15 +9,16 @@ import pyarrow.compute as pc
 
 from tidings.data.columns.batches import TIME_MS_MAX, TIME_MS_MIN, record_batches
 from tidings.data.columns.column import ColumnPurpose
-from tidings.data.columns.converter import Converter
+from tidings.data.columns.converter import RAW_COLUMNS, Converter
 from tidings.data.columns.export import read_spool, write_spool
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import FLOAT, walk
-from tidings.data.sql.bounds import Bounds, overlap
+from tidings.data.sql.bounds import ALL, Bounds, overlap
 from tidings.data.sql.names import Path, distinct, sql_names
 from tidings.data.sql.reader import FIRST_BYTES, ScanOvertaken, read_batches, stored_in
 from tidings.data.sql.source import BlockingSource
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.type_hints import Hint
 
 SAMPLED_PARTITIONS_MAX = 16
 SAMPLED_RECORDS = 200
@@ -44,8 +45,10 @@ class Annotation(NamedTuple):
 class TopicTable:
     """A snapshot of a topic's committed records, taken when this object was created."""
 
-    def __init__(self, topic: str, reader: BlockingSource, schemas: Schemas) -> None:
-        """Infer the columns from a sample.
+    def __init__(
+        self, topic: str, reader: BlockingSource, schemas: Schemas, hints: Sequence[Hint] = ()
+    ) -> None:
+        """Infer the columns from a sample. `hints` override those of the topic.
 
         Raises:
             TidingsError: There is no such topic, or the user may not read it.
@@ -64,8 +67,12 @@ class TopicTable:
         self._topic_id = reader.topic_id(topic)
         spans = {number: range(*span) for number, span in reader.spans(topic).items()}
         self._spans = {number: span for number, span in spans.items() if span}
-        hints, formats = reader.column_configs(topic)
-        self.converter = Converter(topic, schemas, ColumnPurpose.QUERY, hints, formats=formats)
+        types, formats = reader.column_configs(topic)
+        self.converter = Converter(
+            topic, schemas, ColumnPurpose.QUERY, types, formats=formats, overrides=hints
+        )
+        self.lacked_raw: set[str] = set()
+        """The columns that a scan has read without their raw column."""
         self.converter.learn(self._sample())
         self._is_surveyed = False
 
@@ -161,11 +168,26 @@ class TopicTable:
         self.converter.until_stable(
             lambda: sum(map(len, self.converter.convert_all(read_spool(spool))))
         )
+        lost = self.converter.lost
         self.restart()
+        self.converter.lost = lost
+
+    def keep_lost_values_at(self, positions: Collection[tuple[int, int]]) -> None:
+        """Forget the values that became null, except at these partitions and offsets."""
+        misfits, records_read = self.converter.misfits.copy(), self.records_read
+        self.converter.lost = {}
+        offsets = [offset for _, offset in positions]
+        span = range(min(offsets, default=0), max(offsets, default=-1) + 1)
+        for batch in self._read(Bounds(offset=span)):
+            rows = zip(batch["partition"].to_pylist(), batch["offset"].to_pylist(), strict=True)
+            kept = batch.filter(pa.array([row in positions for row in rows], pa.bool_()))
+            sum(map(len, self.converter.convert(kept)))
+        self.converter.misfits, self.records_read = misfits, records_read
 
     def restart(self) -> None:
         """Prepare for another attempt of the query."""
         self.records_read = 0
+        self.lacked_raw.clear()
         self.converter.restart()
 
     def scan(
@@ -185,6 +207,7 @@ class TopicTable:
     def _scan(self, columns: pa.Schema, annotation: Annotation | None) -> Iterator[pa.RecordBatch]:
         schema = self.schema
         enough = 0
+        self.lacked_raw |= {name for name, raw in RAW_COLUMNS.items() if raw not in columns.names}
         for batch in self._read(self.bounds):
             start = 0
             for converted in self.converter.convert(batch, None if annotation else columns.names):
@@ -206,10 +229,7 @@ class TopicTable:
             if self.is_stopped:
                 raise InvalidRequest("the query was stopped")
             self.records_read += len(batch)
-            if TIME_MS_MIN <= bounds.last_ms < TIME_MS_MAX:
-                yield batch.filter(pc.less_equal(batch["time"].cast(pa.int64()), bounds.last_ms))
-            else:
-                yield batch
+            yield _near(batch, bounds)
 
     def _fetch(self, bounds: Bounds) -> Iterator[pa.RecordBatch]:
         spans = {
@@ -226,6 +246,19 @@ class TopicTable:
             }
         # An upper time bound cannot end the reading, because any later record may be a backfill.
         return read_batches(self._reader, self.topic, spans)
+
+
+def _near(batch: pa.RecordBatch, bounds: Bounds) -> pa.RecordBatch:
+    """Leave out the records whose times cannot match, so that their values fail no query."""
+    if bounds.time == ALL:
+        return batch
+    times = batch["time"].cast(pa.int64())
+    # A time beyond the year 9999 is null, which the converter must see.
+    is_unknown = pc.or_(pc.less(times, TIME_MS_MIN), pc.greater_equal(times, TIME_MS_MAX))
+    is_within = pc.and_(
+        pc.greater_equal(times, bounds.first_ms), pc.less_equal(times, bounds.last_ms)
+    )
+    return batch.filter(pc.or_(is_within, is_unknown))
 
 
 def _selected(rows: pa.RecordBatch, columns: pa.Schema) -> pa.RecordBatch:

@@ -17,7 +17,8 @@
 
 This is a subset of DuckDB's SQL, plus shorthands that DuckDB rejects: unquoted and double-quoted
 strings, unquoted times, `-2h`, `headers.name` and `list.0`. Only `~` differs in meaning: it is
-"contains" here, and a regular expression match in DuckDB.
+"contains" here, and a regular expression match in DuckDB. Like a query, a condition may begin with
+hints.
 """
 
 import re
@@ -42,6 +43,7 @@ from tidings.inputs.conditions.tree import (
     Predicate,
 )
 from tidings.inputs.quantities import read_duration
+from tidings.inputs.query_hints import read_hints
 from tidings.inputs.times import EPOCH, epoch_seconds_hint, read_time
 
 COLUMNS = ("key", "value", "headers", "partition", "offset", "time", "timestamp")
@@ -95,15 +97,14 @@ class _Parser:
         self._text = text
         self._now = now
         self._zone = zone
-        self._position = 0
+        self._hints, self._position = read_hints(text)
         self._fields: list[FieldReference] = []
-        self._comparisons: list[Comparison] = []
 
     def parse(self) -> Condition:
         root = self._condition(0)
         if self._skip_space() < len(self._text):
             self._expected("AND, OR or the end", "Put strings with spaces in single quotes.")
-        return Condition(root, self._fields, self._comparisons)
+        return Condition(root, self._fields, self._hints)
 
     def _condition(self, depth: int) -> Predicate:
         operands = [self._conjunction(depth)]
@@ -214,8 +215,7 @@ class _Parser:
         is_integer = field.column in ("partition", "offset")
         if is_integer and isinstance(other, Constant) and read_number(str(other.value)) is None:
             self._fail(start, f"{field.text} is a number, but {other.text} is not.")
-        self._comparisons.append(Comparison(field, operator, other, self._zone))
-        return self._comparisons[-1]
+        return Comparison(field, operator, other, self._zone)
 
     def _as_time(self, constant: Constant, start: int) -> datetime:
         if isinstance(constant.value, datetime):

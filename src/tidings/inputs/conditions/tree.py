@@ -10,10 +10,15 @@ from dataclasses import dataclass, field
 from datetime import tzinfo
 from typing import Protocol
 
+from tidings.errors import InvalidRequest
 from tidings.inputs.conditions.comparison import BOOLEANS, as_string, compare, read_number
+from tidings.inputs.query_hints import QueryHints
 
 Fields = Mapping[str, object]
-"""The columns of a record: key, value, headers (a mapping), partition, offset and time."""
+"""The columns of a record: key, value, headers (a mapping), partition, offset and time.
+
+It may also have the value of a field, under the field's `text`.
+"""
 
 OPERATORS = {"=": (0,), "!=": (-1, 1), "<": (-1,), "<=": (-1, 0), ">": (1,), ">=": (0, 1)}
 """The results of `compare` for which each operator is true."""
@@ -34,12 +39,12 @@ class FieldReference:
 
     def read(self, record: Fields) -> object:
         """Return the value in a record, or None if it is missing."""
-        value = record[self.column]
-        for step in self.path:
-            if type(value) is dict and step in value:
-                value = value[step]
-            else:
-                value = _child(value, step, ignores_case=self.column != "headers")
+        if self.text in record:
+            value = record[self.text]
+        else:
+            value = record[self.column]
+            for step in self.path:
+                value = child_of(value, step, ignores_case=self.column != "headers")
         self.was_read = True
         self.was_present |= value is not None
         return value
@@ -68,16 +73,18 @@ class Predicate(Protocol):
         """Return whether a record satisfies the predicate, or None if that is unknown."""
 
 
-@dataclass(slots=True)
+class Incomparable(InvalidRequest):
+    """Neither value of a comparison can be cast to the type of the other."""
+
+
+@dataclass(frozen=True, slots=True)
 class Comparison:
-    """`left OPERATOR right`. Values of incompatible types are unequal and have no order."""
+    """`left OPERATOR right`."""
 
     left: Operand
     operator: str
     right: Operand
     zone: tzinfo | None
-    mismatch: str = ""
-    """A warning about the first pair of values with incompatible types."""
 
     def evaluate(self, record: Fields) -> bool | None:
         """See `Predicate`."""
@@ -85,15 +92,13 @@ class Comparison:
         if left is None or right is None:
             return None
         order = compare(left, right, self.zone)
-        if order is not None:
-            return order in OPERATORS[self.operator]
-        if not self.mismatch:
+        if order is None:
             example = left if isinstance(self.left, FieldReference) else right
-            self.mismatch = (
-                f"{self.left.text} cannot be compared with {self.right.text} in some records, "
-                f"for example where it is {as_string(example)[:_SHOWN_CHARACTERS]}."
+            raise Incomparable(
+                f"{self.left.text} cannot be compared with {self.right.text}, because it is "
+                f"{as_string(example)[:_SHOWN_CHARACTERS]}"
             )
-        return {"=": False, "!=": True}.get(self.operator)
+        return order in OPERATORS[self.operator]
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,10 +167,10 @@ class Condition:
 
     root: Predicate
     fields: Sequence[FieldReference] = field(repr=False)
-    comparisons: Sequence[Comparison] = field(repr=False)
+    hints: QueryHints
 
     def matches(self, record: Fields) -> bool:
-        """Return whether the condition is true for a record."""
+        """Return whether the condition is true for a record. Raises Incomparable."""
         return self.root.evaluate(record) is True
 
     def warnings(self) -> list[str]:
@@ -176,8 +181,7 @@ class Condition:
             for field in self.fields
             if field.was_read and field.path and field.text not in present
         ]
-        mismatches = [comparison.mismatch for comparison in self.comparisons]
-        return list(dict.fromkeys(filter(None, missing + mismatches)))
+        return list(dict.fromkeys(missing))
 
     def required_strings(self) -> list[str]:
         """Return strings that occur in the key, value or headers of every matching record."""
@@ -200,7 +204,16 @@ def _required_strings(predicate: Predicate) -> Iterator[str]:
             pass
 
 
-def _child(value: object, step: str | int, *, ignores_case: bool) -> object:
+def has_children(value: object, step: str | int) -> bool:
+    """Whether a value is the object or the list that a step of a path expects."""
+    is_index = isinstance(step, int) or step.isdecimal()
+    return (
+        is_index if isinstance(value, list) else isinstance(value, dict) and isinstance(step, str)
+    )
+
+
+def child_of(value: object, step: str | int, *, ignores_case: bool) -> object:
+    """Return a member or an item, or None if the value has none."""
     match value, step:
         case dict(members), str(name):
             if name in members or not ignores_case:
@@ -208,7 +221,7 @@ def _child(value: object, step: str | int, *, ignores_case: bool) -> object:
             lowered = name.lower()
             return next((members[key] for key in members if str(key).lower() == lowered), None)
         case list(items), str(digits) if re.fullmatch("[0-9]{1,9}", digits):
-            return _child(items, int(digits), ignores_case=ignores_case)
+            return child_of(items, int(digits), ignores_case=ignores_case)
         case list(items), int(index) if -len(items) <= index < len(items):
             return items[index]
         case _:

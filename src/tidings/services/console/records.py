@@ -1,6 +1,7 @@
 """Handlers that search, follow, download, show and produce a topic's records."""
 
 import asyncio
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import UTC, timedelta, timezone, tzinfo
 from functools import partial
@@ -18,9 +19,10 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
 from tidings.client.topic_search import TopicSearch, follow
-from tidings.client.topic_source import formats_of
+from tidings.client.topic_source import ClusterSource, formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.lookup import origins_of
+from tidings.data.sql.source import ColumnConfigs
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
@@ -49,6 +51,9 @@ LOOK_S = 5.0
 LIVE_STEP_MAX = 50
 """The maximum number of records per live view update. Additional records are only counted."""
 
+LIVE_WARNINGS_MAX = 3
+"""The maximum number of records per live view update that are reported as not fitting."""
+
 LIVE_PAUSE_S = 0.25
 """The pause between live view updates."""
 
@@ -73,7 +78,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
         render = for_decoded_file if choice_of(request, "decode", ("0", "1")) == "1" else for_file
-        _filter(schemas, RecordFormats(), request, render)  # Validate before the download starts.
+        _filter(schemas, ColumnConfigs(), request, render)  # Validate before the download starts.
         async with pool.cluster() as cluster:
             await _spans(cluster, await _leaders(cluster, request), request)
         name = f"{request.path_params['topic']}.jsonl"
@@ -161,12 +166,14 @@ def _failed(error: Exception) -> bytes:
 
 async def _search(schemas: Schemas, request: Request, cluster: Cluster) -> AsyncIterator[Line]:
     topic = request.path_params["topic"]
-    formats = await formats_of(cluster, topic)
-    record_filter = _filter(await schemas.visible(cluster), formats, request, for_page)
-    leaders = await _leaders(cluster, request)
+    configs = await ClusterSource(cluster).column_configs(topic)
     order = choice_of(request, "order", (_NEWEST, _OLDEST, _LIVE))
+    problems: deque[str] = deque(maxlen=LIVE_WARNINGS_MAX)
+    report = problems.append if order == _LIVE else None
+    record_filter = _filter(await schemas.visible(cluster), configs, request, for_page, report)
+    leaders = await _leaders(cluster, request)
     if order == _LIVE:
-        async for line in _follow(cluster, topic, leaders, record_filter):
+        async for line in _follow(cluster, topic, leaders, record_filter, problems):
             yield line
         return
     spans = await _spans(cluster, leaders, request)
@@ -249,17 +256,18 @@ async def _matches(
     leaders = await _leaders(cluster, request)
     starts = {number: span.start for number, span in spans.items()}
     ends = {number: span.stop for number, span in spans.items()}
-    formats = await formats_of(cluster, topic)
-    record_filter = _filter(await schemas.visible(cluster), formats, request, render)
+    configs = await ClusterSource(cluster).column_configs(topic)
+    record_filter = _filter(await schemas.visible(cluster), configs, request, render)
     async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
         yield [match.kept for match in matches]
 
 
 def _filter(
     schemas: Schemas,
-    formats: RecordFormats,
+    configs: ColumnConfigs,
     request: Request,
     render: Render[T | None],
+    report: Callable[[str], None] | None = None,
 ) -> View[T]:
     """Build the record filter for a request. It works like the filter of `tidings consume`."""
     topic, text = request.path_params["topic"], request.query_params.get("filter", "")
@@ -271,9 +279,10 @@ def _filter(
         scope=choice_of(request, "where", SCOPES),
         conditions=[read_condition(text, now_ms, _time_zone(request))] if text.strip() else [],
         only_committed=choice_of(request, "committed", ("0", "1")) == "1",
+        report=report,
     )
-    selection.use_formats(formats)
-    return View(selection, partial(render, schemas, topic, formats))
+    selection.use_configs(configs)
+    return View(selection, partial(render, schemas, topic, selection.formats))
 
 
 def _time_zone(request: Request) -> tzinfo:
@@ -317,7 +326,11 @@ async def _spans(
 
 
 async def _follow(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], record_filter: View[Line]
+    cluster: Cluster,
+    topic: str,
+    leaders: Mapping[int, int],
+    record_filter: View[Line],
+    problems: deque[str],
 ) -> AsyncIterator[Line]:
     positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     waits = record_filter.selection.only_committed
@@ -328,7 +341,8 @@ async def _follow(
         for match in newest:
             yield match.kept
         # Send this even without records, to detect when the page has been closed.
-        yield {"skipped": len(matches) - len(newest)}
+        yield {"skipped": len(matches) - len(newest), "warnings": [*problems]}
+        problems.clear()
         await asyncio.sleep(LIVE_PAUSE_S)
 
 

@@ -124,15 +124,17 @@ export async function showRecords(place, signal, topic) {
   /** Show new records as they come. */
   async function watch() {
     const mine = begin(true);
-    let [came, missed] = [0, 0];
+    let [came, missed, warning] = [0, 0, ""];
     progress.textContent = "Waiting for new records…";
     try {
-      for await (const { records, skipped } of follow(topic, askedOf(wanted), mine)) {
+      for await (const { records, skipped, warnings } of follow(topic, askedOf(wanted), mine)) {
         add(records, true);
         came += records.length;
         missed += skipped;
         const others = missed ? `, and ${count(missed)} that arrived too fast to show` : "";
-        if (came) progress.textContent = `${plural(came, "new record")}${others}`;
+        warning = warnings.at(-1) ?? warning;
+        if (came || warning) progress.textContent = `${plural(came, "new record")}${others}`;
+        if (warning) progress.append(". ", h("span", { class: "bad" }, warning));
       }
     } catch (error) {
       if (!mine.aborted) fail(error);

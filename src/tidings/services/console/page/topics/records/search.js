@@ -36,12 +36,13 @@ export async function* search(topic, query, rest, signal) {
   }
 }
 
-/** Yield `{ records, skipped }` as new records come, newest first. */
+/** Yield `{ records, skipped, warnings }` as new records come, newest first. */
 export async function* follow(topic, query, signal) {
   const asked = { ...query, order: "live" };
   for await (const some of lines(topicPath(topic.name, "/records"), asked, signal)) {
     const skipped = some.reduce((sum, line) => sum + (line.skipped ?? 0), 0);
-    yield { records: some.filter(isRecord).reverse(), skipped };
+    const warnings = some.flatMap((line) => line.warnings ?? []);
+    yield { records: some.filter(isRecord).reverse(), skipped, warnings };
   }
   throw new Error("The connection ended.");
 }
