@@ -78,6 +78,7 @@ KNOWN_ALARMS = {
     ("bugs", "faststream 0.6.3"): {"committed early"},
     # The member joins twice in a row, and never fetches.
     ("bugs", "kafka-python 3.0.12"): {"hung"},
+    ("applications", "Python, kafka-python: `commits_after_processing`"): {"unprocessed"},
 }
 """The symptoms of other bugs in the libraries' fixed and recent releases.
 
