@@ -117,8 +117,11 @@ class MarkedReader:
     ) -> list[Fetched]:
         async def request(numbers: Sequence[int], **fields: int) -> list[Entity]:
             chosen = {number: positions[number] for number in numbers}
-            arguments = self._cluster, self._topic, self._leaders, chosen, partition_bytes
-            return await request_partitions(*arguments, **fields) if chosen else []
+            if not chosen:
+                return []
+            return await request_partitions(
+                self._cluster, self._topic, self._leaders, chosen, partition_bytes, **fields
+            )
 
         tails = self._tails
         unstable = {n: None for n, at in positions.items() if n in tails and at in tails[n].offsets}

@@ -4,6 +4,7 @@
 
 `types` takes the hints of `table.types`. `allow_null` names the fields whose values may be read as
 null if they do not fit. Without a quoted topic, a hint applies to every topic.
+`allow_incomplete('orders')` accepts what `latest` cannot know about a captured table.
 """
 
 import re
@@ -18,7 +19,7 @@ from tidings.inputs.type_hints import PRECISION_MAX, Hint, ItemStep, Path, parse
 _QUOTED = r'"[^"]*+"'
 _START, _END = r"\s*/\*\+", r"\s*\*/"
 _CALL = (
-    r"\s*(?P<name>types|allow_null)\s*\(\s*(?:'(?P<topic>[^']+)'\s*,)?"
+    r"\s*(?P<name>types|allow_null|allow_incomplete)\s*\(\s*(?:'(?P<topic>[^']+)'\s*,)?"
     rf'(?P<arguments>(?:{_QUOTED}|\([^()]*+\)|[^"()])++)\)'
 )
 
@@ -29,6 +30,7 @@ class _Call(NamedTuple):
     topic: str | None
     types: Sequence[Hint] = ()
     nullable: Sequence[tuple[str, ...]] = ()
+    allows_incomplete: bool = False
 
 
 class QueryHints(NamedTuple):
@@ -49,6 +51,10 @@ class QueryHints(NamedTuple):
         """Whether the values of exactly this field may be read as null."""
         return any(names_in(path) in call.nullable for call in self._calls(topic))
 
+    def allows_incomplete(self, topic: str) -> bool:
+        """Whether `latest` may return rows that the topic's change events do not determine."""
+        return any(call.allows_incomplete for call in self._calls(topic))
+
     def _calls(self, topic: str) -> list[_Call]:
         return [call for call in self.calls if call.topic in (None, topic)]
 
@@ -67,6 +73,8 @@ def read_hints(text: str) -> tuple[QueryHints, int]:
             position, arguments = call.end(), call["arguments"]
             if call["name"].lower() == "types":
                 calls.append(_Call(call["topic"], types=parse_hints(arguments)))
+            elif call["name"].lower() == "allow_incomplete":
+                calls.append(_Call(arguments.strip().strip("'"), allows_incomplete=True))
             else:
                 fields = re.findall(rf'(?:{_QUOTED}|[^",])+', arguments)
                 calls.append(_Call(call["topic"], nullable=[*map(_names_of, fields)]))

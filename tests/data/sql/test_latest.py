@@ -9,6 +9,7 @@ import pytest
 import tidings
 from tests import ROOT
 from tidings.embedded import NewRecord
+from tidings.errors import InvalidRequest
 
 UNAVAILABLE = "__debezium_unavailable_value"
 
@@ -26,7 +27,7 @@ def tombstone(key):
     return 0, {"id": key}, None
 
 
-def current_rows(events, query=QUERY, *, key_types=None):
+def current_rows(events, query=QUERY, *, key_types=None, hint=""):
     """Run a query on events of one millisecond. With `key_types`, they have embedded schemas."""
 
     def encoded(payload, schema):
@@ -44,7 +45,7 @@ def current_rows(events, query=QUERY, *, key_types=None):
                 )
                 await log.append_many("shop.public.users", [record], partition=partition)
             text = query.replace("value.", "value.payload.") if key_types else query
-            return (await log.sql(f"from ({text}) order by 1")).to_pylist()
+            return (await log.sql(f"{hint} from ({text}) order by 1")).to_pylist()
 
     return asyncio.run(main())
 
@@ -95,15 +96,25 @@ def test_unchanged_large_value_comes_from_earlier_event(caplog, key_types):
             "placeholder in text in 1 row",
         ),
         ([event("c", 1, a="x"), event("u", 1, b=UNAVAILABLE)], "placeholder in b in 1 row"),
-        ([event("c", n=1), event("t")], "omits the records without a key"),
+        ([event("c", n=1), event("t")], "omits the events without a key"),
         ([event("c", 1), event("c", 2, 1), event("c", 3, n=None)], "null in n in 2 rows"),
         ([event("c", 1, 1, n=1), event("c", 2), tombstone(2)], "column n, which was dropped"),
         ([event("c", 1), event("c", 2), event("u", "1")], "types of the primary key changed"),
     ],
 )
 def test_difference_from_source_table_is_reported(caplog, events, warning):
-    current_rows(events, f"/*+ allow_null(value.after.id) */ {QUERY}")
+    nulls = "/*+ allow_null(value.after.id) */"
+    if "dropped" not in warning:
+        with pytest.raises(InvalidRequest, match=rf"{warning}.*allow_incomplete"):
+            current_rows(events, hint=nulls)
+    current_rows(events, hint=f"{nulls} /*+ allow_incomplete('shop.public.users') */")
     assert warning in caplog.text
+
+
+def test_unknown_column_does_not_fail_a_query_of_the_others():
+    events = [event("c", 1), event("c", 2, n=1, text=UNAVAILABLE)]
+    query = "select value.after.id from latest('shop.public.users')"
+    assert current_rows(events, query) == [{"id": 1}, {"id": 2}]
 
 
 def test_flattened_event_with_null_payload_is_a_deletion():

@@ -119,7 +119,9 @@ def wait_for_debezium(
 
 def query_rows(broker: TableBroker, form: str, table: str, folder: Path) -> tuple[list[Row], str]:
     """Return the rows of the documented query, and its warnings."""
-    query = documented("sql.md", "latest(").replace(TOPIC, f"{form}.public.{table}")
+    topic = f"{form}.public.{table}"
+    hint = "" if table == "steady" else f"/*+ allow_incomplete('{topic}') */"
+    query = hint + documented("sql.md", "latest(").replace(TOPIC, topic)
     query = query.replace("value.", "value.payload.") if form == "embedded" else query
     file = folder / f"{form}-{table}.parquet"
     warnings = broker.run("sql", query, "--to", str(file))

@@ -14,8 +14,8 @@ say. For Debezium's change events, it reconstructs the source table:
 
 import hashlib
 from base64 import b64encode
-from collections.abc import Collection, Iterator, Sequence
-from typing import Any
+from collections.abc import Collection, Sequence
+from typing import Any, NamedTuple
 from uuid import UUID
 
 import duckdb
@@ -78,12 +78,21 @@ def drop(connection: duckdb.DuckDBPyConnection, name: str) -> None:
     connection.execute(f"DROP VIEW IF EXISTS temp.main.{quoted(f'{name} (events)')}")
 
 
+class Doubt(NamedTuple):
+    """A way in which the rows may differ from those of the captured table."""
+
+    text: str
+    field: Path = ()
+    """The field that it affects; empty if it affects which rows exist."""
+
+
 class LatestRecords:
     """The table that `latest` returns for a topic, during one attempt of a query."""
 
     def __init__(self, connection: duckdb.DuckDBPyConnection, name: str, table: TopicTable) -> None:
         """Create the table without rows. `name` is the topic's name in the query."""
         self.warnings: list[str] = []
+        self.doubts: list[Doubt] = []
         self._connection = connection
         self._name = name
         self._table = table
@@ -132,10 +141,10 @@ class LatestRecords:
         if self._table.converter.has_changed:
             return
         if self._count(f"NOT {_HAS_KEY} AND NOT {is_truncate}"):
-            self._warn(
-                "omits the records without a key. Debezium writes those for a table without a "
-                "primary key."
-            )
+            if self._shape.is_change_event:
+                self._doubt("omits the events without a key, as of a table without a primary key.")
+            else:
+                self.warnings.append(f"latest('{self._name}') omits the records without a key.")
         if self._count(is_truncate):
             self._apply_truncate(is_truncate)
         self._run(f"DELETE FROM {self._result} WHERE NOT ({_HAS_KEY} AND {has_value})")
@@ -148,7 +157,7 @@ class LatestRecords:
         self._table.lacked_raw.clear()
         if self._has_rows:
             self._check_keys()
-            self.warnings += self._column_changes()
+            self._check_columns()
             self._replace(f"SELECT * EXCLUDE ({quoted(COLUMN_SET.name)}) FROM {self._result}")
 
     def _apply_truncate(self, is_truncate: str) -> None:
@@ -201,9 +210,10 @@ class LatestRecords:
             ) known ON known."(key)" = {self._key_in(("r",))} AND r.raw_key IS NULL
         """)
         for name, count in self._placeholders(names).items():
-            self._warn(
+            self._doubt(
                 f"has Debezium's placeholder in {name} in {_rows(count)}, because no earlier event "
-                "of the key has the value. Set REPLICA IDENTITY FULL on the source table."
+                "of the key has the value. Set REPLICA IDENTITY FULL on the source table.",
+                name,
             )
 
     def _has_value(self, name: str) -> str:
@@ -225,28 +235,30 @@ class LatestRecords:
         fields = fields_at(self._schema, self._shape.key)
         nulls = [f"{_sql((*self._shape.key, name))} IS NULL" for name in fields]
         if self._table.converter.misfits["key"] or (nulls and self._count(" OR ".join(nulls))):
-            self._warn(
+            self._doubt(
                 "may have deleted rows, or a row twice, because the columns or types of the "
                 "primary key changed."
             )
 
-    def _column_changes(self) -> Iterator[str]:
+    def _check_columns(self) -> None:
         sets, current = self._columns.sets, self._columns.current
         for name in dict.fromkeys(name for names in sets for name in names):
             lacking = [number for names, number in sets.items() if name not in names]
             if name not in current:
-                yield (
+                self.warnings.append(
                     f"latest('{self._name}') has the column {name}, which was dropped from the "
                     "source table or renamed."
                 )
             elif lacking and (count := self._count(_has_column_set(lacking))):
-                yield (
-                    f"latest('{self._name}') has null in {name} in {_rows(count)} that last "
-                    "changed before the column was added or renamed. Request a new snapshot."
+                self._doubt(
+                    f"has null in {name} in {_rows(count)} that last "
+                    "changed before the column was added or renamed. Request a new snapshot.",
+                    name,
                 )
 
-    def _warn(self, problem: str) -> None:
-        self.warnings.append(f"latest('{self._name}') {problem}")
+    def _doubt(self, problem: str, column: str | None = None) -> None:
+        field = () if column is None else (*self._shape.row, column)
+        self.doubts.append(Doubt(f"latest('{self._name}') {problem}", field))
 
     def _count(self, condition: str) -> int:
         return int(self._run(f"SELECT count(*) FROM {self._result} WHERE {condition}")[0][0])

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from difflib import get_close_matches
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from itertools import takewhile
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -112,35 +112,41 @@ class QueryTables:
         return any(table.converter.has_changed or table.was_recreated() for table in tables)
 
     def check_values(self, statements: Sequence[str]) -> None:
-        """Raise InvalidRequest if statements use a value that has become null."""
-        tables = [table for table in self.active.values() if table.converter.lost]
-        used = [UsedFields(self._connection, text) for text in statements] if tables else []
-        for table in tables:
-            names = table.names
+        """Raise InvalidRequest if statements use a value that has become null, or is unknown."""
+
+        @cache
+        def used() -> list[UsedFields]:
+            return [UsedFields(self._connection, text) for text in statements]
+
+        for name, table in self.active.items():
+            names = table.names if table.converter.lost else {}
             for path, (unfit, *position) in table.converter.lost.items():
                 # The entries of a map have no names, so the map stands for them.
                 steps = takewhile(lambda step: step is not ItemStep.MAP, path)
                 field = tuple(step for step in steps if isinstance(step, str))
-                in_sql = names_in(
-                    [names.get(field[:n], field[n - 1]) for n in range(1, len(field) + 1)]
-                )
+                in_sql = [names.get(field[:n], field[n - 1]) for n in range(1, len(field) + 1)]
                 has_raw = field[0] not in table.lacked_raw
                 if not self._hints.allows_null(table.topic, field) and any(
-                    fields.has(in_sql, has_raw=has_raw) for fields in used
+                    fields.has_null(names_in(in_sql), has_raw=has_raw) for fields in used()
                 ):
-                    has_others = len(self.tables) > 1
-                    raise InvalidRequest(
-                        unfit.describe(table.topic, *position, names_topic=has_others)
-                    )
+                    is_shared = len(self.tables) > 1
+                    message = unfit.describe(table.topic, *position, names_topic=is_shared)
+                    raise InvalidRequest(message)
+            records = self._latest.get(name)
+            if records is None or self._hints.allows_incomplete(table.topic):
+                continue
+            for text, field in records.doubts:
+                if not field or any(fields.has(names_in(field)) for fields in used()):
+                    hint = f"/*+ allow_incomplete('{table.topic}') */"
+                    raise InvalidRequest(f"{text} To accept that, begin with {hint}.")
 
     def finish(self, query: str) -> None:
         """Collect the warnings of a step that has succeeded."""
         tables = self.active.items()
         spelled = list(syntax.field_paths(query))
         warnings = [text for name, table in tables for text in table.converter.warnings(name)]
-        warnings += [
-            text for records in filter(None, self._latest.values()) for text in records.warnings
-        ]
+        for records in filter(None, self._latest.values()):
+            warnings += [*records.warnings, *(doubt.text for doubt in records.doubts)]
         warnings += [
             f"{topic} has fields that differ only in case, which SQL cannot distinguish. "
             f"The field {identifier(path[-1])} is called {identifier(name)}."

@@ -60,21 +60,23 @@ class UsedFields:
             for word, following in pairwise(words)
         )
 
-    def has(self, path: Path, *, has_raw: bool) -> bool:
-        """Whether the statement would use a null in place of the field's value.
-
-        `path` is in lowercase. `has_raw` says whether every scan included the column's raw column.
-        A statement that names that column deals with such records itself.
-        """
-        if has_raw and RAW_COLUMNS[path[0]] in self._raw_columns:
-            return False
-        named = [other for other in self._used | self._tested if other[0] == path[0]]
-        if self._names_all or not (named or has_raw):
-            return True
-        return any(
+    def has(self, path: Path) -> bool:
+        """Whether the statement names a field, whose `path` is in lowercase."""
+        return self._names_all or any(
             other[: len(path)] == path or (path[: len(other)] == other and other in self._used)
-            for other in named
+            for other in self._used | self._tested
         )
+
+    def has_null(self, path: Path, *, has_raw: bool) -> bool:
+        """Whether the statement would use a null in place of a field's value.
+
+        `has_raw` says whether every scan included the column's raw column. A statement that names
+        that column deals with such records itself.
+        """
+        if has_raw:
+            return RAW_COLUMNS[path[0]] not in self._raw_columns and self.has(path)
+        # A column that is read without being named may have got another name.
+        return self.has(path) or all(other[0] != path[0] for other in self._used | self._tested)
 
 
 def _paths(tokens: Sequence[syntax.Token]) -> Iterator[tuple[int, Path, int]]:
