@@ -106,6 +106,12 @@ groups:
         annotations:
           summary: "The table of {{ $labels.topic }} is an hour behind."
 
+      - alert: TidingsTableValuesDoNotFit
+        expr: max by (job, topic) (tidings_table_raw_rows) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of {{ $labels.topic }} has values only in raw. Correct its types."
+
       - alert: TidingsTableWritesFail
         expr: sum by (job) (increase(tidings_table_failures_total[5m])) > 0
         for: 8m

@@ -48,6 +48,12 @@ class TableDocument(msgspec.Struct, frozen=True, array_like=True):
     """When the offsets last advanced."""
     data_files: list[str] | None = None
     """Always saved as None. If set, older versions of Tidings would query these files."""
+    raw_rows: int | None = None
+    """The rows that did not convert exactly; None if version 0.6.0 saved the document last."""
+    is_repaired: bool = False
+    """Whether no number is in `raw` only because an earlier version did not widen its field."""
+    held_ms: int = 0
+    """When a broker began to widen the table, if other brokers should leave the table to it."""
 
 
 class ReservedFiles(msgspec.Struct, frozen=True, array_like=True):

@@ -51,6 +51,10 @@ class KnownBrokers(Protocol):
     def hides_leader_epochs(self) -> bool:
         """Whether leaders can change, so that some clients must not see the constant epoch."""
 
+    @property
+    def has_older_release(self) -> bool:
+        """Whether a broker of an earlier release is registered."""
+
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the addresses of the live brokers that have this listener, sorted by node id."""
 
@@ -84,6 +88,7 @@ class OneBroker:
     may_count_as_dead = False
     is_dropped = False
     hides_leader_epochs = False
+    has_older_release = False
 
     def __init__(self, node_id: int, rack: str | None = None) -> None:
         self._node_id = node_id

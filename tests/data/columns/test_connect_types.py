@@ -92,14 +92,13 @@ def test_malformed_envelope_has_raw():
     assert [row["raw"] for row in convert([good, *bad], "")] == [None, *bad]
 
 
-def test_table_keeps_scale_until_rebuilt_and_fits_any_variable_scale():
+def test_table_widens_its_scale_and_fits_any_variable_scale():
     table = InMemoryTable()
     table.hints = "value:connect"
     wider = envelope(fixed(4), unscaled(12345))
     table.append([envelope(fixed(2), unscaled(150))])
     table.append([wider])
-    assert table.column("raw") == [None, wider]
-    table.rebuild(table.hints)
+    assert table.column("raw") == [None, None]
     assert [value["payload"]["x"] for value in table.column("value")] == [
         Decimal("1.5"),
         Decimal("1.2345"),

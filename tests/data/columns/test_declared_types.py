@@ -129,11 +129,13 @@ def test_unsigned_integers_are_never_lost(field, wrap, numbers, purpose):
     assert str(pa.int64() if is_long else UNSIGNED) in str(column.type)
 
 
-def test_existing_long_column_gets_unsigned_range_in_a_rebuild():
+@pytest.mark.parametrize("widens", [True, False])
+def test_existing_long_column_gets_unsigned_range(widens):
     table = table_of(proto("int64 a = 1;"), proto("uint64 a = 1;"))
+    table.widens = widens
     for version, number in (1, 5), (2, 2**64 - 1):
         table.append(encoded(table.catalog, {"a": number}, version=version, subject="orders-value"))
-    assert table.column("value") == [{"a": 5}, {"a": None}]
+    assert table.column("value") == [{"a": 5}, {"a": 2**64 - 1 if widens else None}]
     table.rebuild("")
     assert table.column("value") == [{"a": 5}, {"a": 2**64 - 1}]
     assert table.column("raw") == [None, None]

@@ -10,9 +10,10 @@ import pytest
 
 from tests.support.stores.scripted import ScriptedOrder
 from tests.support.virtual_time import on_virtual_time
+from tidings import __version__
 from tidings.core.levels import BASE_LEVEL
 from tidings.deployment.identity import read_or_make_identity
-from tidings.deployment.registrations import CELL, Registration, decode_brokers
+from tidings.deployment.registrations import CELL, RELEASE, Registration, decode_brokers
 from tidings.errors import Fenced, InvalidRequest
 from tidings.kafka.cluster.node_ids import register
 from tidings.kafka.cluster.presence import Presence
@@ -234,6 +235,22 @@ async def test_broker_is_not_listed_before_it_serves() -> None:
         await late.presence.discover()
         await asyncio.sleep(2 * SETTINGS.beat_interval_s)
         assert [broker.live_ids for broker in (*brokers, late)] == [[1, 2]] * 3
+
+
+@on_virtual_time
+async def test_broker_knows_whether_an_older_release_is_registered() -> None:
+    store = ScriptedOrder()
+    own = msgspec.structs.replace(new_registration(9), release=RELEASE)
+    async with cluster(store, 1) as (old,), asyncio.TaskGroup() as tasks:
+        new = Broker(store, await register_broker(store, own), ())
+        serving = tasks.create_task(new.presence.serve())
+        await asyncio.sleep(2 * SETTINGS.beat_interval_s)
+        assert (old.presence.has_older_release, new.presence.has_older_release) == (False, True)
+        old.task.cancel()
+        await asyncio.sleep(2 * SETTINGS.forget_s)
+        assert not new.presence.has_older_release
+        serving.cancel()
+    assert __version__.startswith("{}.{}.".format(*RELEASE))
 
 
 @on_virtual_time

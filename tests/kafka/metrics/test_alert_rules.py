@@ -40,6 +40,7 @@ SERIES = {
     "TidingsTransactionOpen": ("tidings_transaction_age_seconds", "30x20", "700x20"),
     "TidingsGroupBeyondEnd": ("tidings_group_beyond_end_records", "5 stale", "5x20"),
     "TidingsTableBehind": ("tidings_table_lag_seconds", "60x20", "4000x20"),
+    "TidingsTableValuesDoNotFit": ("tidings_table_raw_rows", "0x20", "3x20"),
     "TidingsTableWritesFail": ("tidings_table_failures_total", "0x2 1x17", "0+1x20"),
 }
 """For each alert: the series name, its healthy values and its faulty values, one per minute."""

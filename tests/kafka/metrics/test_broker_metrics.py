@@ -197,6 +197,7 @@ def test_docs_list_every_exported_metric_with_its_type(
         "tidings_table_records": "gauge",
         "tidings_table_bytes": "gauge",
         "tidings_table_files": "gauge",
+        "tidings_table_raw_rows": "gauge",
         "tidings_table_lag_records": "gauge",
         "tidings_table_lag_seconds": "gauge",
         "tidings_table_missed_records_total": "counter",

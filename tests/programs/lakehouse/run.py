@@ -4,7 +4,10 @@
 
 While records are produced, the broker or the table writer gets SIGKILL at random times. Then Spark,
 ClickHouse and Trino join the table with a second one and count the rows. The exit status is 1
-unless each record appears exactly once. Unavailable engines are reported and skipped.
+unless each record appears exactly once. Several fields get their first fraction on the way, so that
+the table widens, and the next kill then comes during that widening.
+
+Unavailable engines are reported and skipped.
 """
 
 import argparse
@@ -16,6 +19,7 @@ import tempfile
 import threading
 import time
 import urllib.request
+from functools import cache
 from pathlib import Path
 from random import Random
 from urllib.error import HTTPError
@@ -41,9 +45,16 @@ PAYMENTS = 10
 """The number of orders that have a matching row in the table `payments`."""
 
 QUERY = """
-select count(*), count(distinct o.value.id), sum(o.value.id), count(p.value.order_id)
+select count(*), count(distinct o.value.id), sum(o.value.id), count(p.value.order_id),
+  cast(2 * sum(o.value.fee0 + o.value.fee1 + o.value.fee2) as bigint), count(o.raw)
 from tidings.topics.orders o left join tidings.topics.payments p on p.value.order_id = o.value.id
 """
+
+
+@cache
+def first_fractions(count: int) -> list[int]:
+    """Return the number of the first order in which each fee has a fraction."""
+    return [count * quarter // 4 for quarter in (1, 2, 3)]
 
 
 class OrderProducer(threading.Thread):
@@ -69,7 +80,11 @@ class OrderProducer(threading.Thread):
         started_s = time.perf_counter()
         for number in range(self._count):
             order = {"id": number, "total": number / 2, "customer": {"city": f"c{number % 100}"}}
-            value = json.dumps(order)
+            fees = {
+                f"fee{n}": 1.5 if number >= at else 1
+                for n, at in enumerate(first_fractions(self._count))
+            }
+            value = json.dumps(order | fees)
             while True:
                 try:
                     self._producer.produce("orders", value, on_delivery=self._on_delivery)
@@ -116,10 +131,24 @@ class Broker(BrokerProcess):
         ]
 
 
-def kill_repeatedly(broker: Broker, kills: int, rng: Random) -> None:
-    counts = {"broker": 0, "writer": 0}
+def is_widening(console: str) -> bool:
+    with urllib.request.urlopen(f"{console}/api/topics/orders/table") as response:
+        return bool((json.load(response) or {}).get("is_held"))
+
+
+def kill_repeatedly(broker: Broker, console: str, kills: int, rng: Random) -> int:
+    """Return the number of kills during a widening."""
+    counts = {"broker": 0, "writer": 0, "widening": 0}
+    was_widening = False
     for _ in range(kills):
-        time.sleep(rng.uniform(*LIFETIME_S))
+        end_s, is_hit = time.perf_counter() + rng.uniform(*LIFETIME_S), False
+        while time.perf_counter() < end_s and not is_hit:
+            time.sleep(0.05)
+            # Only the first attempt is cut short, so that a later one can finish.
+            is_held = is_widening(console)
+            is_hit, was_widening = is_held and not was_widening, is_held
+        time.sleep(rng.uniform(0, 0.3) * is_hit)
+        counts["widening"] += is_widening(console)
         writers = broker.table_writers()
         if writers and rng.random() < 0.5:
             os.kill(writers[0], signal.SIGKILL)
@@ -132,6 +161,8 @@ def kill_repeatedly(broker: Broker, kills: int, rng: Random) -> None:
         )
         counts["broker"] += 1
     print_line(f"kills: {counts['broker']} of the broker, {counts['writer']} of the table writer")
+    print_line(f"{counts['widening']} of them came during a widening")
+    return counts["widening"]
 
 
 def row_count(catalog: str, topic: str) -> int:
@@ -156,7 +187,11 @@ def wait_for_rows(catalog: str, topic: str, count: int) -> None:
 
 
 def check_result(row: Row, count: int) -> bool:
-    rows, ids, total, paid = row
+    rows, ids, total, paid, half_fees, raw = row
+    expected_fees = sum(3 * count - first for first in first_fractions(count))
+    print_line(f"  fees of {half_fees} halves, where {expected_fees} are right; {raw} rows in raw")
+    if (half_fees, raw) != (expected_fees, 0):
+        return False
     print_line(f"  {rows} rows, {ids} distinct ids, sum {total}, {paid} paid")
     return (rows, ids, total, paid) == (count, count, count * (count - 1) // 2, PAYMENTS)
 
@@ -173,11 +208,12 @@ def main() -> int:
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="tidings-lakehouse-") as name:
         folder = Path(name)
-        port, tables_port = free_port(), free_port()
+        port, tables_port, console_port = free_port(), free_port(), free_port()
         catalog = f"http://127.0.0.1:{tables_port}"
         options = [
             *("--data", str(folder / "data"), "--port", str(port)),
-            *("--tables-port", str(tables_port), "--no-console", "--no-schema-registry"),
+            *("--tables-port", str(tables_port), "--console-port", str(console_port)),
+            "--no-schema-registry",
         ]
         broker = Broker(f"127.0.0.1:{port}", options, folder / "broker.log")
         broker.start()
@@ -188,7 +224,8 @@ def main() -> int:
                 broker.address, arguments.records, arguments.kills * sum(LIFETIME_S) / 2
             )
             orders.start()
-            kill_repeatedly(broker, arguments.kills, Random(arguments.seed))
+            console = f"http://127.0.0.1:{console_port}"
+            hits = kill_repeatedly(broker, console, arguments.kills, Random(arguments.seed))
             orders.join()
             assert not orders.failures, orders.failures[:3]
             print_line(f"{arguments.records} records are acknowledged")
@@ -211,7 +248,7 @@ def main() -> int:
                     results.append(False)
         finally:
             broker.terminate()
-    return 0 if results and all(results) else 1
+    return 0 if results and all(results) and hits else 1
 
 
 if __name__ == "__main__":

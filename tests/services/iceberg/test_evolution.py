@@ -40,7 +40,7 @@ def test_evolving_records_add_fields_and_lose_no_data(table: InMemoryTable) -> N
         table.append_json(version)
     values, raw = table.column("value"), table.column("raw")
     raw_rows = {index for index, cell in enumerate(raw) if cell is not None}
-    assert raw_rows == {1, 4, 6, 7, 11}
+    assert raw_rows == {4, 6, 7, 11}
     assert all(json.loads(raw[index]) == versions[index] for index in raw_rows)
     for index in {*range(12)} - raw_rows:
         assert all(
@@ -67,7 +67,8 @@ def test_malformed_records_do_not_affect_rest_of_batch(table: InMemoryTable) -> 
     table.append(lines)
     values, raw = table.column("value")[1:], table.column("raw")[1:]
     assert [value["n"] for value in values[:10] + values[19:-3]] == [*range(1, 200), 5, 6]
-    assert [cell for cell in raw if cell is not None] == [*lines[10:18], *lines[-3:]]
+    assert [cell for cell in raw if cell is not None] == [*lines[10:15], *lines[16:18], *lines[-3:]]
+    assert str(values[15]["n"]) == "nan"
     assert (values[18], raw[18]) == (None, None)
 
 
@@ -175,7 +176,7 @@ def test_type_hint_applies_to_existing_fields_only_after_rebuild(table: InMemory
     table.append([b"not JSON", None])
     assert table.column("value")[1] == {
         "id": "2",
-        "total": None,
+        "total": 7.5,
         "at": None,
         "more": None,
         "new": 1,

@@ -245,7 +245,7 @@ def test_renamed_field_includes_earlier_rows(broker: TableBroker) -> None:
 @pytest.mark.extended
 def test_rebuild_changes_type_after_topic_is_purged(broker: TableBroker) -> None:
     send(broker, "prices", {"total": 4})
-    broker.alter("prices", *TABLE_CONFIGS)
+    broker.alter("prices", *TABLE_CONFIGS, "table.types=value.total:long")
     broker.wait_for_rows("prices", 1)
     send(broker, "prices", {"total": 7.5})
     broker.wait_for_rows("prices", 2)

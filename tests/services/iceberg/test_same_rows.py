@@ -296,5 +296,7 @@ def test_query_table_and_export_match_produced_records(broker, seed, tmp_path) -
     check_rows(run(broker, file, "sql", f"from {topic}"), in_topic, "query")
     check_rows(run(broker, file, "export", topic), in_topic, "export")
     for query, expected in zip(QUERIES, expected_results([*in_topic.values()]), strict=True):
-        result = run(broker, file, "sql", query.format(topic))
+        result = run(
+            broker, file, "sql", "/*+ allow_null(value, value.id) */" + query.format(topic)
+        )
         assert [tuple(row.values()) for row in result.to_pylist()] == expected, query

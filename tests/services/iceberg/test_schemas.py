@@ -89,7 +89,8 @@ def test_new_schema_version_adds_fields_and_widens_numbers(table: InMemoryTable)
     assert table.column("raw") == [None, None, values[2]]
 
 
-def test_decimal_precision_widens_but_scale_is_fixed(table: InMemoryTable) -> None:
+def test_decimal_gets_more_precision_without_a_widening(table: InMemoryTable) -> None:
+    table.widens = False
     prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250"), (9, 3, "0.125")]
     decimal = {"type": "bytes", "logicalType": "decimal"}
     texts = [avro_schema(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]

@@ -22,6 +22,7 @@ from tidings.services.iceberg.worker.rebuild import Rebuild
 from tidings.services.iceberg.worker.snapshots import data_files
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
+from tidings.services.iceberg.worker.widening import Widening
 
 NOW_MS = 1_700_000_000_000
 
@@ -36,6 +37,8 @@ class InMemoryTable:
         self.schemas = Schemas(lambda: self.catalog, keeps_former_names=False)
         self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
         self.hints = self.formats = ""
+        self.widens = True
+        """If False, commits are not held, as after a widening that has failed."""
         self.end = 0
         self.now_ms = NOW_MS
 
@@ -69,7 +72,12 @@ class InMemoryTable:
         self.end = batches[-1].last_offset + 1
         addition = Addition(self.topic, self.base, self.schemas, self.store)
         assert addition.add(batches) == len(batches)
-        self.files |= addition.close(self._names())
+        files = addition.close(self._names())
+        if addition.narrow_fields and self.widens:
+            self.widen(addition.narrow_fields)
+            self.append_batches(batches)
+            return
+        self.files |= files
         change = addition.onto(self.base, self._names(), [self.end], self.now_ms)
         self.files |= change.files
         self.metadata = change.metadata
@@ -99,6 +107,15 @@ class InMemoryTable:
         self.files |= change.files
         self.metadata = change.metadata
 
+    def widen(self, needs=()) -> None:
+        """Widen the table for a held commit, or else repair it."""
+        widening = Widening(self.topic, self.base, dict(needs), self.schemas, self.store)
+        while (files := widening.step(self._names())) is not None:
+            self.files |= files
+        change = widening.onto(self.base, self._names(), self.now_ms)
+        self.files |= change.files
+        self.metadata = change.metadata
+
     def drop(self, before_ms: int) -> bool:
         """Drop old files; return whether there were any."""
         assert self.base is not None
@@ -114,14 +131,16 @@ class InMemoryTable:
         assert self.base is not None
         return files_of(self.base, self.store)
 
-    def read(self) -> pa.Table:
-        """Return all rows, as PyIceberg reads them."""
+    def opened(self) -> Table:
+        """Return the table as PyIceberg sees it."""
         assert self.base is not None
         io = self.store.open("", Names("", 0))
         metadata = TableMetadataUtil.parse_raw(self.base.decode())
-        return (
-            Table(("topics", "orders"), metadata, "", io, None).scan().to_arrow().sort_by("offset")
-        )
+        return Table(("topics", "orders"), metadata, "", io, None)
+
+    def read(self) -> pa.Table:
+        """Return all rows, as PyIceberg reads them."""
+        return self.opened().scan().to_arrow().sort_by("offset")
 
     def rows(self) -> list[dict[str, Any]]:
         """Return all rows directly from the data files, as PyIceberg reads null lists as empty."""

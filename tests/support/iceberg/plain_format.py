@@ -1,8 +1,10 @@
 """A JSON table format that keeps simulations fast."""
 
+import asyncio
 import json
 from collections.abc import Mapping, Sequence
 
+from tidings.data.columns.numbers import Numbers
 from tidings.protocol.batches.records import decode_batch
 from tidings.services.iceberg.format import Change, Names, StoredBatch
 from tidings.testing.clock import EPOCH_MS
@@ -13,6 +15,9 @@ BATCHES_MAX = 7
 SNAPSHOTS_MAX = 3
 MERGED_MIN = 4
 
+STEP_S = 0.3
+"""The duration of a step of a widening."""
+
 Row = tuple[int, int, str]
 """Partition, offset and value."""
 
@@ -20,11 +25,19 @@ Row = tuple[int, int, str]
 class PlainFormat:
     """The metadata lists the data files of each snapshot, oldest first."""
 
-    def __init__(self, read) -> None:
+    def __init__(self, read, width: int = 0) -> None:
+        """With `width`, a table needs a widening for every further `width` values."""
         self._read = read
+        self._width = width
 
-    async def addition(self, *_: object) -> "PlainAddition":
-        return PlainAddition()
+    async def addition(self, _topic: object, base: bytes | None) -> "PlainAddition":
+        return PlainAddition(base, self._width)
+
+    async def widening(self, _topic: object, base: bytes, needs: Mapping) -> "PlainWidening":
+        return PlainWidening(base, self._read, needs["value"].integer if needs else 0)
+
+    async def raw_rows(self, _base: bytes) -> int:
+        return 0
 
     async def merge(self, base: bytes, names: Names) -> "PlainMerger | None":
         old = json.loads(base)[-1][-MERGED_MIN:]
@@ -40,7 +53,7 @@ class PlainFormat:
         """Drop all files if the cutoff is at or after the start of the run."""
         snapshots = json.loads(base)
         is_old = before_ms >= EPOCH_MS and snapshots[-1]
-        return change(snapshots, [], snapshots[-1], names) if is_old else None
+        return change(base, [], snapshots[-1], names) if is_old else None
 
     async def files_of(self, base: bytes) -> Sequence[str]:
         return [name for snapshot in json.loads(base) for name in snapshot]
@@ -50,7 +63,8 @@ class PlainFormat:
 
 
 class PlainAddition:
-    def __init__(self) -> None:
+    def __init__(self, base: bytes | None, width: int) -> None:
+        self._base, self._width = base, width
         self._count = 0
         self._rows: list[Row] = []
         self._new: list[str] = []
@@ -70,8 +84,14 @@ class PlainAddition:
         self._new = [f"{names.origin}{names.first}"] if self._rows else []
         return {name: json.dumps(self._rows).encode() for name in self._new}
 
+    async def narrow_fields(self) -> Mapping[str, Numbers]:
+        if not (self._width and self._base and self._rows):
+            return {}
+        needed = max(int(value) for *_, value in self._rows) // self._width
+        return {"value": Numbers(needed)} if needed > level_of(self._base) else {}
+
     async def onto(self, base: bytes | None, names: Names, _offsets: Sequence[int]) -> Change:
-        return change(json.loads(base) if base else [[]], self._new, [], names)
+        return change(base or b"[[]]", self._new, [], names)
 
 
 class PlainRebuild:
@@ -88,7 +108,26 @@ class PlainRebuild:
         return {self._new[-1]: rows}
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
-        return change(json.loads(base), self._new, self._old, names) if base == self._base else None
+        return change(base, self._new, self._old, names) if base == self._base else None
+
+
+class PlainWidening(PlainRebuild):
+    def __init__(self, base: bytes, read, level: int) -> None:
+        super().__init__(base, read)
+        self._level = level
+
+    async def step(self, names: Names) -> Mapping[str, bytes] | None:
+        await asyncio.sleep(STEP_S)
+        return await self.next_file(names) or None
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        wider = base + b" " * (self._level - level_of(base))
+        return change(wider, self._new, self._old, names) if base == self._base else None
+
+
+def level_of(metadata: bytes) -> int:
+    """Return how wide a table is, which the spaces at the end of its metadata count."""
+    return len(metadata) - len(metadata.rstrip())
 
 
 class PlainMerger:
@@ -100,13 +139,12 @@ class PlainMerger:
         snapshots = json.loads(base)
         if any(name not in snapshots[-1] for name in self._old):
             return None
-        return change(snapshots, list(self.files), self._old, names)
+        return change(base, list(self.files), self._old, names)
 
 
-def change(
-    snapshots: list[list[str]], new: Sequence[str], old: Sequence[str], names: Names
-) -> Change:
+def change(base: bytes, new: Sequence[str], old: Sequence[str], names: Names) -> Change:
+    snapshots = json.loads(base)
     newest = [name for name in snapshots[-1] if name not in old] + list(new)
     name = f"{names.origin}{names.first}"
-    data = json.dumps([*snapshots, newest][-SNAPSHOTS_MAX:]).encode()
+    data = json.dumps([*snapshots, newest][-SNAPSHOTS_MAX:]).encode() + b" " * level_of(base)
     return Change({name: data}, name, 0, 0, len(newest))

@@ -123,6 +123,8 @@ class TableWorld:
         self.clock = SimClock(asyncio.get_running_loop().time)
         self.log = self._log("driver", self.order, self.blobs)
         self.lives = 0
+        self.width = 0
+        """See `PlainFormat`."""
         self._tasks = tasks
         # The committed records of every topic incarnation, by topic id.
         self.committed: dict[bytes, dict[tuple[int, int], str]] = {}
@@ -183,7 +185,12 @@ class TableWorld:
         log = self._log(node, faulty_order(self.order, faults), blobs)
         rng = Random(f"{self.seed}/{node}/{self.lives}/writer")
         writer = Writer(
-            log, blobs, self.clock, PlainFormat(blobs.get), lambda _: is_preferred, rng=rng
+            log,
+            blobs,
+            self.clock,
+            PlainFormat(blobs.get, self.width),
+            lambda _: is_preferred,
+            rng=rng,
         )
 
         async def run_process() -> None:

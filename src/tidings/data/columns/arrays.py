@@ -82,7 +82,11 @@ def conform(
         return _conform_items(array, target, path, identify)
     if _NO_FIELDS in (source, target):
         return Conformed(_empty_objects(array, target), {})
-    is_wider = (pa.types.is_decimal(source) and pa.types.is_decimal(target)) or (
+    if source == pa.float64() and pa.types.is_decimal(target):
+        # The shortest digits are those that the record had.
+        return Conformed(array.cast(pa.string()).cast(target), {})
+    is_exact = pa.types.is_decimal(source) or source == pa.int64()
+    is_wider = (is_exact and pa.types.is_decimal(target)) or (
         source in (pa.int64(), pa.float32()) and target == pa.float64()
     )
     if not is_wider:

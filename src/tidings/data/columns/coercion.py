@@ -18,6 +18,7 @@ import msgspec
 
 from tidings.data.columns import types
 from tidings.data.columns.conversions import NUMBER, ROUNDED, STRING, TYPED, Conversion
+from tidings.data.columns.numbers import Numbers, add_needs
 from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
 from tidings.data.columns.units import composed, counted_time, unscaled_decimal
 from tidings.data.schemas.json_values import (
@@ -45,8 +46,10 @@ _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 class TypeMismatch(Exception):
     """A value cannot be represented exactly in the target type."""
 
-    def __init__(self, substitute: object = None) -> None:
+    def __init__(self, substitute: object = None, *, number: object = None) -> None:
         super().__init__()
+        self.number = number
+        """The value, if a wider numeric type may represent it."""
         self.substitute = substitute
         """The closest value that the target type can represent, if any."""
 
@@ -60,8 +63,10 @@ class Fitter:
         path: str,
         hints: Iterable[Hint] = (),
         conversions: dict[Conversion, None] | None = None,
+        unfit_numbers: dict[str, Numbers] | None = None,
     ) -> None:
-        """The paths of `hints` begin inside the column. The fitter adds to `conversions`."""
+        """The paths of `hints` begin inside the column. The fitter adds to both dictionaries."""
+        self._unfit_numbers = unfit_numbers
         self._conversions = conversions
         self.type = type_
         self.path = path
@@ -181,6 +186,8 @@ class Fitter:
             return convert(value)
         except TypeMismatch as misfit:
             self.misfits.append(path)
+            if misfit.number is not None and self._unfit_numbers is not None:
+                add_needs(self._unfit_numbers, path, misfit.number)
             return misfit.substitute
 
     def _struct(self, fits: dict[str, Fit], path: str, value: object) -> object:
@@ -251,7 +258,7 @@ def _long(value: object) -> int:
         return value
     if isinstance(value, float | Decimal) and -EXACT_MAX <= value <= EXACT_MAX and not value % 1:
         return int(value)
-    raise TypeMismatch
+    raise TypeMismatch(number=value if type(value) in _NUMBERS else None)
 
 
 def _float(value: object) -> float:
@@ -282,7 +289,7 @@ def _double(value: object) -> float:
     is_printed_double = type(value) is LongNumber and len(exact.as_tuple().digits) <= DOUBLE_DIGITS
     if is_printed_double or exact == Decimal(number if type(value) is int else repr(number)):
         return number
-    raise TypeMismatch(number)
+    raise TypeMismatch(number, number=value if type(value) is int else None)
 
 
 def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
@@ -290,12 +297,14 @@ def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
         raise TypeMismatch
     try:
         number = Decimal(repr(value) if isinstance(value, float) else value)
-        number = number.quantize(unit, context=context)
     except (ArithmeticError, ValueError):
         raise TypeMismatch from None
     if not number.is_finite():
         raise TypeMismatch
-    return number
+    try:
+        return number.quantize(unit, context=context)
+    except ArithmeticError:
+        raise TypeMismatch(number=number) from None
 
 
 def _date(value: object) -> object:

@@ -16,6 +16,7 @@ from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.inference import Rules, has_conflicts, infer, rebuilt, with_json
 from tidings.data.columns.json_records import are_objects, parse_objects
 from tidings.data.columns.lost_values import lost_values
+from tidings.data.columns.numbers import Numbers
 from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.groups import (
     GROUPS_MAX,
@@ -122,6 +123,8 @@ class Column:
         """The warnings about schemas that were chosen from several."""
         self.conversions: dict[Conversion, None] = {}
         """For a table, the forms that the values of its cells had."""
+        self.unfit_numbers: dict[str, Numbers] = {}
+        """For a table, the numbers that did not fit, by field."""
         self.origin = origin
         self._schemas = schemas
         self._target = target
@@ -160,8 +163,10 @@ class Column:
         # Only the fitter detects ambiguous strings in a `JSON` field.
         self._has_json = any(part == types.JSON for _, part in types.walk(self._inferred))
         hints = [*self._connect_hints, *self._hints]
-        conversions = self.conversions if self._target is ColumnPurpose.TABLE else None
-        self._fitter = Fitter(self.type, self.name, hints, conversions)
+        notes = (
+            (self.conversions, self.unfit_numbers) if self._target is ColumnPurpose.TABLE else ()
+        )
+        self._fitter = Fitter(self.type, self.name, hints, *notes)
         # The readers for this type, by the declared types that identify a layout, and its labels.
         self._readers: dict[tuple[TypeCounts, int], bulk.Reader | None] = {}
 

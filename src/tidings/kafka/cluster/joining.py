@@ -11,7 +11,7 @@ from typing import Any
 
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.location import ClusterLocation
-from tidings.deployment.registrations import Registration
+from tidings.deployment.registrations import RELEASE, Registration
 from tidings.deployment.shared import FollowedOrderStore, SharedStorage
 from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.journal import Journal
@@ -108,6 +108,7 @@ async def join(
         listener=name,
         generation=storage.admission.generation_id,
         tests_blob_store=True,
+        release=RELEASE,
     )
     own = await wait_for_stores(
         partial(register, storage.order, own, node_id=location.node_id, settings=presence_settings),

@@ -125,6 +125,12 @@ class Presence:
         return list(self._roster.absent())
 
     @property
+    def has_older_release(self) -> bool:
+        """See `KnownBrokers`."""
+        brokers = self._roster.registered
+        return any(b.release < self.own.release for b in brokers if not b.is_unregistered)
+
+    @property
     def beat_age_s(self) -> float:
         """The time since this broker's last stored heartbeat."""
         return self._loop.time() - self._roster.beaten_at

@@ -5,6 +5,8 @@ from typing import Protocol
 
 import msgspec
 
+from tidings.data.columns.numbers import Numbers
+
 
 class RebuildRefused(Exception):
     """A table lacks the bytes that its settings would need. The message says what to do."""
@@ -49,6 +51,8 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int
     file_count: int
     """The number of data files in the new snapshot."""
+    raw_rows: int = 0
+    """See `TableFormat.raw_rows`."""
 
 
 class Addition(Protocol):
@@ -62,6 +66,12 @@ class Addition(Protocol):
 
     async def close(self, names: Names) -> Mapping[str, bytes]:
         """Write all rows to data files, and return the files by name."""
+
+    async def narrow_fields(self) -> Mapping[str, Numbers]:
+        """Return the stored fields that should widen before these rows are added, after `close`.
+
+        If the rows are added anyway, those numbers stay in `raw`, and the fields never widen.
+        """
 
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         """Return the change that appends these rows to the table metadata `base`.
@@ -95,6 +105,20 @@ class Rebuild(Protocol):
         """Return the change that swaps in the new files, or None if the table has changed."""
 
 
+class Widening(Protocol):
+    """A rewrite of a table with wider numeric fields. Other work can be done between its steps."""
+
+    async def step(self, names: Names) -> Mapping[str, bytes] | None:
+        """Examine or rewrite one file. Return the new files by name, or None when done.
+
+        Raises:
+            RebuildRefused: It would change a stored value.
+        """
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        """Return the change that swaps in the new files, or None if the table has changed."""
+
+
 class TableFormat(Protocol):
     """Creates table files. It uses the given names in order, without gaps."""
 
@@ -103,6 +127,14 @@ class TableFormat(Protocol):
 
     async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
         """Start rewriting a table with the topic's type hints."""
+
+    async def widening(
+        self, topic: TopicInfo, base: bytes, needs: Mapping[str, Numbers]
+    ) -> Widening:
+        """Start widening a table for `Addition.narrow_fields`, and for the numbers in `raw`."""
+
+    async def raw_rows(self, base: bytes) -> int:
+        """Count the rows that did not convert exactly, once for each raw column that they use."""
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
         """Merge small files, or return None if there are too few."""

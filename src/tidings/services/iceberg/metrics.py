@@ -32,6 +32,16 @@ def families(log: Log, clock: Clock, writer: Writer) -> Iterator[Family]:
     for name, meaning, value in _GAUGES:
         samples = [Sample(value(table), {"topic": topic}) for topic, table in tables.items()]
         yield Family(name, "gauge", meaning, samples)
+    yield Family(
+        "tidings_table_raw_rows",
+        "gauge",
+        "Rows whose key, value or time did not convert exactly, and is in a raw column.",
+        [
+            Sample(table.raw_rows, {"topic": topic})
+            for topic, table in tables.items()
+            if table.raw_rows is not None
+        ],
+    )
     lags = {
         topic: behind(log.state, topic, tables.get(topic))
         for topic in topics

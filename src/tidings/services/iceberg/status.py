@@ -26,6 +26,10 @@ class TableStatus(msgspec.Struct):
     """The number of records that were deleted before they reached the table."""
     committed_ms: int = 0
     """The time of the last commit."""
+    raw_rows: int | None = None
+    """The number of rows that did not convert exactly, if it is known."""
+    is_held: bool = False
+    """Whether new records wait for a field to widen."""
 
 
 def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | None:
@@ -54,4 +58,6 @@ def table_status(broker: Broker, client: Client, topic: str) -> TableStatus | No
         behind=behind(state, topic, table),
         missed=table.missed,
         committed_ms=table.committed_ms,
+        raw_rows=table.raw_rows,
+        is_held=bool(table.held_ms),
     )

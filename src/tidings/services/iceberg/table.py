@@ -11,18 +11,23 @@ The document is the single source of truth for offsets. They only move forward, 
 that adds the preceding records, and merging leaves them unchanged. Offsets are never read from a
 snapshot. If another writer has advanced the offsets, the commit is abandoned and never rebased. If
 the other writer only merged files, the commit is rebased and retried.
+
+If a number needs a wider field, its commit is *held*: the table is first rewritten with the wider
+type, in steps, so that no snapshot has a null in place of that number.
 """
 
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from tidings.core.table_documents import TableDocument, decode_table, table_name
+from tidings.data.columns.numbers import Numbers
 from tidings.engine.log import Log
 from tidings.errors import (
     Conflict,
@@ -42,6 +47,7 @@ from tidings.services.iceberg.format import (
     RebuildRefused,
     TableFormat,
     TopicInfo,
+    Widening,
 )
 
 TRIES_MAX = 20
@@ -49,6 +55,15 @@ TRIES_MAX = 20
 
 OLD_METADATA_FILES_MAX = 100
 """The number of superseded metadata files kept for readers until `cleanup` deletes them."""
+
+WIDENING_S_MAX = 1800.0
+"""How long a broker tries to widen a table. Afterwards it commits, with the numbers in `raw`.
+
+Retention spares the waiting records for much longer; see `tidings.kafka.table_retention`.
+"""
+
+WIDENING_TURN_S = 1.0
+"""After this long, a widening lets the other tables go on."""
 
 logger = logging.getLogger(__name__)
 
@@ -107,6 +122,19 @@ async def read_newest(log: Log, blobs: BlobStore, topic: str, topic_id: bytes) -
     raise Unavailable(f"the table {topic} changed {TRIES_MAX} times while it was read: try again")
 
 
+@dataclass(slots=True)
+class _Hold:
+    """This broker's attempts to widen a table."""
+
+    since_s: float
+    is_repair: bool
+    """Whether it is for the numbers that are already in `raw`, and no commit waits."""
+    widening: Widening | None = None
+    """The attempt in progress."""
+    failure: str = ""
+    """Why there is no further attempt."""
+
+
 class Table:
     """The table of one topic, as one writer sees it."""
 
@@ -130,6 +158,12 @@ class Table:
         # The metadata files that commits have replaced, each with the loop time of the commit.
         self._replaced: deque[tuple[str, float]] = deque()
         self.topic_id = log.state.topics[topic].topic_id
+        self._hold: _Hold | None = None
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this broker has begun to widen the table, so that only `resume` may be called."""
+        return self._hold is not None
 
     async def append(self) -> bool:
         """Append newly committed records to the table, and return whether there may be more.
@@ -159,7 +193,18 @@ class Table:
     async def _add(self, table: Loaded, addition: Addition, reading: CommittedRecords) -> None:
         """Commit new rows, unless another writer advances the offsets first."""
         offsets = table.offsets
-        await self._files.store(await addition.close(await self._files.names()))
+        files = await addition.close(await self._files.names())
+        if needs := await addition.narrow_fields():
+            if not (failure := await self._begin_widening(table, needs)):
+                return
+            logger.warning(
+                "the table of %s keeps some numbers of %s only in the column raw, because %s. "
+                "Correct the types with `tidings tables rebuild --types`",
+                self._topic,
+                ", ".join(needs),
+                failure,
+            )
+        await self._files.store(files)
         for _ in range(TRIES_MAX):
             change = await addition.onto(table.base, await self._files.names(), reading.offsets)
             if change is None:
@@ -175,14 +220,87 @@ class Table:
         self, before: TableDocument | None, reading: CommittedRecords, change: Change | None = None
     ) -> TableDocument:
         """Return the document with its offsets advanced past the records that were read."""
-        document = before or TableDocument(self.topic_id, "", [])
+        document = before or TableDocument(self.topic_id, "", [], is_repaired=True)
         document = replace(
             document,
             offsets=list(reading.offsets),
             missed=document.missed + reading.missed,
             committed_ms=self._clock.now_ms(),
+            held_ms=0,
         )
         return document if change is None else changed(document, change)
+
+    async def repair(self) -> None:
+        """Begin to widen the fields whose numbers an earlier version has left in `raw`.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
+        """
+        await self._log.barrier()
+        table = await self._load()
+        if table.document is None or table.base is None or table.document.is_repaired:
+            return
+        self._files.forget()
+        document = replace(table.document, raw_rows=await self._format.raw_rows(table.base))
+        if document.raw_rows:
+            if not (failure := await self._begin_widening(table._replace(document=document), {})):
+                return
+            logger.warning("the table of %s was not repaired, because %s", self._topic, failure)
+        await self._save(table, replace(document, is_repaired=True, held_ms=0))
+
+    async def _begin_widening(self, table: Loaded, needs: Mapping[str, Numbers]) -> str:
+        """Hold the table. Return why it cannot be widened, or an empty string."""
+        assert table.document is not None, "only a stored field can be too narrow"
+        assert table.base is not None, "it has a document"
+        hold = self._hold = self._hold or _Hold(_now_s(), is_repair=not needs)
+        if self._is_overdue(hold):
+            hold.failure = f"widening took more than {WIDENING_S_MAX / 60:.0f} minutes"
+        try:
+            await self._log.check_space(table.document.size_bytes)
+        except Unavailable:
+            await self._log.check_space(0)  # This raises too if the store does not respond.
+            hold.failure = "the disk has no room for a second copy of the table"
+        if not hold.failure and await self._save(
+            table, replace(table.document, held_ms=self._clock.now_ms())
+        ):
+            hold.widening = await self._format.widening(self._info(), table.base, needs)
+        return hold.failure
+
+    @staticmethod
+    def _is_overdue(hold: _Hold) -> bool:
+        return _now_s() - hold.since_s > WIDENING_S_MAX
+
+    async def resume(self) -> None:
+        """Continue a widening for a while. After a failed attempt, begin again or give up.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
+        """
+        hold = self._hold
+        assert hold is not None, "the table is held"
+        # Any error ends the attempt.
+        widening, hold.widening = hold.widening, None
+        if widening is None or self._is_overdue(hold):
+            await (self.repair() if hold.is_repair else self.append())
+            self._hold = hold if hold.widening else None
+            return
+        end_s = _now_s() + WIDENING_TURN_S
+        try:
+            while (files := await widening.step(await self._files.names())) is not None:
+                await self._files.store(files)
+                if _now_s() >= end_s:
+                    hold.widening = widening
+                    return
+        except RebuildRefused as error:
+            hold.failure = str(error)
+            return
+        table = await self._load()
+        if table.document is not None and table.base is not None:
+            change = await widening.onto(table.base, await self._files.names())
+            if change is not None and await self._commit(
+                table, change, replace(changed(table.document, change), is_repaired=True, held_ms=0)
+            ):
+                self._hold = None
 
     async def merge(self) -> bool:
         """Merge small files, and return whether there were enough to merge.
@@ -224,6 +342,7 @@ class Table:
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
         """
+        self._hold = None
         await self._log.barrier()
         table, topic = await self._load(), self._info()
         outcome = None
@@ -296,7 +415,7 @@ class Table:
         if not await self._save(table, document):
             await self._files.delete(change.metadata)
             return False
-        replaced, now_s = self._replaced, asyncio.get_running_loop().time()
+        replaced, now_s = self._replaced, _now_s()
         if table.document is not None:
             replaced.append((table.document.metadata, now_s))
         # V6: after a failover, the table may need an earlier file again.
@@ -332,8 +451,13 @@ def changed(document: TableDocument, change: Change) -> TableDocument:
         size_bytes=change.size_bytes,
         files=change.file_count,
         records=change.records,
+        raw_rows=change.raw_rows,
         data_files=None,
     )
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()
 
 
 async def _fill(addition: Addition, reading: CommittedRecords) -> tuple[bool, bool]:

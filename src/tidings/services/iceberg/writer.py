@@ -11,7 +11,7 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from tidings.core.table_documents import TableDocument
+from tidings.core.table_documents import TableDocument, newest_table
 from tidings.core.topics import Topic
 from tidings.engine.journal import Jumped
 from tidings.engine.log import Log
@@ -24,7 +24,7 @@ from tidings.services.iceberg.cleanup import FALLBACK_ROUNDS, Cleaner
 from tidings.services.iceberg.files import Files
 from tidings.services.iceberg.format import TableFormat
 from tidings.services.iceberg.lag import behind
-from tidings.services.iceberg.table import Table, known_table
+from tidings.services.iceberg.table import WIDENING_S_MAX, Table, known_table
 
 CHECK_INTERVAL_S = 0.2
 """The interval at which this broker checks tables for new records."""
@@ -76,8 +76,13 @@ class Writer:
         is_preferred: Callable[[str], bool],
         *,
         rng: random.Random,
+        may_repair: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`is_preferred` returns whether this broker is the preferred writer of a topic's table."""
+        """`is_preferred` returns whether this broker is the preferred writer of a topic's table.
+
+        `may_repair` returns False while an older broker would disturb the repair of a table.
+        """
+        self._may_repair = may_repair
         self._log = log
         self._blobs = blobs
         self._clock = clock
@@ -127,8 +132,33 @@ class Writer:
         with self._log.journal.same_history():
             for topic in tables:
                 await self._look(topic)
+            await self._repair_one(tables)
             await self._drop_old(tables)
             await self._tidy(tables)
+
+    async def _repair_one(self, tables: list[str]) -> None:
+        """Begin to repair a table that an earlier version wrote, unless any table is held."""
+        documents = {topic: newest_table(self._log.state, topic) for topic in tables}
+        for topic, document in documents.items():
+            is_paused = self._paused_until_s.get(topic, 0) > _now_s()
+            if document is None or document.is_repaired or is_paused or self._is_held_here(topic):
+                continue
+            topic_state = self._log.state.topics[topic]
+            if self._is_preferred(topic) and not self._log.config_of(topic_state).table_rebuild:
+                # This table's own mark is from before a restart.
+                others = (other for name, other in documents.items() if name != topic)
+                if self._may_repair() and not any(map(self._is_held, others)):
+                    await self._attempt(topic, self._table(topic, topic_state).repair())
+                    return
+
+    def _is_held_here(self, topic: str) -> bool:
+        return topic in self._tables and self._tables[topic].is_held
+
+    def _is_held(self, document: TableDocument | None) -> bool:
+        """Whether some broker is widening a table."""
+        if document is None or not document.held_ms:
+            return False
+        return abs(self._clock.now_ms() - document.held_ms) < 1000 * WIDENING_S_MAX
 
     async def _tidy(self, tables: list[str]) -> None:
         """Drop the state of disabled tables, delete unneeded files, and stop an idle worker."""
@@ -151,7 +181,12 @@ class Writer:
         self._drops += 1
         is_for_all = self._drops % FALLBACK_ROUNDS == 0
         for topic in tables:
-            if not (is_for_all or self._is_preferred(topic)):
+            is_held = self._is_held(newest_table(self._log.state, topic))
+            if (
+                is_held
+                or self._is_held_here(topic)
+                or not (is_for_all or self._is_preferred(topic))
+            ):
                 continue
             topic_state = self._log.state.topics.get(topic)
             kept_ms = self._retention_ms(topic_state) if topic_state else None
@@ -182,6 +217,9 @@ class Writer:
                 await self._attempt(topic, self._table(topic, topic_state).rebuild())
             return
         self._rebuild_since_s.pop(topic, None)
+        if self._is_held_here(topic) and (table := self._table(topic, topic_state)).is_held:
+            await self._attempt(topic, table.resume())
+            return
         document = known_table(self._log, topic, topic_state.topic_id).document
         if not self._is_due(topic, topic_state, document):
             return
@@ -216,6 +254,8 @@ class Writer:
             since_s = self._without_since_s.setdefault(topic, _now_s())
             return is_preferred or _now_s() - since_s > FALLBACK_S
         self._without_since_s.pop(topic, None)
+        if self._is_held(document) and not is_preferred:
+            return False
         if topic in self._unfinished:
             return True
         waited_ms = abs(self._clock.now_ms() - document.committed_ms)
@@ -240,6 +280,8 @@ class Writer:
             self._unfinished[topic] = None
         else:
             self._unfinished.pop(topic, None)
+        if table.is_held:
+            return
         document = known_table(self._log, topic, topic_state.topic_id).document
         files_now = document.files if document else 0
         # Old files may have been dropped.

@@ -37,6 +37,7 @@ class ThreeNodes:
     may_count_as_dead = False
     is_dropped = False
     hides_leader_epochs = False
+    has_older_release = False
 
     def __init__(self) -> None:
         self._first_id = 0

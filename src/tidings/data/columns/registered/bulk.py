@@ -154,7 +154,7 @@ class _Binder:
                 leaf = leaf._replace(type=Scalar(hint.type), unit=hint.unit)
             if leaf.type.name != hint.type:
                 return None
-        cast = cast_for(leaf, target, place.steps)
+        cast = cast_for(leaf, target)
         if cast is None:
             return None
 

@@ -15,7 +15,7 @@ from tidings.data.columns.coercion import is_ambiguous
 from tidings.data.columns.registered.parts import Batch, Leaf
 from tidings.data.columns.registered.wire import Node
 from tidings.data.columns.types import EXACT_MAX, LONG_MAX, Scalar
-from tidings.inputs.type_hints import NANOSECONDS, PRECISION_MAX, Path
+from tidings.inputs.type_hints import NANOSECONDS, PRECISION_MAX
 
 UNSCALED = pa.decimal128(PRECISION_MAX, 0)
 
@@ -25,8 +25,8 @@ Cast = Callable[[Batch, Node, pa.Array, str], pa.Array]
 _MAY_BE_JSON = r'^\s*(["\[{]|-?(Infinity|[0-9.eE+-]+)\s*$|(true|false|null|NaN)\s*$)'
 
 
-def cast_for(leaf: Leaf, target: Scalar, steps: Path) -> Cast | None:
-    """Return the cast from a leaf to the column type at `steps`, or None if there is none."""
+def cast_for(leaf: Leaf, target: Scalar) -> Cast | None:
+    """Return the cast from a leaf to a column type, or None if there is none."""
     source = leaf.type
     if leaf.unit:
         as_time = partial(counted, unit=leaf.unit, kind=source)
@@ -39,7 +39,7 @@ def cast_for(leaf: Leaf, target: Scalar, steps: Path) -> Cast | None:
         return partial(_decimals, source.scale, target) if fits else None
     match source, target:
         case types.LONG, types.LONG if leaf.is_unsigned:
-            return partial(_signed, steps)
+            return _signed
         case _ if source == target:
             return lambda _batch, _node, values, _path: values
         case types.LONG, types.DOUBLE:
@@ -139,11 +139,9 @@ def _decimals(
     )
 
 
-def _signed(steps: Path, batch: Batch, node: Node, values: pa.Array, path: str) -> pa.Array:
+def _signed(batch: Batch, node: Node, values: pa.Array, _path: str) -> pa.Array:
     is_too_large = is_outside(values, 0, LONG_MAX)
-    if is_too_large.true_count:
-        batch.observed.append((steps, [LONG_MAX + 1], [is_too_large.true_count]))
-        batch.note_misfits(node, is_too_large, path)
+    batch.reject(node, is_too_large)
     return without(values, is_too_large).view(pa.int64())
 
 

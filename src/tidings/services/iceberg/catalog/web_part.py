@@ -71,7 +71,15 @@ async def _write(url_affixes: tuple[str, str], broker: Broker, address: WebAddre
     log, clock = broker.log, broker.clock
     process = WorkerProcess(log, partial(read_file, log, broker.blobs), clock, url_affixes)
     is_preferred = partial(_is_preferred, broker)
-    writer = Writer(log, broker.blobs, clock, process, is_preferred, rng=broker.rng)
+    writer = Writer(
+        log,
+        broker.blobs,
+        clock,
+        process,
+        is_preferred,
+        rng=broker.rng,
+        may_repair=lambda: not broker.brokers.has_older_release,
+    )
     metrics = partial(families, log, clock, writer)
     broker.more_metrics.append(metrics)
     try:

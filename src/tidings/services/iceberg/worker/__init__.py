@@ -6,6 +6,7 @@ state, so it can be replaced at any time.
 
 - `append` adds records, which `rows` extracts from stored batches and `tidings.data.columns`
   converts. `rebuild` rewrites all rows with new types, and `upkeep` merges and drops files.
+- `widening` rewrites a table for the `narrow_fields` that numbers do not fit.
 - `readings` records how rows were read. With that, `recovery` and `stored_values` turn them back
   into records.
 - `types` maps column types to Iceberg schemas, and `data_files` writes Parquet.

@@ -13,6 +13,7 @@ from tidings.data.columns import types
 from tidings.data.columns.batches import RAW
 from tidings.data.columns.column import ColumnPurpose
 from tidings.data.columns.converter import Converter
+from tidings.data.columns.numbers import Numbers, with_scalars
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import BINARY, LONG, STRING, List, Struct, Type
 from tidings.data.schemas.lookup import Origin
@@ -23,10 +24,17 @@ from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, StoredBatch, TopicInfo
 from tidings.services.iceberg.worker.data_files import (
     read_labelled,
+    read_rows,
     without_placeholders,
     write_rows,
 )
 from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.narrow_fields import (
+    add_extremes,
+    count_widenings,
+    scalars_of,
+    wider_types,
+)
 from tidings.services.iceberg.worker.readings import (
     LABELS,
     Readings,
@@ -137,6 +145,8 @@ class Addition:
         self._files: list[DataFile] = []
         # The table's earlier rows, rewritten because a placeholder was given a type.
         self._retyped: DataFile | None = None
+        self.narrow_fields: dict[str, Numbers] = {}
+        """After `close`, the stored fields that could widen for numbers of these records."""
         self._record_types = _RECORD_TYPES.decode(self._metadata.properties.get(RECORD_TYPES, "{}"))
 
     def _decode(self, base: bytes | None, now_ms: int) -> Metadata:
@@ -172,28 +182,20 @@ class Addition:
             # Readers expect the column, and most keys are strings.
             hint = types.hinted_type(types.hints_for("key", self._topic.hints))
             stored.setdefault("key", hint or STRING)
-        is_small = self._metadata.total("total-files-size") <= RETYPED_BYTES_MAX
-        converter = Converter(
-            self._topic.name,
-            self._schemas,
-            ColumnPurpose.TABLE,
-            self._topic.hints,
-            stored,
-            formats=self._topic.formats,
-            can_retype=is_small,
-        )
+        converter = self._converter(stored)
         if not self._row_count:
             self._writer.evolve(converter)
             return {}
-        for column in converter.columns:
-            column.record_types.seen |= dict.fromkeys(self._record_types.get(column.name, ()))
-        converter.learn(batches)
-        file, written = self._writer.write(
-            converter,
-            lambda readings: self._rows(converter, batches, readings),
-            lambda: self._store.open(self._metadata.location, names),
-        )
-        self._files = [file]
+        written, needs = self._write(converter, batches, names)
+        types_now = {column.name: column.stored_type for column in converter.columns}
+        wide = wider_types(types_now, needs, {}, self._metadata, self._topic.hints)
+        old = {path for path, type_ in scalars_of(stored).items() if type_ != types.UNTYPED}
+        self.narrow_fields = {path: needs[path] for path in wide if path in old}
+        if new := {path: type_ for path, type_ in wide.items() if path not in old}:
+            # No stored row has these fields, so they can have the wider type at once.
+            stored |= {n: with_scalars(type_, n, new) for n, type_ in types_now.items() if type_}
+            converter = self._converter(stored)
+            written, _ = self._write(converter, batches, names)
         self._record_types = {
             column.name: [*column.record_types.seen]
             for column in converter.columns
@@ -202,6 +204,38 @@ class Addition:
         for warning in converter.warnings(self._topic.name):
             logger.info("%s", warning)
         return written | self._retype(Names(names.origin, names.first + len(written)))
+
+    def _converter(self, stored: Mapping[str, Type]) -> Converter:
+        return Converter(
+            self._topic.name,
+            self._schemas,
+            ColumnPurpose.TABLE,
+            self._topic.hints,
+            stored,
+            formats=self._topic.formats,
+            can_retype=self._metadata.total("total-files-size") <= RETYPED_BYTES_MAX,
+        )
+
+    def _write(
+        self, converter: Converter, batches: Sequence[pa.RecordBatch], names: Names
+    ) -> tuple[dict[str, bytes], dict[str, Numbers]]:
+        """Return the data file by name, and all numbers of the fields that some did not fit."""
+        for column in converter.columns:
+            column.record_types.seen |= dict.fromkeys(self._record_types.get(column.name, ()))
+        converter.learn(batches)
+        self._writer = FileWriter(self._schema, self._metadata.last_column_id)
+        file, written = self._writer.write(
+            converter,
+            lambda readings: self._rows(converter, batches, readings),
+            lambda: self._store.open(self._metadata.location, names),
+        )
+        self._files = [file]
+        needs = {p: n for column in converter.columns for p, n in column.unfit_numbers.items()}
+        numbers = dict(needs)
+        if needs and self._writer.schema is not None:
+            for rows in read_rows(written[name_in(file.file_path)], self._writer.schema):
+                add_extremes(numbers, rows, needs)
+        return written, {path: numbers[path] for path in needs}
 
     def _rows(
         self, converter: Converter, batches: Sequence[pa.RecordBatch], readings: Readings
@@ -251,6 +285,7 @@ class Addition:
             return None
         assert self._writer.schema is not None, "the addition was closed"
         metadata.set_schema(self._writer.schema, self._writer.last_column_id)
+        count_widenings(metadata, widened=(), given_up=self.narrow_fields)
         if self._record_types:
             encoded = msgspec.json.encode(self._record_types, order="deterministic")
             metadata.properties[RECORD_TYPES] = encoded.decode()

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 import msgspec
 
+from tidings.data.columns.numbers import Numbers
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
@@ -22,6 +23,7 @@ from tidings.services.iceberg.format import (
     StoredBatch,
     TableFormat,
     TopicInfo,
+    Widening,
 )
 from tidings.services.iceberg.worker import messages
 from tidings.system.child_process import Child, ChildExited, MessageTooLarge
@@ -93,6 +95,33 @@ class WorkerProcess:
     async def rewrite_file(self, names: Names) -> Mapping[str, bytes]:
         """See `Rebuild.next_file`."""
         return await self._call(messages.RewriteFile(names), dict[str, bytes])
+
+    async def widening(
+        self, topic: TopicInfo, base: bytes, needs: Mapping[str, Numbers]
+    ) -> Widening:
+        """See `TableFormat`."""
+        await self._discard_if_dead()
+        await self._send_schemas()
+        await self._call(messages.BeginWidening(topic, base, dict(needs)), type(None))
+        return _Widening(self, topic.topic_id)
+
+    async def widening_step(self, topic_id: bytes, names: Names) -> Mapping[str, bytes] | None:
+        """See `Widening.step`."""
+        request = messages.WideningStep(topic_id, names)
+        return await self._call(request, dict[str, bytes] | None)  # type: ignore[arg-type]  # of msgspec
+
+    async def end_widening(self, topic_id: bytes, base: bytes, names: Names) -> Change | None:
+        """See `Widening.onto`."""
+        request = messages.EndWidening(topic_id, base, names, self._clock.now_ms())
+        return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
+
+    async def narrow_fields(self) -> Mapping[str, Numbers]:
+        """See `Addition`."""
+        return await self._call(messages.NarrowFields(), dict[str, Numbers])
+
+    async def raw_rows(self, base: bytes) -> int:
+        """See `TableFormat`."""
+        return await self._call(messages.RawRows(base), int)
 
     async def merge(self, base: bytes, names: Names) -> Merger | None:
         """See `TableFormat`."""
@@ -191,6 +220,9 @@ class _Addition:
     async def close(self, names: Names) -> Mapping[str, bytes]:
         return await self._worker.finish(names)
 
+    async def narrow_fields(self) -> Mapping[str, Numbers]:
+        return await self._worker.narrow_fields()
+
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         return await self._worker.append(base, names, offsets)
 
@@ -204,6 +236,18 @@ class _Rebuild:
 
     async def onto(self, base: bytes, names: Names) -> Change | None:
         return await self._worker.replace(base, names)
+
+
+class _Widening:
+    def __init__(self, worker: WorkerProcess, topic_id: bytes) -> None:
+        self._worker = worker
+        self._topic_id = topic_id
+
+    async def step(self, names: Names) -> Mapping[str, bytes] | None:
+        return await self._worker.widening_step(self._topic_id, names)
+
+    async def onto(self, base: bytes, names: Names) -> Change | None:
+        return await self._worker.end_widening(self._topic_id, base, names)
 
 
 class _Merger:

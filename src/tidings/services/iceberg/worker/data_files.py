@@ -78,21 +78,22 @@ def write_rows(
     )
     labels = []
     output = io.next_output()
-    with output.create() as stream:
+    with (
+        output.create() as stream,
         # The specification stores decimals of up to 18 digits as integers.
-        writer = pq.ParquetWriter(
+        pq.ParquetWriter(
             stream,
             sanitized,
             compression="zstd",
             write_page_index=True,
             store_decimal_as_integer=True,
-        )
+        ) as writer,
+    ):
         for group in _row_groups(rows):
             writer.write_table(group.select(sanitized.names), row_group_size=len(group))
             labels.append(group.select([*LABELS.values()]))
         if labels:
             writer.add_key_value_metadata(readings.footer(labels))
-        writer.close()
     statistics = data_file_statistics_from_parquet_metadata(
         writer.writer.metadata,
         compute_statistics_plan(in_file, {}),

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from tidings.data.columns.numbers import Numbers
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
@@ -81,6 +82,40 @@ class RewriteFile(_Message, frozen=True):
     names: Names
 
 
+class NarrowFields(_Message, frozen=True):
+    """Return the fields that should widen for the current append."""
+
+
+class BeginWidening(_Message, frozen=True):
+    """Start widening a table."""
+
+    topic: TopicInfo
+    base: bytes
+    needs: dict[str, Numbers]
+
+
+class WideningStep(_Message, frozen=True):
+    """Take the next step of a table's widening."""
+
+    topic_id: bytes
+    names: Names
+
+
+class EndWidening(_Message, frozen=True):
+    """Return the change that swaps in the widened files."""
+
+    topic_id: bytes
+    base: bytes
+    names: Names
+    now_ms: int
+
+
+class RawRows(_Message, frozen=True):
+    """Count the rows of a table that did not convert exactly."""
+
+    base: bytes
+
+
 class Drop(_Message, frozen=True):
     """Return the change that drops files whose records are all older than `before_ms`."""
 
@@ -112,6 +147,11 @@ WorkerRequest = (
     | Replace
     | BeginRebuild
     | RewriteFile
+    | NarrowFields
+    | BeginWidening
+    | WideningStep
+    | EndWidening
+    | RawRows
     | Drop
     | FilesOf
     | File

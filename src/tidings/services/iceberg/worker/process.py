@@ -15,13 +15,16 @@ from tidings.data.columns.registered.schemas import Schemas, apply_records
 from tidings.data.schemas.catalog import Catalog
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.services.iceberg.addresses import Addresses
-from tidings.services.iceberg.format import RebuildRefused, StoredBatch
+from tidings.services.iceberg.format import Names, RebuildRefused, StoredBatch
 from tidings.services.iceberg.worker import messages
 from tidings.services.iceberg.worker.append import Addition
+from tidings.services.iceberg.worker.metadata import Metadata
 from tidings.services.iceberg.worker.rebuild import Rebuild
 from tidings.services.iceberg.worker.rows import rows_of
+from tidings.services.iceberg.worker.snapshots import raw_rows
 from tidings.services.iceberg.worker.table_io import Store
 from tidings.services.iceberg.worker.upkeep import Merger, files_of, without_old
+from tidings.services.iceberg.worker.widening import Widening
 from tidings.system import extras
 from tidings.system.child_process import Channel, ChildExited, connect_to_parent
 
@@ -44,6 +47,8 @@ class Worker:
         self._catalog = Catalog()
         self._schemas = Schemas(lambda: self._catalog, keeps_former_names=False)
         self._job: Addition | Merger | Rebuild | None = None
+        # At most one for each table, by topic id.
+        self._widenings: dict[bytes, Widening] = {}
 
     def run(self) -> None:
         """Handle requests until the broker exits."""
@@ -101,13 +106,38 @@ class Worker:
                 return rebuild.next_file(names)
             case messages.Replace(base, names, now_ms), (Merger() | Rebuild()) as job:
                 return job.onto(base, names, now_ms)
-            case messages.Drop(base, names, before_ms, now_ms), _:
+            case messages.NarrowFields(), Addition() as addition:
+                return addition.narrow_fields
+            case _:
+                return self._execute_beside_job(request)
+        return None
+
+    def _execute_beside_job(self, request: messages.WorkerRequest) -> object:
+        """Execute a request that leaves the current job as it is."""
+        match request:
+            case messages.BeginWidening(topic, base, needs):
+                widening = Widening(topic, base, needs, self._schemas, self._store)
+                self._widenings[topic.topic_id] = widening
+            case messages.WideningStep(topic_id, names):
+                return self._widening(topic_id).step(names)
+            case messages.EndWidening(topic_id, base, names, now_ms):
+                change = self._widening(topic_id).onto(base, names, now_ms)
+                del self._widenings[topic_id]
+                return change
+            case messages.RawRows(base):
+                return raw_rows(Metadata.decode(base), self._store.open("", Names("", 0)))
+            case messages.Drop(base, names, before_ms, now_ms):
                 return without_old(base, names, before_ms, now_ms, self._store)
-            case messages.FilesOf(base), _:
+            case messages.FilesOf(base):
                 return files_of(base, self._store)
             case _:
                 raise AssertionError(f"{type(request).__name__} is out of order")
         return None
+
+    def _widening(self, topic_id: bytes) -> Widening:
+        if topic_id not in self._widenings:
+            raise Unavailable("the table worker process has restarted during a widening")
+        return self._widenings[topic_id]
 
 
 class _ToBroker(logging.Handler):

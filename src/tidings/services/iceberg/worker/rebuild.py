@@ -24,6 +24,7 @@ from tidings.services.iceberg.format import Change, Names, TopicInfo
 from tidings.services.iceberg.worker.append import FileWriter, current_schema
 from tidings.services.iceberg.worker.data_files import read_labelled
 from tidings.services.iceberg.worker.metadata import Metadata
+from tidings.services.iceberg.worker.narrow_fields import WIDENINGS
 from tidings.services.iceberg.worker.readings import LABELS, Readings, checksum_of
 from tidings.services.iceberg.worker.recovery import Recovered, Recovery, original_headers
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
@@ -141,36 +142,16 @@ class Rebuild:
             arrays = dict(zip(rows.schema.names, rows.columns, strict=True))
             arrays["headers"] = converter.convert_headers(original_headers(rows["headers"]))
             for column in converter.columns:
-                recovered = self._recoveries[column.name].records(column, address, rows, former)
-                array, raw, arrays[LABELS[column.name]] = self._fit(column, recovered, readings)
-                arrays[column.name] = array
+                recovery = self._recoveries[column.name]
+                recovered = recovery.records(column, address, rows, former)
+                array, raw, labels = fit_recovered(column, recovery, recovered, readings)
+                arrays[column.name], arrays[LABELS[column.name]] = array, labels
                 arrays[RAW_COLUMNS[column.name]] = converter.originals(
                     column.name, raw, raw.is_valid()
                 )
                 converter.has_changed |= array.type != converter.schema.field(column.name).type
             if not converter.has_changed:
                 yield pa.record_batch(arrays)
-
-    def _fit(
-        self, column: Column, recovered: list[Recovered], readings: Readings
-    ) -> tuple[pa.Array, pa.Array, pa.Array]:
-        """Return the cells, the originals and the labels of keys or values."""
-        records = [record for record, _, _ in recovered]
-        column.learn(records)
-        conversions: list[list[Conversion]] = []
-        array, misfits, _ = column.fit(records, conversions)
-        stored, recovery = column.stored_type, self._recoveries[column.name]
-        originals, labels = [], []
-        for (record, former, data), own, cell, is_misfit in zip(
-            recovered, conversions, array.to_pylist(), misfits.to_pylist(), strict=True
-        ):
-            reading = readings.covering(former, own)
-            row = Recovered(record, reading, data)
-            originals.append(recovery.raw_of(row, cell, stored, is_misfit=is_misfit))
-            labels.append(
-                readings.add(reading, checksum_of([data]) if data and reading.format else 0)
-            )
-        return array, pa.array(originals, pa.binary()), pa.array(labels, pa.int32())
 
     def onto(self, base: bytes, names: Names, now_ms: int) -> Change | None:
         """Return the change that swaps in the new files, or None if the table has changed."""
@@ -179,12 +160,33 @@ class Rebuild:
             return None
         assert self._writer.schema is not None, "all files were rewritten"
         metadata.set_schema(self._writer.schema, self._writer.last_column_id)
+        metadata.properties.pop(WIDENINGS, None)
         io = self._store.open(metadata.location, names)
         snapshot = SnapshotBuilder(metadata, io)
         snapshot.remove(lambda _: True)
         snapshot.add(self._new)
         snapshot.finish("overwrite", now_ms)
         return change_of(metadata, io)
+
+
+def fit_recovered(
+    column: Column, recovery: Recovery, recovered: list[Recovered], readings: Readings
+) -> tuple[pa.Array, pa.Array, pa.Array]:
+    """Return the cells, the originals and the labels of keys or values."""
+    records = [record for record, _, _ in recovered]
+    column.learn(records)
+    conversions: list[list[Conversion]] = []
+    array, misfits, _ = column.fit(records, conversions)
+    stored = column.stored_type
+    originals, labels = [], []
+    for (record, former, data), own, cell, is_misfit in zip(
+        recovered, conversions, array.to_pylist(), misfits.to_pylist(), strict=True
+    ):
+        reading = readings.covering(former, own)
+        row = Recovered(record, reading, data)
+        originals.append(recovery.raw_of(row, cell, stored, is_misfit=is_misfit))
+        labels.append(readings.add(reading, checksum_of([data]) if data and reading.format else 0))
+    return array, pa.array(originals, pa.binary()), pa.array(labels, pa.int32())
 
 
 def _overridden(stored: Type, hint: Type) -> Type:

@@ -1,14 +1,19 @@
 """Builds the next snapshot of a table."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from random import SystemRandom
 
 from pyiceberg.manifest import DataFile
+from pyiceberg.schema import Schema
 
+from tidings.data.columns.converter import RAW_COLUMNS
 from tidings.services.iceberg.format import Change
 from tidings.services.iceberg.worker import manifests
 from tidings.services.iceberg.worker.metadata import TOTALS, Metadata
 from tidings.services.iceberg.worker.table_io import TableIO
+
+RAW_ROWS = "tidings.total-raw-rows"
+"""The entry of a snapshot's summary that has its `raw_rows`. Version 0.6.0 writes none."""
 
 
 def data_files(metadata: Metadata, io: TableIO) -> Iterator[DataFile]:
@@ -16,6 +21,25 @@ def data_files(metadata: Metadata, io: TableIO) -> Iterator[DataFile]:
     for manifest in manifests.manifests_of(metadata, io):
         for entry in manifests.entries_of(manifest, io):
             yield entry.data_file
+
+
+def raw_rows(metadata: Metadata, io: TableIO) -> int:
+    """Return the `raw_rows_in` the current snapshot."""
+    snapshot, schema = metadata.snapshot, metadata.schema
+    if snapshot is None or schema is None:
+        return 0
+    known = snapshot["summary"].get(RAW_ROWS)
+    return raw_rows_in(data_files(metadata, io), schema) if known is None else int(known)
+
+
+def raw_rows_in(files: Iterable[DataFile], schema: Schema) -> int:
+    """Count the rows that did not convert exactly, once for each raw column that they use."""
+    ids = [field.field_id for field in schema.fields if field.name in RAW_COLUMNS.values()]
+    return sum(
+        file.record_count - (file.null_value_counts or {}).get(field_id, file.record_count)
+        for file in files
+        for field_id in ids
+    )
 
 
 class SnapshotBuilder:
@@ -59,6 +83,10 @@ class SnapshotBuilder:
             summary |= {f"added-{name}": str(added), f"total-{name}": str(total)}
             if self._removed:
                 summary[f"{verb}-{name}"] = str(removed)
+        added, removed = (
+            raw_rows_in(files, self._schema) for files in (self._added, self._removed)
+        )
+        summary[RAW_ROWS] = str(raw_rows(self._metadata, self._io) + added - removed)
         for name in ("delete-files", "position-deletes", "equality-deletes"):
             summary[f"total-{name}"] = "0"
         address = manifests.write_list(self._manifests, self._id, self._metadata, self._io)
@@ -68,7 +96,8 @@ class SnapshotBuilder:
 def change_of(metadata: Metadata, io: TableIO) -> Change:
     """Write the metadata file, and return a `Change` that holds all new files."""
     name = io.write(metadata.encode())
-    return Change(io.written, name, *map(metadata.total, TOTALS))
+    records, size_bytes, file_count = map(metadata.total, TOTALS)
+    return Change(io.written, name, records, size_bytes, file_count, raw_rows(metadata, io))
 
 
 def _measures(files: Sequence[DataFile]) -> tuple[int, int, int]:

@@ -73,7 +73,8 @@ def _type_of(type_: IcebergType, doc: str | None = None) -> Type:
 def evolved(columns: Mapping[str, Type], before: Schema | None, last_id: int) -> tuple[Schema, int]:
     """Return a schema with these columns, and the highest field id that was ever assigned.
 
-    The fields of `before` keep their ids, except for placeholders that are assigned another type.
+    The fields of `before` keep their ids, except for those whose type changes in a way that
+    Iceberg does not allow.
     The caller assigns the schema id.
     """
     ids = itertools.count(last_id + 1)
@@ -116,10 +117,12 @@ def _doc(type_: Type) -> str | None:
 
 
 def _is_retyped(field: NestedField, new: Type) -> bool:
-    """Whether a placeholder is assigned a non-string type, which requires a new field id."""
+    """Whether a field needs a new id, because Iceberg cannot promote its type to the new one."""
     old = _type_of(field.field_type, field.doc)
     while isinstance(old, List | Map) and isinstance(new, List | Map):
         old, new = old.item, new.item
+    if isinstance(old, Scalar) and isinstance(new, Scalar) and old.name in ("long", types.DECIMAL):
+        return (old.name, old.scale) != (new.name, new.scale)
     placeholders = (types.UNTYPED, types.EMPTY)
     return old in placeholders and new not in (*placeholders, *types.STRINGS)
 

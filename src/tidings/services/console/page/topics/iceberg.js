@@ -46,6 +46,8 @@ function textOf(table) {
     table.behind ? `${plural(table.behind, "record")} behind` : "up to date",
     `last written ${since(table.committed_ms)} ago`,
     table.missed && `${plural(table.missed, "record")} deleted before being added`,
+    table.raw_rows && `${plural(table.raw_rows, "row")} with values that did not fit, kept in raw`,
+    table.is_held && table.is_enabled && "a field is being widened",
     !table.is_enabled && "no longer updated",
   ]
     .filter(Boolean)
