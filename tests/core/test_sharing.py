@@ -52,7 +52,7 @@ class SharingMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.partition = SharePartition(SharePartitionDocument(0), RULES)
+        self.partition = SharePartition(SharePartitionDocument(0), 0, RULES)
         self.records: dict[int, ModelRecord] = {}
         self.now_ms = 0
         self.end = 40
@@ -178,7 +178,7 @@ class SharingMachine(RuleBasedStateMachine):
 
     @rule(member=st.sampled_from("abc"))
     def release(self, member: str) -> None:
-        self.partition.release(member, RULES)
+        self.partition.release(member, 0, RULES)
         for record in self.records.values():
             if record.owner == member:
                 self.free(record)
@@ -188,7 +188,7 @@ class SharingMachine(RuleBasedStateMachine):
         """Reload the stored state, which releases all locks."""
         self.reads.clear()
         stored = encode_share_partition(self.partition.document)
-        self.partition = SharePartition(decode_share_partition(stored), RULES)
+        self.partition = SharePartition(decode_share_partition(stored), 0, RULES)
         for record in self.records.values():
             if record.owner:
                 record.state, record.owner, record.until_ms = RecordState.AVAILABLE, "", 0
@@ -223,7 +223,7 @@ TestSharingMachine.settings = settings(max_examples=sample(35, sweep=150), state
 
 
 def test_poison_record_is_archived_without_its_neighbors() -> None:
-    partition = SharePartition(SharePartitionDocument(0), RULES)
+    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
     poison_offset, now_ms, deliveries = 5, 0, 0
     for _ in range(60):
         acquired = partition.acquire("m", [(0, 9)], 100, now_ms, RULES, looked_from=0)
@@ -240,10 +240,10 @@ def test_poison_record_is_archived_without_its_neighbors() -> None:
 
 
 def test_record_released_during_a_fetch_stays_available() -> None:
-    partition = SharePartition(SharePartitionDocument(0), RULES)
+    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
     partition.acquire("m", [(0, 1)], 1, 0, RULES, looked_from=0)
     assert partition.first_available(RULES) == 2
-    partition.release("m", RULES)
+    partition.release("m", 0, RULES)
     assert partition.acquire("n", [(2, 3)], 9, 0, RULES, looked_from=2) == [Acquired(2, 3, 1)]
     assert partition.first_available(RULES) == 0
 
@@ -251,17 +251,17 @@ def test_record_released_during_a_fetch_stays_available() -> None:
 def test_redelivery_throttling_matches_kafka() -> None:
     """The numbers are from Kafka's integration test: 100 records, released 5 times."""
     rules = RULES._replace(deliveries_max=5, records_max=200)
-    partition = SharePartition(SharePartitionDocument(0), rules)
+    partition = SharePartition(SharePartitionDocument(0), 0, rules)
     sizes = []
     for _ in range(5):
         acquired = partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0)
         sizes.append(sum(span.last - span.first + 1 for span in acquired))
-        partition.release("m", rules)
+        partition.release("m", 0, rules)
     assert sizes == [100, 100, 100, 50, 1]
 
 
 def test_deleted_records_are_skipped() -> None:
-    partition = SharePartition(SharePartitionDocument(0), RULES)
+    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
     acquired = partition.acquire("m", [(3, 4), (9, 9)], 100, 0, RULES, looked_from=0)
     assert acquired == [Acquired(3, 4, 1), Acquired(9, 9, 1)]
     assert partition.start_offset == 3
@@ -270,7 +270,7 @@ def test_deleted_records_are_skipped() -> None:
 
 
 def test_encoded_share_partition_is_compact_and_detects_truncation() -> None:
-    partition = SharePartition(SharePartitionDocument(0), RULES)
+    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
     partition.acquire("m", [(0, 19)], 100, 0, RULES, looked_from=0)
     partition.acknowledge("m", [Acknowledgement(0, 9, [AcknowledgeType.ACCEPT])], 0, RULES)
     stored = encode_share_partition(partition.document)
@@ -281,11 +281,11 @@ def test_encoded_share_partition_is_compact_and_detects_truncation() -> None:
 
 def new_partition(*runs: tuple[int, RecordState, int]) -> SharePartition:
     """Return a partition at offset 0. Each run is a record count, state and delivery count."""
-    return SharePartition(SharePartitionDocument(0, list(runs)), RULES)
+    return SharePartition(SharePartitionDocument(0, list(runs)), 0, RULES)
 
 
 def test_in_flight_records_are_limited() -> None:
-    partition = SharePartition(SharePartitionDocument(100), RULES)
+    partition = SharePartition(SharePartitionDocument(100), 0, RULES)
     batches = [(100, 139), (140, 149)]
     assert partition.acquire("m", batches, 99, 0, RULES, looked_from=100) == [(100, 129, 1)]
     assert partition.first_available(RULES) is None
@@ -303,7 +303,7 @@ def test_records_beyond_the_in_flight_limit_are_not_archived() -> None:
 
 @pytest.mark.parametrize(("is_strict", "last"), [(True, 14), (False, 16)])
 def test_only_strict_acquisition_splits_a_batch(is_strict: bool, last: int) -> None:
-    partition = SharePartition(SharePartitionDocument(10), RULES)
+    partition = SharePartition(SharePartitionDocument(10), 0, RULES)
     batches = [(10, 12), (13, 16), (17, 19)]
     acquired = partition.acquire(
         "m", batches, 5, 0, RULES, looked_from=10, looked_to=19, is_strict=is_strict
@@ -342,12 +342,12 @@ def test_acknowledgement_beyond_the_acquired_records_is_rejected(first: int, las
     assert not partition.acknowledge(
         "m", [Acknowledgement(first, last, [AcknowledgeType.ACCEPT])], 0, RULES
     )
-    partition.release("m", RULES)
+    partition.release("m", 0, RULES)
     assert partition.document == before
 
 
 def test_per_offset_acknowledgement_applies_each_verdict() -> None:
-    partition = SharePartition(SharePartitionDocument(10), RULES)
+    partition = SharePartition(SharePartitionDocument(10), 0, RULES)
     partition.acquire("m", [(10, 15)], 99, 0, RULES, looked_from=10)
     verdicts = [
         AcknowledgeType.RELEASE,

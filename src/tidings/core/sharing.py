@@ -6,24 +6,31 @@ The state covers the records between two offsets: earlier records are done, and 
 never been delivered.
 
     AVAILABLE ──► ACQUIRED ──► ACKNOWLEDGED
-        ▲            │   └───► ARCHIVED        rejected, or delivered too often
-        └────────────┘ released, lock ended
+        ▲            │   └───► ARCHIVING ──► ARCHIVED    rejected, or delivered too often
+        └─ DELAYED ◄─┘ released, lock ended
+
+A record is DELAYED only if its group has a redelivery backoff, and ARCHIVING only while it waits
+for its dead letter.
 
     M10  a record is locked for one member at a time;
     M11  a record that is done is not delivered again;
     M12  a record is delivered at most as often as the group allows.
 
-Locks are not stored. A broker that resumes from the stored state delivers locked records again.
+Locks and delays are not stored. A broker that resumes from the stored state releases the locked
+records, and begins each delay again.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
 import msgspec
 
 from tidings.errors import Corrupt
+
+BACKOFF_MS_MAX = 3_600_000
+"""The longest delay before a redelivery."""
 
 
 class RecordState(IntEnum):
@@ -32,7 +39,18 @@ class RecordState(IntEnum):
     AVAILABLE = 0
     ACQUIRED = 1
     ACKNOWLEDGED = 2
+    ARCHIVING = 3
     ARCHIVED = 4
+    DELAYED = -1
+    """Kafka does not have this state."""
+
+
+class Cause(IntEnum):
+    """Why a group gives up on a record."""
+
+    REJECTED = 1
+    EXHAUSTED = 2
+    """The record has reached the delivery limit."""
 
 
 class AcknowledgeType(IntEnum):
@@ -49,13 +67,6 @@ class AcknowledgeType(IntEnum):
 
 _DONE = (RecordState.ACKNOWLEDGED, RecordState.ARCHIVED)
 
-_STATE_AFTER = {
-    AcknowledgeType.GAP: RecordState.ARCHIVED,
-    AcknowledgeType.ACCEPT: RecordState.ACKNOWLEDGED,
-    AcknowledgeType.RELEASE: RecordState.AVAILABLE,
-    AcknowledgeType.REJECT: RecordState.ARCHIVED,
-}
-
 
 class SharingRules(NamedTuple):
     """The limits of a group."""
@@ -67,8 +78,28 @@ class SharingRules(NamedTuple):
     records_max: int
     """The maximum number of in-flight records, from the start offset to the last one delivered.
 
-    Offsets without a record do not count.
+    Offsets without a record do not count. With a backoff, finished records do not count either.
     """
+    backoff_ms: int = 0
+    """The delay before the first redelivery. It doubles with each further one."""
+    has_dead_letters: bool = False
+    """Whether a failed record waits for `SharePartition.archive`."""
+
+
+class Failure(NamedTuple):
+    """A record that waits for its dead letter."""
+
+    offset: int
+    delivery_count: int
+    cause: Cause
+
+
+class LetterIntent(NamedTuple):
+    """Where the dead letters of failed records are, if they have been written."""
+
+    topic_id: bytes
+    partition: int
+    from_offset: int
 
 
 class Acquired(NamedTuple):
@@ -89,7 +120,7 @@ class Acknowledgement(NamedTuple):
     """A single verdict for the whole range, or one for each offset."""
 
 
-class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True):
+class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     """The stored state of a share partition. Records after the last run were never delivered.
 
     The `runs` begin at `start_offset`.
@@ -97,7 +128,23 @@ class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True):
 
     start_offset: int
     runs: list[tuple[int, int, int]] = []
-    """The record count, state and delivery count of each run of consecutive records."""
+    """The record count, state and delivery count of each run of consecutive records.
+
+    Every unfinished run is AVAILABLE, so a broker that ignores the next fields drops no record.
+    """
+    failed: list[tuple[int, Cause]] = []
+    """The indexes of the runs that wait for their dead letters."""
+    intent: LetterIntent | None = None
+
+    def lag(self, log_start_offset: int, end_offset: int) -> int:
+        """Return the number of unfinished offsets that are still in the log."""
+        first = max(self.start_offset, log_start_offset)
+        done, offset = 0, self.start_offset
+        for size, state, _count in self.runs:
+            offset += size
+            if state != RecordState.AVAILABLE:
+                done += max(0, min(size, offset - first))
+        return max(0, end_offset - first - done)
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -127,6 +174,9 @@ class _Run(msgspec.Struct):
     """The delivery count."""
     owner: str = ""
     until_ms: int = 0
+    """When the lock or the delay ends; 0 without one."""
+    cause: Cause | None = None
+    """Set only while the run is ARCHIVING."""
 
     @property
     def size(self) -> int:
@@ -134,34 +184,39 @@ class _Run(msgspec.Struct):
 
     @property
     def is_gap(self) -> bool:
-        """Whether these offsets were skipped, because they have no records to deliver."""
+        """Whether these offsets are finished, and do not count as in flight."""
         return not self.count and self.state is RecordState.ARCHIVED
 
     def is_like(self, other: "_Run") -> bool:
-        return (self.state, self.count, self.owner, self.until_ms) == (
+        return (self.state, self.count, self.owner, self.until_ms, self.cause) == (
             other.state,
             other.count,
             other.owner,
             other.until_ms,
+            other.cause,
         )
 
 
 class SharePartition:
     """A share group's delivery state for one partition."""
 
-    def __init__(self, document: SharePartitionDocument, rules: SharingRules) -> None:
+    def __init__(self, document: SharePartitionDocument, now_ms: int, rules: SharingRules) -> None:
         """Restore the state from a stored document."""
         self.start_offset = document.start_offset
+        self.intent = document.intent
+        """The writer of dead letters sets this before it writes, and `archive` clears it."""
         # Contiguous runs from the start offset. The first one is never finished.
         self._runs: list[_Run] = []
         self._exhausted: list[range] = []
-        first = document.start_offset
-        for size, state, count in document.runs:
+        first, failed = document.start_offset, dict(document.failed)
+        for index, (size, state, count) in enumerate(document.runs):
             run = _Run(first, first + size - 1, RecordState(state), count)
             self._runs.append(run)
-            if run.state is RecordState.AVAILABLE:
+            if index in failed:
+                run.state, run.cause = RecordState.ARCHIVING, failed[index]
+            elif run.state is RecordState.AVAILABLE:
                 # The record may have been locked for its last delivery.
-                self._unlock(run, RecordState.AVAILABLE, rules)
+                self._release(run, now_ms, rules)
             first += size
         self._tidy()
 
@@ -169,10 +224,13 @@ class SharePartition:
     def document(self) -> SharePartitionDocument:
         """The partition's current state in its stored form."""
         runs: list[tuple[int, int, int]] = []
+        failed: list[tuple[int, Cause]] = []
         for run in self._runs:
-            state = RecordState.AVAILABLE if run.state is RecordState.ACQUIRED else run.state
+            if run.cause:
+                failed.append((len(runs), run.cause))
+            state = run.state if run.state in _DONE else RecordState.AVAILABLE
             runs.append((run.size, int(state), run.count))
-        return SharePartitionDocument(self.start_offset, runs)
+        return SharePartitionDocument(self.start_offset, runs, failed, self.intent)
 
     @property
     def end_offset(self) -> int:
@@ -299,51 +357,89 @@ class SharePartition:
         return True
 
     def _take(self, run: _Run, verdict: AcknowledgeType, now_ms: int, rules: SharingRules) -> None:
-        if verdict is AcknowledgeType.RENEW:
-            run.until_ms = now_ms + rules.lock_ms
-            return
-        self._unlock(run, _STATE_AFTER[verdict], rules)
+        match verdict:
+            case AcknowledgeType.ACCEPT:
+                _finish(run, RecordState.ACKNOWLEDGED, rules)
+            case AcknowledgeType.GAP:
+                _finish(run, RecordState.ARCHIVED, rules)
+            case AcknowledgeType.REJECT:
+                _fail(run, Cause.REJECTED, rules)
+            case AcknowledgeType.RELEASE:
+                self._release(run, now_ms, rules)
+            case AcknowledgeType.RENEW:
+                run.until_ms = now_ms + rules.lock_ms
 
-    def _unlock(self, run: _Run, state: RecordState, rules: SharingRules) -> None:
-        """Release a lock. Records that have reached the delivery limit are archived (M12)."""
-        if state is RecordState.AVAILABLE and run.count >= rules.deliveries_max:
-            state = RecordState.ARCHIVED
+    def _release(self, run: _Run, now_ms: int, rules: SharingRules) -> None:
+        """End a delivery without a result. The last delivery is not repeated (M12)."""
+        if run.count >= rules.deliveries_max:
             self._exhausted.append(range(run.first, run.last + 1))
-        run.state, run.owner, run.until_ms = state, "", 0
+            _fail(run, Cause.EXHAUSTED, rules)
+            return
+        due_ms = min(now_ms, run.until_ms or now_ms) + _backoff_ms(run.count, rules)
+        if due_ms > now_ms:
+            run.state, run.owner, run.until_ms = RecordState.DELAYED, "", due_ms
+        else:
+            run.state, run.owner, run.until_ms = RecordState.AVAILABLE, "", 0
 
     def take_exhausted(self) -> list[range]:
         """Return the offsets that have reached the delivery limit since the last call."""
         exhausted, self._exhausted = self._exhausted, []
         return exhausted
 
-    def release(self, member: str, rules: SharingRules) -> bool:
+    def release(self, member: str, now_ms: int, rules: SharingRules) -> bool:
         """Release all locks of a member; return whether it had any."""
-        return self._unlock_all([run for run in self._runs if run.owner == member], rules)
+        return self._release_all([run for run in self._runs if run.owner == member], now_ms, rules)
 
     def expire(self, now_ms: int, rules: SharingRules) -> bool:
-        """Release expired locks; return whether there were any."""
-        return self._unlock_all(
-            [run for run in self._runs if run.owner and run.until_ms <= now_ms], rules
-        )
+        """End the locks and delays that are over; return whether there were any."""
+        over = [run for run in self._runs if run.until_ms and run.until_ms <= now_ms]
+        return self._release_all(over, now_ms, rules)
 
-    def _unlock_all(self, runs: Sequence[_Run], rules: SharingRules) -> bool:
+    def _release_all(self, runs: Sequence[_Run], now_ms: int, rules: SharingRules) -> bool:
         for run in runs:
-            self._unlock(run, RecordState.AVAILABLE, rules)
-        self._tidy()
+            if run.state is RecordState.DELAYED:
+                run.state, run.until_ms = RecordState.AVAILABLE, 0
+            else:
+                self._release(run, now_ms, rules)
+        if runs:
+            self._tidy()
         return bool(runs)
 
     @property
     def next_expiry_ms(self) -> int | None:
-        """When the next lock expires; None if there is none."""
-        return min((run.until_ms for run in self._runs if run.owner), default=None)
+        """When the next lock or delay ends; None if there is none."""
+        return min((run.until_ms for run in self._runs if run.until_ms), default=None)
+
+    @property
+    def acquired_count(self) -> int:
+        """The number of records that are locked for a member."""
+        return sum(run.size for run in self._runs if run.owner)
 
     def drop_below(self, offset: int) -> None:
-        """Forget records that have been deleted from the log, locked or not."""
+        """Forget records that have been deleted from the log, unless they wait for a letter."""
         if offset > self.start_offset:
-            self._between(self.start_offset, offset - 1)
-            self._runs = [run for run in self._runs if run.first >= offset]
-            self.start_offset = offset
+            self._extend(offset - 1, RecordState.ARCHIVED)
+            for run in self._between(self.start_offset, offset - 1):
+                if not run.cause:
+                    run.state, run.count, run.owner, run.until_ms = RecordState.ARCHIVED, 0, "", 0
             self._tidy()
+
+    # Dead letters -------------------------------------------------------------------------------
+
+    def failures(self) -> Iterator[Failure]:
+        """Yield the records that wait for their dead letters, in order."""
+        for run in self._runs:
+            if run.cause:
+                for offset in range(run.first, run.last + 1):
+                    yield Failure(offset, run.count, run.cause)
+
+    def archive(self, offsets: Iterable[int], rules: SharingRules) -> None:
+        """Finish failed records. `offsets` must include every one that has a letter."""
+        for offset in offsets:
+            for run in self._between(offset, offset):
+                _finish(run, RecordState.ARCHIVED, rules)
+        self.intent = None
+        self._tidy()
 
     # Runs ---------------------------------------------------------------------------------------
 
@@ -369,7 +465,7 @@ class SharePartition:
         index = self._place(offset)
         if index < len(self._runs) and self._runs[index].first < offset <= self._runs[index].last:
             run = self._runs[index]
-            rest = _Run(offset, run.last, run.state, run.count, run.owner, run.until_ms)
+            rest = _Run(offset, run.last, run.state, run.count, run.owner, run.until_ms, run.cause)
             run.last = offset - 1
             self._runs.insert(index + 1, rest)
 
@@ -384,6 +480,25 @@ class SharePartition:
             else:
                 runs.append(run)
         self._runs = runs
+
+
+def _finish(run: _Run, state: RecordState, rules: SharingRules) -> None:
+    run.state, run.owner, run.until_ms, run.cause = state, "", 0, None
+    if rules.backoff_ms:
+        # Any number of records may pass a delayed one. As a gap, they take one run and no room.
+        run.state, run.count = RecordState.ARCHIVED, 0
+
+
+def _fail(run: _Run, cause: Cause, rules: SharingRules) -> None:
+    if rules.has_dead_letters:
+        run.state, run.owner, run.until_ms, run.cause = RecordState.ARCHIVING, "", 0, cause
+    else:
+        _finish(run, RecordState.ARCHIVED, rules)
+
+
+def _backoff_ms(delivery_count: int, rules: SharingRules) -> int:
+    """Return the delay after a delivery."""
+    return min(rules.backoff_ms << (delivery_count - 1), BACKOFF_MS_MAX) if delivery_count else 0
 
 
 def _is_locked(run: _Run, member: str, now_ms: int) -> bool:

@@ -104,9 +104,9 @@ _ROWS = (
         name="errors.deadletterqueue.group.enable",
         type=ConfigType.BOOLEAN,
         default="false",
-        treatment=Treatment.ACCEPTED,
+        treatment=Treatment.OBEYED,
         broker_name=None,
-        meaning="Share groups have no dead-letter queues.",
+        meaning="Whether share groups may write their dead letters to this topic.",
     ),
     Config(
         name="file.delete.delay.ms",
@@ -568,6 +568,7 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     compression_type: str
     compression_zstd_level: int
     delete_retention_ms: int
+    errors_deadletterqueue_group_enable: bool
     max_compaction_lag_ms: int
     max_decompressed_message_bytes: int
     max_message_bytes: int

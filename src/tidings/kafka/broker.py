@@ -215,6 +215,7 @@ class Broker:
         self.sharing = Sharing(
             self.log,
             self.group_configs,
+            self.configs,
             self.clock,
             leads=self._leads if self.known else None,
             workers=self.workers,
@@ -328,6 +329,8 @@ class Broker:
             tasks.create_task(mirror.run(), name="offset mirror")
             tasks.create_task(self.sharing.run(), name="share groups")
             tasks.create_task(self.sharing.partitions.run(), name="share partitions")
+            tasks.create_task(self.sharing.sweep_failures(), name="failed records")
+            tasks.create_task(self.sharing.dead_letters.run(), name="dead letters")
             tasks.create_task(self.transactions.run(), name="transactions")
             tasks.create_task(self.configs.run(), name="configs")
 

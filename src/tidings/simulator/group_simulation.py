@@ -19,17 +19,18 @@ from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.engine.settings import Settings
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker
+from tidings.kafka.groups.dead_letters import ENABLE
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.offset_retention import CHECK_INTERVAL_S
 from tidings.kafka.groups.share_sessions import SessionKey
 from tidings.kafka.groups.sharing import FetchLimits
 from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.protocol.security.principal import Client
 from tidings.simulator.brokers.single_broker import NoResponse, SingleBrokerWorld
 from tidings.simulator.clients.recording import within
-from tidings.simulator.judges.queue_judge import QueueJudge
+from tidings.simulator.judges.queue_judge import QueueJudge, QueuePosition
 from tidings.simulator.plan import Plan
 from tidings.simulator.simulation import Outcome, trouble
 from tidings.types import Offset, TopicPartition
@@ -39,6 +40,7 @@ GROUPS: Final = "groups"
 
 NAME: Final = TopicPartition("work", 0)
 QUEUE: Final = "queue"
+LETTERS: Final = TopicPartition("dlq.work", 0)
 
 DELIVERIES_MAX: Final = 5
 LOCK_S: Final = 30.0
@@ -146,10 +148,13 @@ class _Member:
             self._until_s = asyncio.get_running_loop().time() + LOCK_S
 
     async def _acknowledge(self) -> None:
-        """Accept or release the held records, and retry if the response is lost."""
+        """Accept, release or reject the held records, and retry if the response is lost."""
         offsets = sorted(self._held)
-        accepts = self._world.is_healed or self._rng.random() < 0.7
-        verdict = AcknowledgeType.ACCEPT if accepts else AcknowledgeType.RELEASE
+        accepts = self._world.is_healed or self._rng.random() < 0.6
+        failure = self._rng.choice((AcknowledgeType.RELEASE, AcknowledgeType.REJECT))
+        verdict = AcknowledgeType.ACCEPT if accepts else failure
+        if verdict is AcknowledgeType.REJECT:
+            self._judge.rejects(0, offsets)
         session_key, is_late = self._who, asyncio.get_running_loop().time() > self._until_s
 
         async def acknowledge(broker: Broker) -> ErrorCode:
@@ -182,6 +187,13 @@ class _Member:
 async def _fill(broker: Broker, rng: Random) -> int:
     """Create a backlog for a group that has started reading; return the record count."""
     await broker.log.create_topic(NAME.topic)
+    await broker.log.create_topic(LETTERS.topic, configs={ENABLE: "true"})
+    configs = {
+        "errors.deadletterqueue.topic.name": LETTERS.topic,
+        "errors.deadletterqueue.copy.record.enable": rng.choice(("true", "false")),
+        "share.redelivery.backoff.ms": rng.choice(("0", "0", "200")),
+    }
+    await broker.group_configs.change(QUEUE, lambda _: configs)
     session_key, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
     broker.sharing.sessions.begin(session_key, client, loop_now_ms())
     topic_id = broker.log.state.topics[NAME.topic].topic_id
@@ -208,6 +220,16 @@ async def _await_empty_queue(world: SingleBrokerWorld, end: int) -> None:
                 return
         except NoResponse:
             continue
+
+
+async def _read_letters(broker: Broker) -> list[QueuePosition]:
+    """Return the record that each dead letter names."""
+    letters: list[QueuePosition] = []
+    while batches := await broker.log.fetch(LETTERS, Offset(len(letters)), 10_000):
+        for batch in batches:
+            for _, letter in decode_batch(batch.data):
+                letters.append((0, int(dict(letter.headers)["__dlq.errors.offset"] or b"")))
+    return letters
 
 
 # Consumers that are idle --------------------------------------------------------------------------
@@ -266,6 +288,7 @@ async def run_groups(plan: Plan, outcome: Outcome) -> None:
         async with within(QUEUE_S, "the share group finishes all records"):
             await _await_empty_queue(world, end)
         judge.check_end({"0": end})
+        judge.check_letters({"0": end}, await world.execute(_read_letters))
         for member in members:
             member.cancel()
         async with asyncio.TaskGroup() as consumers:

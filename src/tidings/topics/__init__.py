@@ -7,6 +7,7 @@
 - `compaction_keys` selects the records that compaction keeps.
 - `offsets_by_time` finds the offset for a timestamp.
 - `share_documents` names the stored state of share groups, and starts it for added partitions.
+- `share_letters` builds and recognizes the dead letters of share groups.
 - `transactions` coordinates transactional producers, and `aborted` recognizes aborted batches.
 - `workers` runs CPU-heavy work, such as decompression, off the event loop.
 """

@@ -8,6 +8,7 @@ HEARTBEAT_GROUP = "core/membership/heartbeat_group.py"
 ASSIGNED_MEMBERS = "core/membership/assigned_members.py"
 STREAMS_MEMBERS = "core/membership/streams_members.py"
 LIVE_GROUPS = "kafka/groups/live_groups.py"
+DEAD_LETTERS = "kafka/groups/dead_letters.py"
 SHARING = "core/sharing.py"
 SHARE_PARTITIONS = "kafka/groups/share_partitions.py"
 
@@ -82,8 +83,22 @@ GROUP_MUTANTS = [
     Mutant(
         "the locks of a slow member never expire",
         SHARING,
-        "if run.owner and run.until_ms <= now_ms]",
-        "if run.owner and run.until_ms < 0]",
+        "if run.until_ms and run.until_ms <= now_ms]",
+        "if run.until_ms and run.until_ms < 0]",
+        GROUPS,
+    ),
+    Mutant(
+        "a dead letter is written again after a restart",
+        DEAD_LETTERS,
+        "if one.offset in written]:",
+        "if one.offset < 0]:",
+        GROUPS,
+    ),
+    Mutant(
+        "a restart forgets that a record was rejected",
+        SHARING,
+        "RecordState.ARCHIVING, failed[index]",
+        "RecordState.ARCHIVED, None",
         GROUPS,
     ),
     Mutant(

@@ -31,6 +31,8 @@ CONNECTION_RATE = "max.connection.creation.rate"
 PRODUCER_EXPIRATION = "producer.id.expiration.ms"
 BLOB_DELETE_DELAY = "blob.delete.delay.ms"
 CLEANER_BACKOFF = "log.cleaner.backoff.ms"
+DEAD_LETTER_PREFIX = "errors.deadletterqueue.topic.name.prefix"
+DEAD_LETTER_AUTO_CREATE = "errors.deadletterqueue.auto.create.topics.enable"
 
 _DEFAULTS = BrokerSettings()
 
@@ -204,6 +206,28 @@ _ROWS = (
         at_start=lambda _: "1",
         is_changeable=True,
     ),
+    BrokerConfig(
+        name=DEAD_LETTER_AUTO_CREATE,
+        type=ConfigType.BOOLEAN,
+        default="false",
+        treatment=Treatment.OBEYED,
+        broker_name=DEAD_LETTER_AUTO_CREATE,
+        meaning="Whether a share group's dead-letter topic is created for its first letter.",
+        at_start=lambda _: "false",
+        is_changeable=True,
+    ),
+    BrokerConfig(
+        name=DEAD_LETTER_PREFIX,
+        type=ConfigType.STRING,
+        default="dlq.",
+        treatment=Treatment.OBEYED,
+        broker_name=DEAD_LETTER_PREFIX,
+        meaning="The required beginning of the name of a share group's dead-letter topic; `dlq.` "
+        "by default. An empty value allows any name.",
+        check=str,
+        at_start=lambda _: "dlq.",
+        is_changeable=True,
+    ),
     _computed("delete.topic.enable", ConfigType.BOOLEAN, "true", "Topics can always be deleted."),
     _computed(
         "group.consumer.assignors",
@@ -356,7 +380,7 @@ BROKER_CONFIGS: dict[str, BrokerConfig] = {
             *(
                 _default_of_groups(config)
                 for config in GROUP_CONFIGS.values()
-                if config.broker_name not in DECLARED_CONFIGS
+                if config.broker_name and config.broker_name not in DECLARED_CONFIGS
             ),
             *(_default_of_topics(TOPIC_CONFIGS[name]) for name in TOPIC_CONFIG_OF.values()),
             *(

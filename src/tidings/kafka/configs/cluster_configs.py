@@ -112,6 +112,10 @@ class ClusterConfigs:
         rows = (CLUSTER_CONFIGS[name] for name in self.changed if name not in TOPIC_CONFIG_OF)
         return {row.field or row.name for row in rows if row.treatment is Treatment.OBEYED}
 
+    def value(self, name: str) -> str:
+        """Return the effective value of a config that has no setting."""
+        return self.changed.get(name, CLUSTER_CONFIGS[name].default)
+
     @property
     def num_partitions(self) -> int:
         """The default partition count for new topics."""
@@ -126,7 +130,7 @@ class ClusterConfigs:
     @property
     def replication_factor(self) -> int:
         """The default replication factor for new topics."""
-        return int(self.changed.get(REPLICATION_FACTOR, "1"))
+        return int(self.value(REPLICATION_FACTOR))
 
     @property
     def producer_expiration_ms(self) -> int:

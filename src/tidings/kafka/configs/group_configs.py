@@ -9,8 +9,9 @@ from functools import cached_property
 
 import msgspec
 
-from tidings.core.sharing import SharingRules
+from tidings.core.sharing import BACKOFF_MS_MAX, SharingRules
 from tidings.engine.log import Log
+from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import Config, ConfigType, InvalidConfig, Treatment
 from tidings.inputs.times import read_duration_ms
 from tidings.kafka.configs.config_documents import ConfigDocuments
@@ -36,6 +37,12 @@ _LOCKS = "share.partition.max.record.locks"
 _RESET = "share.auto.offset.reset"
 _ISOLATION = "share.isolation.level"
 _RENEWAL = "share.renew.acknowledge.enable"
+_BACKOFF = "share.redelivery.backoff.ms"
+_DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name"
+_COPY = "errors.deadletterqueue.copy.record.enable"
+
+CONFIGS_FOR_UPGRADED = (_BACKOFF, _DEAD_LETTER_TOPIC, _COPY)
+"""The configs that a broker of 0.6.0 would ignore in the partitions that it leads."""
 
 READ_COMMITTED = "read_committed"
 LATEST = "latest"
@@ -78,6 +85,11 @@ def _of_setting(name: str) -> Config:
         declaration.meaning,
         limits=(declaration.client_minimum or minimum, None if maximum == INT_MAX else maximum),
     )
+
+
+def _check_dead_letter_topic(name: str) -> None:
+    if name.startswith("__"):
+        raise InvalidRequest("the name of a dead-letter topic must not start with '__'")
 
 
 GROUP_CONFIGS: dict[str, Config] = {
@@ -127,6 +139,35 @@ GROUP_CONFIGS: dict[str, Config] = {
             "Whether share consumers may renew their locks.",
             kind=ConfigType.BOOLEAN,
         ),
+        Config(
+            name=_BACKOFF,
+            type=ConfigType.INT,
+            default="0",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning="How long a share group waits before it redelivers a record. The delay doubles "
+            "with each attempt, up to an hour. Kafka does not have this config.",
+            minimum=0,
+            maximum=BACKOFF_MS_MAX,
+        ),
+        Config(
+            name=_DEAD_LETTER_TOPIC,
+            type=ConfigType.STRING,
+            default="",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning="The topic that gets a dead letter for each record that a share group rejects, "
+            "or delivers too often.",
+            check=_check_dead_letter_topic,
+        ),
+        Config(
+            name=_COPY,
+            type=ConfigType.BOOLEAN,
+            default="false",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning="Whether a dead letter has the key and value of its record.",
+        ),
     )
 }
 """All group configs."""
@@ -167,6 +208,9 @@ class GroupSettings(msgspec.Struct, frozen=True):
     """How far back a new share group starts reading; None for the earliest offset."""
     share_reads_committed: bool
     share_may_renew: bool
+    dead_letter_topic: str
+    """Empty if the group has none."""
+    copies_to_letters: bool
 
 
 class GroupConfigs(ConfigDocuments):
@@ -274,8 +318,12 @@ def _settings_of(configs: Mapping[str, str]) -> GroupSettings:
             lock_ms=int(configs[_LOCK]),
             deliveries_max=int(configs[_DELIVERIES]),
             records_max=int(configs[_LOCKS]),
+            backoff_ms=int(configs[_BACKOFF]),
+            has_dead_letters=bool(configs[_DEAD_LETTER_TOPIC]),
         ),
         share_looks_back_ms=_looks_back_ms(configs[_RESET]),
         share_reads_committed=configs[_ISOLATION] == READ_COMMITTED,
         share_may_renew=configs[_RENEWAL] == "true",
+        dead_letter_topic=configs[_DEAD_LETTER_TOPIC],
+        copies_to_letters=configs[_COPY] == "true",
     )

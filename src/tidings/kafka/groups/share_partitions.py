@@ -27,6 +27,7 @@ from tidings.core.sharing import (
 from tidings.engine.read.watch import Watch
 from tidings.errors import Conflict, TidingsError, Unavailable
 from tidings.kafka.groups.limit_warnings import LimitWarnings
+from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.pacing import slices
 from tidings.topics.share_documents import DOCUMENTS, STORAGE_FULL, STORED_BYTES_MAX, ShareKey
 from tidings.types import TopicPartition
@@ -41,7 +42,10 @@ FINAL_SAVE_TIMEOUT_S = 1.0
 """How long a stopping broker waits for those changes to be saved."""
 
 OnExhausted = Callable[[ShareKey, range], None]
-"""Receives the offsets of records that were archived because they reached the delivery limit."""
+"""Receives the offsets of records that have reached the delivery limit."""
+
+OnFailed = Callable[["LiveSharePartition"], None]
+"""Receives a partition whose stored state has records that wait for their dead letters."""
 
 
 class ShareState(Protocol):
@@ -72,7 +76,12 @@ class LiveSharePartition:
     """The in-memory state of a share partition."""
 
     def __init__(
-        self, key: ShareKey, log: ShareLog, forget: Callable[[], None], on_exhausted: OnExhausted
+        self,
+        key: ShareKey,
+        log: ShareLog,
+        forget: Callable[[], None],
+        on_exhausted: OnExhausted,
+        on_failed: OnFailed,
     ) -> None:
         """Create the partition. Call `begin` before using it."""
         self.key = key
@@ -82,6 +91,7 @@ class LiveSharePartition:
         self._log = log
         self._forget = forget
         self._on_exhausted = on_exhausted
+        self._on_failed = on_failed
         # The records that reached the delivery limit in `_latest`, and are not reported yet.
         self._exhausted: list[range] = []
         self._version = 0
@@ -96,7 +106,7 @@ class LiveSharePartition:
 
     def begin(self, document: SharePartitionDocument, version: int, rules: SharingRules) -> None:
         """Initialize the state from a document. A new document has version 0."""
-        self.partition = SharePartition(document, rules)
+        self.partition = SharePartition(document, loop_now_ms(), rules)
         self._version = version
         self._latest = document
 
@@ -159,6 +169,8 @@ class LiveSharePartition:
             self._is_settled.set()
         for offsets in exhausted:
             self._on_exhausted(self.key, offsets)
+        if self._latest.failed:
+            self._on_failed(self)
 
     def give_up(self) -> None:
         """Drop the partition and its locks. Waiting requests retry."""
@@ -176,13 +188,19 @@ class SharePartitions:
     """All in-memory share partitions."""
 
     def __init__(
-        self, log: ShareLog, *, has_rivals: bool, on_exhausted: OnExhausted = lambda *_: None
+        self,
+        log: ShareLog,
+        *,
+        has_rivals: bool,
+        on_exhausted: OnExhausted = lambda *_: None,
+        on_failed: OnFailed = lambda _: None,
     ) -> None:
         """`has_rivals` is whether other brokers could lead the same partitions."""
         self._log = log
         self._has_rivals = has_rivals
         self._live: dict[ShareKey, LiveSharePartition] = {}
         self._on_exhausted = on_exhausted
+        self._on_failed = on_failed
         self._unsaved: dict[ShareKey, LiveSharePartition] = {}
         self._has_unsaved = asyncio.Event()
         self._warnings = LimitWarnings()
@@ -231,7 +249,7 @@ class SharePartitions:
             if self._has_rivals:
                 await self._log.barrier()
             live = LiveSharePartition(
-                key, self._log, lambda: self._forget(live), self._on_exhausted
+                key, self._log, lambda: self._forget(live), self._on_exhausted, self._on_failed
             )
             stored = self.stored(key)
             if stored is None:
@@ -247,6 +265,8 @@ class SharePartitions:
             self._live[key] = live
             # Loading archives the records that were locked for their last delivery.
             self.save_soon(live)
+            if document.failed:
+                self._on_failed(live)
             return live
         finally:
             del self._loading[key]
@@ -302,8 +322,9 @@ class SharePartitions:
 
     def release(self, group_id: str, member_id: str, rules: SharingRules) -> None:
         """Release all record locks that a member holds."""
+        now_ms = loop_now_ms()
         for live in self:
-            if live.key.group_id == group_id and live.partition.release(member_id, rules):
+            if live.key.group_id == group_id and live.partition.release(member_id, now_ms, rules):
                 self.save_soon(live)
                 live.wake()
 

@@ -10,6 +10,7 @@ import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from itertools import chain, islice
 from operator import attrgetter
 from typing import NamedTuple
@@ -19,14 +20,22 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.membership.assignors import TopicIdPartition
-from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
+from tidings.core.sharing import (
+    Acknowledgement,
+    AcknowledgeType,
+    Acquired,
+    RecordState,
+    decode_share_partition,
+)
 from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.shared_walks import PARTY_MAX, Upcoming
 from tidings.errors import Conflict, InvalidRequest, TidingsError
+from tidings.kafka.configs.cluster_configs import ClusterConfigs
 from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.errors import code_of
+from tidings.kafka.groups.dead_letters import DeadLetters
 from tidings.kafka.groups.exhausted_records import ExhaustedRecords
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_partitions import LiveSharePartition, SharePartitions
@@ -39,12 +48,15 @@ from tidings.protocol.batches.record_times import record_times
 from tidings.protocol.security.principal import Client
 from tidings.topics.aborted import is_aborted
 from tidings.topics.offsets_by_time import NOTHING, first_at
-from tidings.topics.share_documents import SAVED_AT_ONCE, ShareKey, stored_keys
+from tidings.topics.share_documents import DOCUMENTS, SAVED_AT_ONCE, ShareKey, stored_keys
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
 CLEANUP_INTERVAL_S = 600.0
 """The interval between sweeps for deleted partitions."""
+
+FAILURE_SWEEP_INTERVAL_S = 10.0
+"""The interval between sweeps for records that need a dead letter, although no member fetches."""
 
 GAP_OFFSETS_MAX = 100
 """A batch is acquired without decoding it if at most this many of its offsets have no record."""
@@ -107,6 +119,7 @@ class Sharing:
         self,
         log: Log,
         configs: GroupConfigs,
+        cluster_configs: ClusterConfigs,
         clock: Clock,
         *,
         leads: Callable[[TopicPartition], bool] | None,
@@ -119,8 +132,12 @@ class Sharing:
         self._workers = workers
         self._leads = leads or (lambda _: True)
         self.exhausted = ExhaustedRecords(log)
+        self.dead_letters = DeadLetters(log, configs, cluster_configs, clock, workers)
         self.partitions = SharePartitions(
-            log, has_rivals=leads is not None, on_exhausted=self.exhausted.add
+            log,
+            has_rivals=leads is not None,
+            on_exhausted=self.exhausted.add,
+            on_failed=self.dead_letters.write_soon,
         )
         self.sessions = ShareSessions(configs.share_sessions_max)
         self._next_sweep_ms = 0
@@ -235,6 +252,33 @@ class Sharing:
                 await self.forget(lambda key: key.topic_id not in self._log.state.topic_ids)
             except TidingsError as error:
                 logger.warning("cannot remove share state of deleted topics yet: %s", error)
+
+    async def sweep_failures(self) -> None:
+        """Find the failed records that no request comes across, until cancelled."""
+        while True:
+            await asyncio.sleep(FAILURE_SWEEP_INTERVAL_S)
+            self.dead_letters.resume()
+            if not self._log.has_recovered or not self._log.state.shared.size_of(DOCUMENTS):
+                continue
+            settings_of = cache(self._configs.of)
+            async for key in stored_keys(self._log):
+                if (settings := settings_of(key.group_id)).dead_letter_topic:
+                    await self._sweep(key, settings)
+
+    async def _sweep(self, key: ShareKey, settings: GroupSettings) -> None:
+        """End a partition's expired locks, if a record has failed or has had its last delivery."""
+        stored = self.partitions.stored(key)
+        if stored is None:
+            return
+        document = decode_share_partition(stored.content)
+        if document.failed or any(
+            state == RecordState.AVAILABLE and count >= settings.sharing.deliveries_max
+            for _, state, count in document.runs
+        ):
+            live = await self._find(key.group_id, (key.topic_id, key.partition), settings)
+            if isinstance(live, LiveSharePartition):
+                live.partition.expire(loop_now_ms(), settings.sharing)
+                self.partitions.save_soon(live)
 
     async def forget(self, is_obsolete: Callable[[ShareKey], bool]) -> None:
         """Remove the stored state of partitions.

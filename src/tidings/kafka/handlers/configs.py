@@ -37,7 +37,7 @@ from tidings.kafka.configs.client_metrics import (
     subscriptions,
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.group_configs import GROUP_CONFIGS
+from tidings.kafka.configs.group_configs import CONFIGS_FOR_UPGRADED, GROUP_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
@@ -516,7 +516,16 @@ async def _alter_group(
     broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change the configs of a group."""
-    table = _Table(GROUP_CONFIGS, broker.group_configs.parse)
+
+    def parse(configs: Mapping[str, str]) -> dict[str, str]:
+        parsed = broker.group_configs.parse(configs)
+        for name in CONFIGS_FOR_UPGRADED:
+            default = GROUP_CONFIGS[name].default
+            if parsed.get(name, default) != default and broker.brokers.has_older_release:
+                raise InvalidConfig(f"upgrade all brokers before you set {name}")
+        return parsed
+
+    table = _Table(GROUP_CONFIGS, parse)
     await broker.group_configs.change(
         _required_name(resource, "group"),
         lambda present: plan(table, present, resource.configs),

@@ -175,25 +175,13 @@ def _offset_of(
         return {**row, "start_offset": _NO_OFFSET, **error_fields(refusal)}
     document = _stored(broker, group_id, name)
     if document is not None:
-        row["lag"] = _lag(document, state.log_start_offset(name), state.end_offset(name))
+        row["lag"] = document.lag(state.log_start_offset(name), state.end_offset(name))
     return {
         **row,
         "start_offset": _NO_OFFSET if document is None else document.start_offset,
         "error_code": ErrorCode.none,
         "error_message": None,
     }
-
-
-def _lag(document: SharePartitionDocument, log_start: int, end: int) -> int:
-    """Return the number of unfinished records."""
-    done, offset = 0, document.start_offset
-    for size, state, _count in document.runs:
-        offset += size
-        done += size if state != _AVAILABLE and offset > log_start else 0
-    return max(0, end - max(document.start_offset, log_start) - done)
-
-
-_AVAILABLE = 0
 
 
 def _stored(broker: Broker, group_id: str, name: TopicPartition) -> SharePartitionDocument | None:

@@ -2,8 +2,9 @@
 
 Y6  a record that was certainly accepted is not delivered to later requests;
 Y7  a record appears at most once in a response;
-Y8  in the end each record was accepted, or delivered as often as the group allows;
-Y9  a member cannot accept a record after its acquisition lock has expired.
+Y8  in the end each record was accepted, rejected, or delivered as often as the group allows;
+Y9  a member cannot accept a record after its acquisition lock has expired;
+Y10 with a dead-letter topic, each record ends accepted or with exactly one letter.
 """
 
 from collections import Counter
@@ -32,6 +33,8 @@ class QueueJudge:
         # For each record: the highest delivery count that a member saw, and the number of lost
         # responses at that time.
         self._delivered: dict[QueuePosition, tuple[int, int]] = {}
+        # The records that a member has tried to reject.
+        self._rejected: set[QueuePosition] = set()
 
     @property
     def accepted_count(self) -> int:
@@ -68,6 +71,10 @@ class QueueJudge:
         """Record that a member is about to accept records."""
         self._tried.update((partition, offset) for offset in offsets)
 
+    def rejects(self, partition: int, offsets: Iterable[int]) -> None:
+        """Record that a member is about to reject records."""
+        self._rejected.update((partition, offset) for offset in offsets)
+
     def refused(self, partition: int, offsets: Iterable[int]) -> None:
         """Record that an attempt to accept records certainly had no effect."""
         self._tried.subtract((partition, offset) for offset in offsets)
@@ -90,7 +97,9 @@ class QueueJudge:
             self._accepted.setdefault(record, len(self._accepted))
 
     def _is_given_up(self, record: QueuePosition) -> bool:
-        """Whether a record may have reached the group's delivery count limit."""
+        """Whether a record may have been rejected, or have reached the delivery count limit."""
+        if record in self._rejected:
+            return True
         partition, _ = record
         count, lost = self._delivered.get(record, (0, 0))
         return count + self._lost[partition] - lost >= self._deliveries_max
@@ -105,3 +114,14 @@ class QueueJudge:
                 and not self._is_given_up((int(partition), offset))
             ]
             assert not missing, f"Y8: nobody accepted {missing} of partition {partition}"
+
+    def check_letters(self, ends: Mapping[str, int], letters: Iterable[QueuePosition]) -> None:
+        """Check the records that the dead letters name, once the group has finished (Y10)."""
+        counts = Counter(letters)
+        for record, count in counts.items():
+            self._trace.count("dead letter")
+            assert count == 1, f"Y10: {record} has {count} letters"
+            assert self._is_given_up(record), f"Y10: {record} has a letter, but has not failed"
+        records = ((int(name), offset) for name, end in ends.items() for offset in range(end))
+        lost = [record for record in records if not (counts[record] or self._tried[record])]
+        assert not lost, f"Y10: {lost} were not accepted, and have no letter"

@@ -1,0 +1,261 @@
+"""Writes a dead letter for each record that a share group gives up on (KIP-1191).
+
+    H6  a failed record gets exactly one letter, and is archived only after that letter is stored.
+
+The log cannot append a letter and save the share partition in one atomic step. So the leader first
+saves an *intent*: the partition that will get the letters, and its current end offset. Before each
+append, a leader reads that partition from there on, and leaves out the letters that it finds. The
+append names the offset that it expects, so it fails if a letter has arrived since.
+"""
+
+import asyncio
+import logging
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+from itertools import islice
+
+from tidings.core.sharing import Failure, LetterIntent
+from tidings.core.topics import Topic
+from tidings.engine.log import Log, NewBatch
+from tidings.engine.read.batches import RecordBatch
+from tidings.errors import Conflict, InvalidRequest, TidingsError
+from tidings.kafka.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX
+from tidings.kafka.configs.cluster_configs import ClusterConfigs
+from tidings.kafka.configs.group_configs import GroupConfigs
+from tidings.kafka.groups.share_partitions import LiveSharePartition
+from tidings.ports import Clock
+from tidings.protocol.batches.record_batch import Refusal
+from tidings.system.log_throttle import LogThrottle
+from tidings.topics.append_rules import Accepted, rules_of
+from tidings.topics.names import colliding_name, name_refusal
+from tidings.topics.share_documents import ShareKey
+from tidings.topics.share_letters import ShareLetters
+from tidings.topics.workers import Workers
+from tidings.types import Offset, TopicPartition
+
+ENABLE = "errors.deadletterqueue.group.enable"
+
+LETTERS_MAX = 500
+"""The maximum number of letters in one batch."""
+
+PARTITIONS_AT_ONCE = 16
+"""The maximum number of share partitions whose letters are written concurrently."""
+
+READ_BYTES = 1024 * 1024
+
+ATTEMPTS_MAX = 20
+"""How often an append may lose to other writers, before it waits for `DeadLetters.resume`."""
+
+WARNINGS_MAX = 100
+"""The maximum number of warnings per minute."""
+
+logger = logging.getLogger(__name__)
+
+_Turns = defaultdict[TopicPartition, asyncio.Lock]
+"""Lets one share partition at a time append to a partition, so that they cause no conflicts."""
+
+
+class DeadLetters:
+    """Writes the letters of the share partitions that this broker leads."""
+
+    def __init__(
+        self,
+        log: Log,
+        groups: GroupConfigs,
+        cluster: ClusterConfigs,
+        clock: Clock,
+        workers: Workers,
+    ) -> None:
+        self._log = log
+        self._groups = groups
+        self._cluster = cluster
+        self._clock = clock
+        self._workers = workers
+        self._throttle = LogThrottle()
+        # Both are bounded by the number of share partitions in memory.
+        self._waiting: dict[ShareKey, LiveSharePartition] = {}
+        self._paused: dict[ShareKey, LiveSharePartition] = {}
+        self._has_waiting = asyncio.Event()
+
+    def write_soon(self, live: LiveSharePartition) -> None:
+        """Write the letters for the failed records of a partition in the background."""
+        if self._paused.get(live.key) is not live:
+            self._waiting[live.key] = live
+            self._has_waiting.set()
+
+    def resume(self) -> None:
+        """Try again to write the letters that could not be written."""
+        paused, self._paused = self._paused, {}
+        for live in paused.values():
+            if not live.is_given_up:
+                self.write_soon(live)
+
+    async def run(self) -> None:
+        """Write letters until cancelled."""
+        while True:
+            await self._has_waiting.wait()
+            self._has_waiting.clear()
+            while keys := list(islice(self._waiting, PARTITIONS_AT_ONCE)):
+                turns: _Turns = defaultdict(asyncio.Lock)
+                async with asyncio.TaskGroup() as tasks:
+                    for key in keys:
+                        tasks.create_task(self._write_or_pause(self._waiting.pop(key), turns))
+
+    async def _write_or_pause(self, live: LiveSharePartition, turns: _Turns) -> None:
+        try:
+            await self._write(live, turns)
+        except TidingsError as error:
+            # The partition's next leader writes the letters of a partition that was dropped.
+            if not live.is_given_up:
+                self._paused[live.key] = live
+                self._waiting.pop(live.key, None)
+                self._warn(live.key, error)
+
+    def _warn(self, key: ShareKey, error: TidingsError) -> None:
+        now_s = asyncio.get_running_loop().time()
+        has_room = self._throttle.has_room(key, now_s, WARNINGS_MAX)
+        if has_room and self._throttle.suffix(key, now_s) is not None:
+            logger.warning(
+                "share group %r keeps failed records of topic %s, partition %d, until their dead "
+                "letters can be written: %s",
+                key.group_id,
+                self._log.state.topic_ids.get(key.topic_id, "(deleted)"),
+                key.partition,
+                error,
+            )
+
+    async def _write(self, live: LiveSharePartition, turns: _Turns) -> None:
+        """Write one batch of letters, and archive their records. That save schedules the next."""
+        key, partition = live.key, live.partition
+        settings = self._groups.of(key.group_id)
+        failures = list(islice(partition.failures(), LETTERS_MAX))
+        source = self._log.state.topic_ids.get(key.topic_id)
+        if not failures or source is None or live.is_given_up:
+            return
+        if settings.dead_letter_topic:
+            failures = await self._store_letters(
+                live, TopicPartition(source, key.partition), failures, turns
+            )
+        partition.archive([failure.offset for failure in failures], settings.sharing)
+        live.wake()
+        await live.save()
+
+    async def _store_letters(
+        self,
+        live: LiveSharePartition,
+        source: TopicPartition,
+        failures: list[Failure],
+        turns: _Turns,
+    ) -> list[Failure]:
+        """Make sure that some failed records have a letter, and return those records."""
+        settings = self._groups.of(live.key.group_id)
+        topic, name = await self._destination(live, settings.dead_letter_topic)
+        letters = ShareLetters(live.key.group_id, source)
+        originals = await self._originals(source, failures) if settings.copies_to_letters else []
+        if originals:
+            failures = [one for one in failures if one.offset <= originals[-1].last_offset]
+        batch = await self._batch(letters, failures, originals, topic, name)
+        intent = live.partition.intent
+        if intent is None or intent.topic_id != topic.topic_id:
+            end = self._log.state.end_offset(name)
+            intent = live.partition.intent = LetterIntent(topic.topic_id, name.partition, end)
+        await live.save()
+        offset = Offset(intent.from_offset)
+        async with turns[name]:
+            for _ in range(ATTEMPTS_MAX):
+                offset, written = await self._search(letters, name, offset)
+                if found := [one for one in live.partition.failures() if one.offset in written]:
+                    return found
+                if live.is_outdated:
+                    live.give_up()
+                    raise Conflict("another broker has become the leader of the partition")
+                count = batch.header.record_count
+                new = NewBatch(
+                    name,
+                    batch.data,
+                    count,
+                    max_timestamp_ms=batch.max_timestamp_ms,
+                    expected_offset=offset,
+                    topic_id=topic.topic_id,
+                )
+                (outcome,) = await self._log.append_all([new])
+                if not isinstance(outcome, TidingsError):
+                    return failures[:count]
+                if not isinstance(outcome, Conflict):
+                    raise outcome
+        raise Conflict(f"other producers keep writing to {name.topic}")
+
+    async def _search(
+        self, letters: ShareLetters, name: TopicPartition, offset: Offset
+    ) -> tuple[Offset, set[int]]:
+        """Read a partition from an offset on. Return its end, and the offsets that have letters."""
+        written: set[int] = set()
+        end = self._log.state.end_offset(name)
+        offset = max(offset, self._log.state.log_start_offset(name))
+        while offset < end and (batches := await self._log.fetch(name, offset, READ_BYTES)):
+            written |= await self._workers.run(partial(letters.offsets_in, batches))
+            offset = Offset(batches[-1].last_offset + 1)
+        return max(offset, end), written
+
+    async def _originals(
+        self, source: TopicPartition, failures: Sequence[Failure]
+    ) -> list[RecordBatch]:
+        """Read the first of the failed records that retention has not deleted."""
+        start = self._log.state.log_start_offset(source)
+        first = next((one.offset for one in failures if one.offset >= start), None)
+        return [] if first is None else await self._log.fetch(source, Offset(first), READ_BYTES)
+
+    async def _batch(
+        self,
+        letters: ShareLetters,
+        failures: Sequence[Failure],
+        originals: Sequence[RecordBatch],
+        topic: Topic,
+        name: TopicPartition,
+    ) -> Accepted:
+        rules = rules_of(self._log.config_of(topic))
+        if rules.schema_rules:
+            raise InvalidRequest(f"{name.topic} requires schemas; turn its validation off")
+        build = partial(letters.batch, failures, originals, rules, self._clock.now_ms())
+        outcome = await self._workers.run(build)
+        if isinstance(outcome, Refusal):
+            raise InvalidRequest(f"{name.topic} refuses them: {outcome.text}")
+        return outcome
+
+    async def _destination(
+        self, live: LiveSharePartition, name: str
+    ) -> tuple[Topic, TopicPartition]:
+        """Return where the next letters go. `name` is the group's dead-letter topic.
+
+        Raises:
+            InvalidRequest: The topic may not be used.
+        """
+        state, intent = self._log.state, live.partition.intent
+        # An earlier append may have succeeded, or may still succeed, even if the config is new.
+        if intent and (earlier := state.topic_ids.get(intent.topic_id)):
+            return self._enabled_topic(earlier), TopicPartition(earlier, intent.partition)
+        prefix = self._cluster.value(DEAD_LETTER_PREFIX)
+        if not name.startswith(prefix):
+            raise InvalidRequest(
+                f"the topic name {name!r} must begin with {prefix!r}; see {DEAD_LETTER_PREFIX}"
+            )
+        if name not in state.topics and self._cluster.value(DEAD_LETTER_AUTO_CREATE) == "true":
+            await self._create(name)
+        topic = self._enabled_topic(name)
+        return topic, TopicPartition(name, live.key.partition % topic.partition_count)
+
+    def _enabled_topic(self, name: str) -> Topic:
+        topic = self._log.state.topics.get(name)
+        if topic is None:
+            raise InvalidRequest(f"topic {name!r} does not exist; create it with {ENABLE}=true")
+        if not self._log.config_of(topic).errors_deadletterqueue_group_enable:
+            raise InvalidRequest(f"topic {name} takes no dead letters; set {ENABLE}=true")
+        return topic
+
+    async def _create(self, name: str) -> None:
+        if reason := name_refusal(name):
+            raise InvalidRequest(reason)
+        if other := colliding_name(name, self._log.state.topics):
+            raise InvalidRequest(f"the topic name {name} collides with {other}")
+        await self._log.create_topic(name, self._cluster.num_partitions, configs={ENABLE: "true"})

@@ -1,0 +1,316 @@
+"""The dead letters of share groups, and the delay before a redelivery."""
+
+import asyncio
+from random import Random
+
+import msgspec
+import pytest
+from kio.schema.errors import ErrorCode
+
+from tests.kafka.groups.test_sharing import (
+    ACCEPT,
+    GROUP,
+    LOCK_S,
+    REJECT,
+    RELEASE,
+    A,
+    Member,
+    append,
+    with_share_group,
+)
+from tests.support.kafka.broker_in_memory import call
+from tidings.core.sharing import decode_share_partition
+from tidings.errors import Indeterminate
+from tidings.kafka.groups.dead_letters import ENABLE
+from tidings.kafka.groups.sharing import FAILURE_SWEEP_INTERVAL_S
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.topics.share_documents import ShareKey
+from tidings.types import TopicPartition
+
+NAME = "errors.deadletterqueue.topic.name"
+COPY = "errors.deadletterqueue.copy.record.enable"
+SWEEP_S = FAILURE_SWEEP_INTERVAL_S + 1
+
+
+async def set_configs(broker, configs, kind=GROUP, name="q"):
+    changes = [{"name": n, "config_operation": 0, "value": v} for n, v in configs.items()]
+    resource = {"resource_type": kind, "resource_name": name, "configs": changes}
+    response = await call(
+        broker, "incremental_alter_configs", 1, resources=[resource], validate_only=False
+    )
+    return response.responses[0]
+
+
+async def enable(broker, *, copies=False, topic=None):
+    await broker.log.create_topic("dlq.a", configs={ENABLE: "true", **(topic or {})})
+    outcome = await set_configs(broker, {NAME: "dlq.a", COPY: str(copies).lower()})
+    assert outcome.error_code is ErrorCode.none
+
+
+async def letters(broker, topic="dlq.a"):
+    await asyncio.sleep(1)
+    found, name = [], TopicPartition(topic, 0)
+    while batches := await broker.log.fetch(name, len(found), 2**20):
+        found += [record for batch in batches for _, record in decode_batch(batch.data)]
+    return found
+
+
+async def lettered(broker, topic="dlq.a"):
+    return [int(dict(one.headers)["__dlq.errors.offset"]) for one in await letters(broker, topic)]
+
+
+def stored(broker):
+    key = ShareKey("q", broker.log.state.topics["a"].topic_id, 0)
+    return broker.sharing.partitions.stored(key).content
+
+
+def start_offset(broker):
+    return decode_share_partition(stored(broker)).start_offset
+
+
+async def reject_all(broker, member=None):
+    member = member or Member(broker)
+    for first, last, _ in await member.acquire():
+        assert await member.acknowledge((first, last, REJECT)) is ErrorCode.none
+    return member
+
+
+def forget_memory(broker):
+    for live in broker.sharing.partitions:
+        live.give_up()
+
+
+@with_share_group(delivery_count_limit="2")
+async def test_rejected_and_exhausted_records_get_kafkas_headers(broker):
+    await enable(broker)
+    await append(broker, b"good", b"rejected", b"poison")
+    member = Member(broker)
+    await member.acquire()
+    assert await member.acquire((0, 2, ACCEPT + REJECT + RELEASE)) == [(2, 2, 2)]
+    assert await member.acquire((2, 2, RELEASE)) == []
+    rejected, exhausted = await letters(broker)
+    assert (rejected.key, rejected.value) == (None, None)
+    assert list(rejected.headers) == [
+        ("__dlq.errors.topic", b"a"),
+        ("__dlq.errors.partition", b"0"),
+        ("__dlq.errors.offset", b"1"),
+        ("__dlq.errors.group", b"q"),
+        ("__dlq.errors.delivery.count", b"1"),
+        ("__dlq.errors.message", b"Offset rejected by client."),
+    ]
+    assert [value for _, value in exhausted.headers[2:]] == [
+        *(b"2", b"q", b"2"),
+        b"Offset delivery count exceeded the threshold.",
+    ]
+    assert start_offset(broker) == 3
+
+
+@with_share_group()
+async def test_copies_are_split_into_batches_that_the_topic_takes(broker):
+    await enable(broker, copies=True, topic={"max.message.bytes": "2000"})
+    noise = Random(1).randbytes(5000)
+    values = [*(b"%0600d" % number for number in range(20)), bytes(50_000), noise, b"last"]
+    records = [RecordFields(0, b"key", value, [("own", b"header")]) for value in values]
+    await broker.log.append(A, encode_batch(records, Compression.ZSTD), len(records))
+    await reject_all(broker)
+    found = await letters(broker)
+    assert [one.value for one in found] == [None if value is noise else value for value in values]
+    assert found[0].key == b"key"
+    assert await lettered(broker) == list(range(len(values)))
+
+
+@pytest.mark.parametrize(
+    ("topic", "configs", "reason"),
+    [
+        ("dlq.b", None, "does not exist"),
+        ("dlq.b", {}, f"set {ENABLE}=true"),
+        ("dlq.b", {ENABLE: "true", "cleanup.policy": "compact"}, "has no key"),
+        ("payments", {ENABLE: "true"}, "must begin with 'dlq.'"),
+    ],
+)
+def test_job_is_kept_while_its_letter_cannot_be_written(topic, configs, reason, caplog):
+    @with_share_group()
+    async def test(broker):
+        if configs is not None:
+            await broker.log.create_topic(topic, configs=configs)
+        await set_configs(broker, {NAME: topic})
+        await append(broker, b"bad")
+        member = await reject_all(broker)
+        await append(broker, b"good")
+        assert await member.acquire() == [(1, 1, 1)]
+        assert await member.acquire((1, 1, ACCEPT)) == []
+        await asyncio.sleep(3 * SWEEP_S)
+        assert start_offset(broker) == 0
+        assert caplog.text.count(reason) == 1
+        await enable(broker)
+        await asyncio.sleep(SWEEP_S)
+        assert await lettered(broker) == [0]
+        assert start_offset(broker) == 2
+
+    test()
+
+
+@with_share_group()
+async def test_cluster_can_create_a_topic_of_any_name(broker):
+    configs = {
+        "errors.deadletterqueue.topic.name.prefix": "",
+        "errors.deadletterqueue.auto.create.topics.enable": "true",
+    }
+    assert (await set_configs(broker, configs, 4, "")).error_code is ErrorCode.none
+    await set_configs(broker, {NAME: "failed"})
+    await append(broker, b"bad")
+    await reject_all(broker)
+    assert await lettered(broker, "failed") == [0]
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_append_with_an_unknown_outcome_gives_one_letter(is_stored, restarts, monkeypatch):
+    @with_share_group()
+    async def test(broker):
+        await enable(broker)
+        await append(broker, b"bad", b"worse")
+        append_all = broker.log.append_all
+
+        async def fail_once(batches):
+            monkeypatch.undo()
+            if is_stored:
+                await append_all(batches)
+            raise Indeterminate("no response")
+
+        monkeypatch.setattr(broker.log, "append_all", fail_once)
+        await reject_all(broker)
+        await asyncio.sleep(1)
+        assert start_offset(broker) == 0
+        # The letters stay in their first topic, whatever the config says later.
+        await broker.log.create_topic("dlq.b", configs={ENABLE: "true"})
+        await set_configs(broker, {NAME: "dlq.b"})
+        if restarts:
+            forget_memory(broker)
+        await asyncio.sleep(SWEEP_S)
+        assert (await lettered(broker), await lettered(broker, "dlq.b")) == ([0, 1], [])
+        assert start_offset(broker) == 2
+
+    test()
+
+
+def test_late_append_of_a_former_leader_is_refused(monkeypatch):
+    @with_share_group()
+    async def test(broker):
+        await enable(broker)
+        await append(broker, b"bad")
+        append_all, late = broker.log.append_all, []
+
+        async def stall(batches):
+            monkeypatch.undo()
+            late.extend(batches)
+            forget_memory(broker)
+            raise Indeterminate("no response")
+
+        monkeypatch.setattr(broker.log, "append_all", stall)
+        await reject_all(broker)
+        await asyncio.sleep(SWEEP_S)
+        assert late
+        await append_all(late)
+        assert await lettered(broker) == [0]
+
+    test()
+
+
+@with_share_group(delivery_count_limit="2")
+async def test_last_delivery_that_hangs_gets_its_letter_without_a_fetch(broker):
+    await enable(broker)
+    await append(broker, b"poison")
+    member = Member(broker)
+    await member.acquire()
+    assert await member.acquire((0, 0, RELEASE)) == [(0, 0, 2)]
+    await asyncio.sleep(LOCK_S - 5)
+    assert await lettered(broker) == []
+    await asyncio.sleep(5 + SWEEP_S)
+    assert await lettered(broker) == [0]
+
+
+@with_share_group()
+async def test_record_that_retention_deletes_still_gets_its_letter(broker):
+    await set_configs(broker, {NAME: "dlq.a"})
+    await append(broker, b"bad")
+    member = await reject_all(broker)
+    await append(broker, b"deleted")
+    await append(broker, b"kept")
+    await broker.log.delete_records(A, 2)
+    assert await member.acquire() == [(2, 2, 1)]
+    await member.acknowledge((2, 2, REJECT))
+    await enable(broker, copies=True)
+    await asyncio.sleep(SWEEP_S)
+    assert await lettered(broker) == [0, 2]
+    assert [one.value for one in await letters(broker)] == [None, b"kept"]
+
+
+@with_share_group()
+async def test_removing_the_topic_from_the_group_drops_the_waiting_records(broker):
+    await set_configs(broker, {NAME: "dlq.a"})
+    await append(broker, b"bad")
+    await reject_all(broker)
+    await asyncio.sleep(1)
+    await set_configs(broker, {NAME: ""})
+    await asyncio.sleep(SWEEP_S)
+    assert start_offset(broker) == 1
+
+
+@with_share_group()
+async def test_release_0_6_0_reads_a_waiting_record_as_available(broker):
+    class Released(msgspec.Struct, frozen=True, array_like=True):
+        start_offset: int
+        runs: list[tuple[int, int, int]] = []
+
+    await set_configs(broker, {NAME: "dlq.a"})
+    await append(broker, b"bad")
+    await reject_all(broker)
+    assert decode_share_partition(stored(broker)).failed
+    assert msgspec.msgpack.decode(stored(broker), type=Released) == Released(0, [(1, 0, 1)])
+
+
+def test_configs_are_refused_beside_an_older_broker_and_for_internal_topics(monkeypatch):
+    @with_share_group()
+    async def test(broker):
+        assert (
+            "must not start with '__'" in (await set_configs(broker, {NAME: "__a"})).error_message
+        )
+        monkeypatch.setattr(type(broker.brokers), "has_older_release", True)
+        for configs in ({NAME: "dlq.a"}, {"share.redelivery.backoff.ms": "1"}):
+            assert "upgrade all brokers" in (await set_configs(broker, configs)).error_message
+        assert (await set_configs(broker, {NAME: ""})).error_code is ErrorCode.none
+
+    test()
+
+
+@with_share_group(redelivery_backoff_ms="1000")
+async def test_delay_doubles_with_each_attempt(broker):
+    await append(broker, b"poison")
+    member, loop, waits_s = Member(broker), asyncio.get_running_loop(), []
+    await member.acquire()
+    for count in range(2, 6):
+        await member.acknowledge((0, 0, RELEASE))
+        start_s = loop.time()
+        assert await member.acquire(max_wait=20_000) == [(0, 0, count)]
+        waits_s.append(round(loop.time() - start_s))
+    assert waits_s == [1, 2, 4, 8]
+
+
+@with_share_group(redelivery_backoff_ms="600000", partition_max_record_locks="100")
+async def test_any_number_of_jobs_pass_a_delayed_one(broker):
+    await append(broker, b"poison")
+    member = Member(broker)
+    await member.acquire()
+    await member.acknowledge((0, 0, RELEASE))
+    for first in range(1, 1000, 50):
+        await append(broker, *[b"good"] * 50)
+        assert await member.acquire() == [(first, first + 49, 1)]
+        await member.acknowledge((first, first + 49, (ACCEPT + REJECT) * 25))
+    document = decode_share_partition(stored(broker))
+    assert (len(document.runs), document.lag(0, 1001)) == (2, 1)
+    forget_memory(broker)
+    assert await member.acquire() == []
+    await asyncio.sleep(600)
+    assert await Member(broker, "next").acquire() == [(0, 0, 2)]
