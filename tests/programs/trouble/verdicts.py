@@ -73,7 +73,8 @@ KNOWN_ALARMS = {
     ): {"hung", "lost"},
     # Faust discards what a pending poll returns during a rebalance, and seeks to the committed
     # offset. Without one, the seek does nothing, and the next commit covers the discarded records.
-    ("bugs", "faust-streaming 0.15.3 --any-order"): {"lost"},
+    # Committed late: Faust overlooks a gap that follows offset 0, and never commits past it.
+    ("bugs", "faust-streaming 0.15.3 --any-order"): {"lost", "committed late"},
     # The commit covers exactly one fetched record too many, whose output follows.
     ("bugs", "faststream 0.6.3"): {"committed early"},
     # The member joins twice in a row, and never fetches.

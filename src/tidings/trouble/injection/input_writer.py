@@ -206,6 +206,11 @@ def _batches(records: Sequence[RecordFields], size: int) -> Iterator[list[Record
         yield batch
 
 
+_BEFORE_EMPTY_BATCHES = (0, 2, 4, 6, 8)
+"""librdkafka doubles its fetch size after a response with only an empty batch, and fails the 11th
+time. A real broker would have sent more by then, but `small batches` never does."""
+
+
 class _PartitionWriter:
     def __init__(
         self,
@@ -243,7 +248,7 @@ class _PartitionWriter:
                 await self._append(_encode(batches[0][:1], NO_PRODUCER, has_gaps=False))
             if self._has_aborts and (index == 0 or is_last):
                 await self._write_transaction(records if is_last else (), is_commit=False)
-            if self._has_empty_batches and index % 2 == 0 and not is_last:
+            if self._has_empty_batches and index in _BEFORE_EMPTY_BATCHES and not is_last:
                 await self._write_empty_batches(records[-1].timestamp_ms)
 
     async def _write_transaction(
