@@ -100,6 +100,29 @@ groups:
         annotations:
           summary: "{{ $labels.group }} will skip records of {{ $labels.topic }}. Reset its offsets."
 
+      - alert: TidingsGroupBehind
+        expr: sum by (job, group) (max by (job, group, topic, partition) (tidings_group_lag_records)) > 100000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} is {{ $value }} records behind."
+
+      - alert: TidingsJobsWait
+        expr: max by (job, group, topic) (tidings_share_oldest_unfinished_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "A job of {{ $labels.topic }} has waited 15 minutes for {{ $labels.group }}."
+
+      # An empty partition has no series, so the first letter is compared with 0.
+      - alert: TidingsDeadLetters
+        expr: >
+          max by (job, topic, partition) (tidings_partition_end_offset{topic=~"dlq[.].*"})
+          > (max by (job, topic, partition) (tidings_partition_end_offset offset 10m)
+             or 0 * max by (job, topic, partition) (tidings_partition_end_offset))
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.topic }} has new dead letters."
+
       - alert: TidingsTableBehind
         expr: max by (job, topic) (tidings_table_lag_seconds) > 3600
         labels: {severity: warning}

@@ -42,11 +42,11 @@ seconds, and it survives restarts. It overrides the setting that a broker was st
 topic's own config overrides both.
 
 ```sh
-kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type brokers \\
-  --entity-default --add-config log.retention.ms=3600000
+tidings brokers alter --config log.retention.ms=1h
+tidings brokers configs
 ```
 
-A value is set either as the cluster's default, or for one broker (`--entity-name 1`). A request
+A value is set either as the cluster's default, or for one broker (`--node-id 1`). A request
 changes only the values that it addresses, so the default applies again when a broker's value is
 removed. On a single broker, its own value overrides the default. In a cluster, any broker serves
 any partition, so **a value for one broker applies on all**: the latest value that is still set
@@ -69,8 +69,8 @@ These can be changed too, but have no effect:
 {accepted_of_brokers}
 ## Broker configs that are set at the start
 
-DescribeConfigs returns these as well, and the default of each group config, under its name with the
-prefix `group.`. Most are [settings](settings.md). Clients cannot change them.
+DescribeConfigs returns these as well, and the default of most group configs, under their names
+with the prefix `group.`. Most are [settings](settings.md). Clients cannot change them.
 
 | config | meaning |
 |---|---|
@@ -82,8 +82,8 @@ defaults and upper limits are [settings](settings.md), such as `group.share.sess
 `group.share.max.session.timeout.ms`.
 
 ```sh
-kafka-configs --bootstrap-server 127.0.0.1:9092 --alter --entity-type groups \\
-  --entity-name readers --add-config consumer.heartbeat.interval.ms=1000
+tidings groups alter readers --config consumer.heartbeat.interval.ms=1s
+tidings groups configs readers
 ```
 
 | config | default | meaning |
@@ -136,7 +136,7 @@ def page() -> str:
             (f"`{name}`", f"`{topic}`") for name, topic in defaults.items() if name != topic
         ),
         groups=_table(
-            (f"`{config.name}`", f"`{config.default}`", _sentence(config))
+            (f"`{config.name}`", f"`{config.default}`" if config.default else "", _sentence(config))
             for config in GROUP_CONFIGS.values()
         ),
         subscription_configs=", ".join(f"`{name}`" for name in SUBSCRIPTION_CONFIGS),

@@ -165,6 +165,8 @@ REVIEWED = {
     "acls list": RESOURCES,
     "acls remove": f"{RESOURCES} --prefixed --all",
     "adopt": f"{STORES} --force",
+    "brokers alter": "--config --default --node-id",
+    "brokers configs": "--node-id",
     "challenge": """
         --workload --bin --compare --node-count --concurrency --time-limit --rate --latency
         --nemesis --max-writes-per-key --key-count --txn --availability --strict-commits
@@ -183,8 +185,9 @@ REVIEWED = {
         --blob-linger-ms --prices --price
     """,
     "export": "--to --from --until --partition --overwrite",
+    "groups alter": "--config --default",
     "groups reset": """
-        --topic --all-topics --partition --to --from-file --create --clamp --export --dry-run
+        --topic --all-topics --partition --to --from-file --create --type --clamp --export --dry-run
     """,
     "health": "--timeout --wait",
     "maelstrom": "--design --gossip",
@@ -194,10 +197,23 @@ REVIEWED = {
         --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
         --compression --retry-timeout --resume-at --empty-as-null --resend --partitioner
         --failure-headers --skip-refused --ignore-retention --allow-rounding --plain-json
+        --any-origin
     """,
-    "run": " ".join([BROKER, LAUNCH, *(option.split()[0] for option in SERVE), "--tables-direct"]),
+    "resend": """
+        --partition --from --until --count --key --grep --where --to --failure-headers
+        --partitioner --group --in-doubt --dry-run
+    """,
+    "run": " ".join(
+        [
+            BROKER,
+            LAUNCH,
+            *(option.split()[0] for option in SERVE),
+            "--tables-direct --configure-group",
+        ]
+    ),
     "schemas": "--schema-registry",
     "schemas check": SCHEMA_FILE,
+    "schemas compatibility": "--schema-registry --set --default",
     "schemas delete": "--schema-registry --version --permanent",
     "schemas list": "--schema-registry",
     "schemas register": SCHEMA_FILE,

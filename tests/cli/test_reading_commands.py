@@ -30,14 +30,18 @@ ON_A_FOLDER = [
 
 ON_A_BROKER = [
     "acls list",
+    "brokers configs",
     "consume {topic}",
     "consume {topic} --group {topic} --no-commit",
     "export {topic} --to out.parquet",
+    "groups configs {topic}",
     "groups describe {topic}",
     "groups list",
     "groups reset {topic} --to earliest --all-topics --dry-run",
     "health",
+    "resend {topic} --to {topic} --dry-run",
     "schemas check {topic} schema.avsc",
+    "schemas compatibility {topic}",
     "schemas list",
     "schemas show {topic}",
     "sql 'select * from {topic}'",
@@ -55,6 +59,7 @@ WRITING = {
     *("adopt", "console", "erase", "produce", "run", "serve", "tables rebuild", "trouble"),
     *("acls add", "acls remove", "groups delete", "schemas delete", "schemas register"),
     *("topics alter", "topics create", "topics delete", "topics purge", "transactions abort"),
+    *("brokers alter", "groups alter"),
     *("users add", "users delete", "users password"),
 }
 

@@ -199,7 +199,7 @@ def test_group_offsets_are_reset_exported_imported_and_deleted(tidings, fresh_ka
 
     Path("offsets.csv").write_text(exported)
     for group in ("readers", "readers2"):
-        tidings(f"groups reset {group} --from-file offsets.csv --yes")
+        tidings(f"groups reset {group} --from-file offsets.csv --create --yes")
         assert fresh_kafka.committed(group, "news") == {0: 10}
     tidings("groups delete readers")
     assert fresh_kafka.committed("readers", "news") == {}

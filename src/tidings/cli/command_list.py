@@ -7,8 +7,17 @@ import click
 SECTIONS = {
     "Run a broker": ("serve", "console"),
     "Test an application": ("run", "trouble"),
-    "Work with records": ("produce", "consume", "sql", "export"),
-    "Administer": ("topics", "groups", "schemas", "tables", "transactions", "acls", "users"),
+    "Work with records": ("produce", "consume", "resend", "sql", "export"),
+    "Administer": (
+        "topics",
+        "groups",
+        "brokers",
+        "schemas",
+        "tables",
+        "transactions",
+        "acls",
+        "users",
+    ),
     "Operate": ("health", "top", "cluster", "copy", "verify", "adopt", "erase", "cost"),
     "Solve Gossip Glomers, and simulate": ("challenge", "check", "maelstrom", "sim"),
 }

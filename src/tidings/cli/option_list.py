@@ -24,7 +24,7 @@ SECTIONS = {
     },
     "run": {
         COMMON: "topic port variable three-nodes compose help",
-        "The broker": "partitions config log-level",
+        "The broker": "partitions config configure-group log-level",
         "The schema registry": "*registry-*",
         "Services": "procfile role no-build",
     },
@@ -43,7 +43,7 @@ SECTIONS = {
         COMMON: "file key-field header schema broker help",
         "Input": "format json encoding",
         "Keys and partitions": "*key key-separator empty-as-null *partition partitioner",
-        "Dead letters": "resend failure-headers",
+        "Dead letters": "resend failure-headers any-origin",
         "Schemas": "*message key-schema allow-rounding plain-json",
         "CSV files": "delimiter decimal skip-* columns type no-quoting keep-empty-rows",
         "Delivery": "compression retry-timeout resume-at skip-refused ignore-retention",
@@ -53,6 +53,12 @@ SECTIONS = {
         COMMON: "from last follow where json broker help",
         "Selection": "partition until count group commit key grep uncommitted",
         "Output": "keys format decode",
+        "TLS and authentication": _SECURITY,
+    },
+    "resend": {
+        COMMON: "grep where dry-run yes broker help",
+        "Selection": "partition from until count key",
+        "Delivery": "to failure-headers partitioner group in-doubt",
         "TLS and authentication": _SECURITY,
     },
     "sql": {

@@ -12,12 +12,12 @@ request over a `connection`.
 - `record_filter` selects records by conditions and full-text `search`. `filter_fields` checks the
   types of the fields in those conditions.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.
-- `share_offsets` reads and sets share group offsets.
+- `share_offsets` reads and sets share group offsets, and `oldest_jobs` finds the age of a backlog.
 - `group_reader` is a consumer group member for the REST proxy.
 - For the console, `topic_search` searches topics by time, `topics` describes topics in bulk,
   `record_counts` counts their records, and `group_details` describes a group's members and offsets.
 - `acls` manages ACLs, `users` manages SCRAM users, `quotas` manages client quotas, and `configs`
-  manages topic and broker configs.
+  manages topic, broker and group configs.
 - `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
   registry's topic.
 - `transactions` lists, describes and aborts transactions.

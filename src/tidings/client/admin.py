@@ -43,16 +43,6 @@ class PartitionInfo(NamedTuple):
     end_offset: int
 
 
-class Lag(NamedTuple):
-    """A group's committed offset and lag in one partition."""
-
-    topic: str
-    partition: int
-    committed_offset: int
-    end_offset: int
-    lag: int
-
-
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The group types."""
 
@@ -343,14 +333,16 @@ def _group_commits(group: str, result: Entity) -> GroupCommits:
     return GroupCommits(group, ErrorCode(error_code), dict(sorted(by_partition.items())), pending)
 
 
-async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:
+async def commit(
+    cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int], *, metadata: str = ""
+) -> None:
     """Commit offsets for a group without joining it.
 
     Raises:
         BrokerRefused: The group has members.
     """
     partitions = [
-        {"partition_index": number, "committed_offset": offset, "committed_metadata": ""}
+        {"partition_index": number, "committed_offset": offset, "committed_metadata": metadata}
         for number, offset in offsets.items()
     ]
 
@@ -367,32 +359,6 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
             check(f"group {group}", partition.error_code)
 
     await with_retries(tell, _RETRIABLE)
-
-
-async def share_lags(cluster: Cluster, group: str) -> list[Lag]:
-    """Return a share group's lag in each partition for which it has a start offset."""
-
-    async def find() -> list[Lag]:
-        coordinator = await cluster.coordinator(group)
-        requested = [{"group_id": group, "topics": None}]
-        response = await coordinator.ask("describe_share_group_offsets", groups=requested)
-        (result,) = response.groups
-        check(f"group {group}", result.error_code)
-        lags = []
-        for topic in result.topics:
-            leaders = await cluster.leaders(topic.topic_name)
-            ends = await offsets(cluster, topic.topic_name, leaders, LATEST)
-            for partition in topic.partitions:
-                topic_partition = topic.topic_name, partition.partition_index
-                end = ends[partition.partition_index]
-                lags.append(
-                    Lag(
-                        *topic_partition, partition.start_offset, end, getattr(partition, "lag", -1)
-                    )
-                )
-        return lags
-
-    return await with_retries(find, _RETRIABLE)
 
 
 async def delete_group(cluster: Cluster, group: str) -> None:

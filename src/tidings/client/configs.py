@@ -1,4 +1,4 @@
-"""Describes and changes the configs of topics and brokers."""
+"""Describes and changes the configs of topics, brokers and groups."""
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
@@ -21,14 +21,19 @@ class ConfigResourceType(IntEnum):
 
     TOPIC = 2
     BROKER = 4
+    GROUP = 32
 
 
-_DYNAMIC_SOURCES = {ConfigResourceType.TOPIC: (1,), ConfigResourceType.BROKER: (2, 3)}
-"""The config source codes for dynamic values: per topic, per broker or cluster-wide."""
+_DYNAMIC_SOURCES = {
+    ConfigResourceType.TOPIC: (1,),
+    ConfigResourceType.BROKER: (2, 3),
+    ConfigResourceType.GROUP: (8,),
+}
+"""The config source codes for dynamic values: per topic, broker, cluster or group."""
 
 
 class Config(NamedTuple):
-    """A config of a topic or of a broker."""
+    """A config of a topic, broker or group."""
 
     name: str
     value: str | None
@@ -44,7 +49,7 @@ class Config(NamedTuple):
 async def describe_configs(
     cluster: Cluster, owner: ConfigResourceType, name: str, *, at: Connection | None = None
 ) -> list[Config]:
-    """Return all configs of a topic or broker, sorted by name.
+    """Return all configs of a resource, sorted by name.
 
     A broker reports only its own broker configs.
 

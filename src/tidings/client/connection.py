@@ -26,6 +26,7 @@ RESPONSE_ITEMS_MAX = 5_000_000
 VERSIONS = {
     "alter_client_quotas": (0, 1),
     "alter_share_group_offsets": (0, 0),
+    "delete_share_group_offsets": (0, 0),
     "alter_user_scram_credentials": (0, 0),
     "api_versions": (0, 0),
     "consumer_group_describe": (0, 0),

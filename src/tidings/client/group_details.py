@@ -1,7 +1,8 @@
-"""Describes consumer groups with their assignments, and changes their offsets."""
+"""Describes groups with their assignments, and changes their offsets."""
 
 import struct
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -9,6 +10,7 @@ from kio.schema.errors import ErrorCode
 from tidings.client import admin
 from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import BrokerRefused, check
+from tidings.client.share_offsets import move_share_group, share_positions
 from tidings.client.topics import PartitionKey, offsets_of, summaries
 from tidings.errors import InvalidRequest
 from tidings.protocol.wire.decoding import Cursor
@@ -49,6 +51,7 @@ class GroupDetails(NamedTuple):
     group: str
     state: str
     members: list[MemberDetails]
+    is_share: bool
 
 
 class GroupOffset(NamedTuple):
@@ -57,15 +60,24 @@ class GroupOffset(NamedTuple):
     topic: str
     partition: int
     committed: int | None
-    """None if there is no committed offset yet."""
+    """None if there is no committed offset yet. For a share group, its start offset."""
     start: int
     end: int
+    unfinished: int | None = None
+    """The lag of a share group, which may have finished records after its start offset."""
 
     @property
     def lag(self) -> int:
         """The number of available records not yet read; 0 if there is no committed offset."""
+        if self.unfinished is not None:
+            return self.unfinished
         begin = self.end if self.committed is None else max(self.committed, self.start)
         return max(self.end - begin, 0)
+
+    @property
+    def finished(self) -> int:
+        """The number of offsets that are behind the group, wherever they are in the partition."""
+        return (self.committed or 0) if self.unfinished is None else self.end - self.unfinished
 
     @property
     def uncommitted(self) -> int:
@@ -112,7 +124,14 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
     Raises:
         BrokerRefused: There is no such group.
     """
-    description = await group_description(cluster, group)
+    try:
+        description = await group_description(cluster, group)
+        # Only Tidings describes a share group in this way too.
+        is_share = getattr(description, "protocol_type", "") == admin.SHARE
+    except BrokerRefused as refused:
+        if refused.code != ErrorCode.group_id_not_found:
+            raise
+        description, is_share = await _share_description(cluster, group), True
     members = [
         MemberDetails(
             member.client_id,
@@ -122,7 +141,18 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
         )
         for member in description.members
     ]
-    return GroupDetails(group, description.group_state, members)
+    return GroupDetails(group, description.group_state, members, is_share)
+
+
+async def _share_description(cluster: Cluster, group: str) -> Entity:
+    coordinator = await cluster.coordinator(group)
+    if not coordinator.serves("share_group_describe"):
+        raise _missing(group)
+    (description,) = (await coordinator.ask("share_group_describe", group_ids=[group])).groups
+    if description.error_code == ErrorCode.group_id_not_found:
+        raise _missing(group)
+    check(f"group {group}", description.error_code, description.error_message)
+    return description
 
 
 async def group_description(cluster: Cluster, group: str) -> Entity:
@@ -193,6 +223,7 @@ async def group_offsets(
     *,
     only: str | None = None,
     whole_topics: bool = False,
+    is_share: bool = False,
 ) -> list[GroupOffset]:
     """Return a group's offsets in each partition that has a commit or is listed in `also`.
 
@@ -203,8 +234,18 @@ async def group_offsets(
         BrokerRefused: The client is not authorized.
     """
     committed: dict[PartitionKey, int] = {}
+    unfinished: dict[PartitionKey, int | None] = {}
+
+    async def read_share_group() -> None:
+        positions = await share_positions(await cluster.coordinator(group), group)
+        for partition, position in positions.items():
+            committed[partition], unfinished[partition] = position
+
     try:
-        committed = await admin.committed(cluster, group)
+        if is_share:
+            await with_retries(read_share_group, _RETRIABLE)
+        else:
+            committed = await admin.committed(cluster, group)
     except BrokerRefused as refused:
         # Some brokers return an error for a group that does not exist.
         if refused.code != ErrorCode.group_id_not_found:
@@ -214,25 +255,17 @@ async def group_offsets(
     )
     if not partitions:
         return []
-    return await placed(cluster, partitions, committed, whole_topics=whole_topics)
-
-
-async def placed(
-    cluster: Cluster,
-    partitions: Sequence[PartitionKey],
-    committed: Mapping[PartitionKey, int],
-    *,
-    whole_topics: bool = False,
-) -> list[GroupOffset]:
-    """Return the committed, start and end offsets of the given partitions, or of their topics.
-
-    Deleted partitions are omitted.
-    """
     topics = await summaries(cluster, dict.fromkeys(topic for topic, _ in partitions))
     starts = await offsets_of(cluster, topics.values(), admin.EARLIEST)
     ends = await offsets_of(cluster, topics.values(), admin.LATEST)
     return [
-        GroupOffset(*partition, committed.get(partition), starts[partition], ends[partition])
+        GroupOffset(
+            *partition,
+            committed.get(partition),
+            starts[partition],
+            ends[partition],
+            unfinished.get(partition),
+        )
         for partition in (sorted(ends) if whole_topics else partitions)
         if partition in starts and partition in ends
     ]
@@ -251,12 +284,17 @@ async def offsets_at(
     }
 
 
-async def commit_all(cluster: Cluster, group: str, offsets: Mapping[PartitionKey, int]) -> None:
-    """Commit offsets of several topics for a group that has no members.
+async def commit_all(
+    cluster: Cluster, group: str, offsets: Mapping[PartitionKey, int], *, is_share: bool = False
+) -> None:
+    """Set offsets of several topics for a group that has no members, and create a missing group.
 
     Raises:
         BrokerRefused: The group has members. Offsets of some topics may have been committed.
     """
+    if is_share:
+        await with_retries(partial(move_share_group, cluster, group, offsets), _RETRIABLE)
+        return
     by_topic: dict[str, dict[int, int]] = {}
     for (topic, number), offset in offsets.items():
         by_topic.setdefault(topic, {})[number] = offset

@@ -87,16 +87,20 @@ class Producer:
         *,
         partitioner: str = JAVA,
         sequences: Sequences | None = None,
+        compresses_to_fit: bool = False,
     ) -> None:
         """Create a producer for the partitions in `leaders`.
 
         With `retries`, it is idempotent, and nothing else may use `cluster` during `send`. With
-        `sequences`, it continues an idempotent producer.
+        `sequences`, it continues an idempotent producer. With `compresses_to_fit`, a record that
+        the topic refuses as too large is sent again with compression.
         """
         self._cluster = cluster
         self._topic = topic
         self._leaders = dict(leaders)
-        self._compression = compression
+        # Every client can read gzip, so zstd is the last resort.
+        fallbacks = (Compression.GZIP, Compression.ZSTD) if compresses_to_fit else ()
+        self._codecs = list(dict.fromkeys((compression, *fallbacks)))
         self._retries = retries
         self.partitioner = partitioner
         self._sequences = sequences or (Sequences() if retries else None)
@@ -154,7 +158,7 @@ class Producer:
 
     async def _refusal(self, partition: int, size: int) -> BrokerRefused | None:
         """Return the error for an uncompressed record that is surely over the topic's limit."""
-        if self._compression != Compression.NONE:
+        if self._codecs != [Compression.NONE]:
             return None
         with suppress(TidingsError, BrokerRefused):
             for config in await all_configs(self._cluster, self._topic) or ():
@@ -220,7 +224,7 @@ class Producer:
             if queue.batches and queue.interruption is None
         }:
             try:
-                responses = await self._produce(leader, batches, delivery.records)
+                responses = await self._produce(leader, batches, delivery)
             except (TidingsError, BrokerRefused) as error:
                 for number, batch in batches.items():
                     self._fail(number, batch, queues[number], delivery, error)
@@ -229,7 +233,7 @@ class Producer:
                 self._settle(response, batches[response.index], queues[response.index], delivery)
 
     async def _produce(
-        self, leader: int, batches: Mapping[int, Sequence[int]], records: Sequence[RecordFields]
+        self, leader: int, batches: Mapping[int, Sequence[int]], delivery: "_Delivery"
     ) -> Sequence[Entity]:
         connection = await self._cluster.broker(leader)
         if not connection.is_open:
@@ -238,7 +242,8 @@ class Producer:
         for number, batch in batches.items():
             sequences = self._sequences
             stamp = await sequences.stamp(connection, number) if sequences else NO_PRODUCER
-            encoded = encode_batch([records[index] for index in batch], self._compression, stamp)
+            codec = self._codecs[delivery.too_large.get(batch[0], 0)]
+            encoded = encode_batch([delivery.records[index] for index in batch], codec, stamp)
             partition_data.append({"index": number, "records": encoded})
             await asyncio.sleep(0)
         try:
@@ -267,6 +272,11 @@ class Producer:
             # A rejected batch is not stored, so splitting it cannot create duplicates.
             half = len(batch) // 2
             queue.batches.extendleft([batch[half:], batch[:half]])
+        elif code in _TOO_LARGE and (count := delivery.too_large.get(batch[0], 0) + 1) < len(
+            self._codecs
+        ):
+            delivery.too_large[batch[0]] = count
+            queue.batches.appendleft(batch)
         else:
             message = getattr(response, "error_message", None)
             if message and delivery.isolates_invalid:
@@ -343,6 +353,8 @@ class _Delivery(msgspec.Struct):
     outcomes: list[SendOutcome]
     skips_left: int
     isolates_invalid: bool
+    too_large: dict[int, int] = {}
+    """How often a record was refused for its size, by index."""
 
     def fail(self, partition: int, batch: Sequence[int], error: ProduceError) -> bool:
         """Record the error of a batch, and return whether the batch is skipped."""

@@ -1,45 +1,49 @@
-"""Reads and sets share group start offsets, the offsets at which unread records begin."""
+"""Reads and sets share group start offsets, the offsets at which unfinished records begin."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from typing import NamedTuple
 
 from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
-from tidings.client.group_details import GroupOffset, placed
 from tidings.client.topics import PartitionKey
 
-NOT_READ_YET = -1
-"""The start offset of a partition from which the group has not read."""
+UNKNOWN = -1
+"""The start offset of a partition from which the group has not read, or a lag that is not known."""
 
 
-async def share_group_offsets(
-    cluster: Cluster, group: str, partitions: Sequence[PartitionKey] | None
-) -> list[GroupOffset]:
-    """Return a share group's start offsets for `partitions`, or for all partitions if None.
+class SharePosition(NamedTuple):
+    """A share group's progress in a partition."""
 
-    Raises:
-        BrokerRefused: There is no such group, or this client is not authorized.
-    """
-    offsets = await start_offsets(await cluster.coordinator(group), group)
-    return await placed(cluster, sorted(offsets if partitions is None else partitions), offsets)
+    start_offset: int
+    lag: int | None
+    """The number of unfinished records; None if the broker does not report it."""
 
 
-async def start_offsets(coordinator: Coordinator, group: str) -> dict[PartitionKey, int]:
-    """Return a share group's start offsets in the partitions from which it has read."""
+async def share_positions(
+    coordinator: Coordinator, group: str
+) -> dict[PartitionKey, SharePosition]:
+    """Return a share group's progress in the partitions from which it has read."""
     response = await coordinator.ask(
         "describe_share_group_offsets", groups=[{"group_id": group, "topics": None}]
     )
     (result,) = response.groups
     check(f"group {group}", result.error_code, result.error_message)
+    positions = {}
     for topic in result.topics:
         for row in topic.partitions:
             check(f"group {group}", row.error_code, row.error_message)
-    return {
-        (topic.topic_name, row.partition_index): row.start_offset
-        for topic in result.topics
-        for row in topic.partitions
-        if row.start_offset != NOT_READ_YET
-    }
+            if row.start_offset != UNKNOWN:
+                lag = getattr(row, "lag", UNKNOWN)
+                position = SharePosition(row.start_offset, None if lag == UNKNOWN else lag)
+                positions[topic.topic_name, row.partition_index] = position
+    return positions
+
+
+async def start_offsets(coordinator: Coordinator, group: str) -> dict[PartitionKey, int]:
+    """Return only the start offsets of `share_positions`."""
+    positions = await share_positions(coordinator, group)
+    return {partition: position.start_offset for partition, position in positions.items()}
 
 
 async def move_share_group(
@@ -64,3 +68,18 @@ async def move_share_group(
         for row in topic.partitions:
             subject = f"partition {row.partition_index} of {topic.topic_name}"
             check(subject, row.error_code, row.error_message)
+
+
+async def forget_share_topic(cluster: Cluster, group: str, topic: str) -> None:
+    """Delete a share group's progress in a topic.
+
+    Raises:
+        BrokerRefused: The group has members.
+    """
+    coordinator = await cluster.coordinator(group)
+    response = await coordinator.ask(
+        "delete_share_group_offsets", group_id=group, topics=[{"topic_name": topic}]
+    )
+    check(f"group {group}", response.error_code, response.error_message)
+    for result in response.responses:
+        check(f"topic {topic}", result.error_code, result.error_message)

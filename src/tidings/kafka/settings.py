@@ -1,5 +1,6 @@
 """The settings and limits of a broker."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -690,6 +691,9 @@ class BrokerSettings:
 
     declared_topics: tuple[DeclaredTopic, ...] = assembled((), fast=True)
     """The topics to create at startup. They must be valid."""
+
+    declared_group_configs: tuple[tuple[str, Mapping[str, str]], ...] = assembled((), fast=True)
+    """The groups whose configs a temporary broker sets at startup. The configs must be valid."""
 
     explicit_fields: frozenset[str] = assembled(frozenset(), fast=True, compare=False)
     """The fields that the user has set. An omitted retention yields to the stored one."""

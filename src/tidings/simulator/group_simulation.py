@@ -193,7 +193,7 @@ async def _fill(broker: Broker, rng: Random) -> int:
         "errors.deadletterqueue.copy.record.enable": rng.choice(("true", "false")),
         "share.redelivery.backoff.ms": rng.choice(("0", "0", "200")),
     }
-    await broker.group_configs.change(QUEUE, lambda _: configs)
+    await broker.group_configs.set(QUEUE, configs)
     session_key, client = SessionKey(QUEUE, "first"), Client("127.0.0.1")
     broker.sharing.sessions.begin(session_key, client, loop_now_ms())
     topic_id = broker.log.state.topics[NAME.topic].topic_id

@@ -13,6 +13,8 @@ from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, FaultKind, code_of_name
 from tidings.testing.patches import explaining_fake_files
+from tidings.topics.progress import progress_in
+from tidings.types import TopicPartition
 
 if TYPE_CHECKING:
     from tidings.testing.security import ClientSettings, SecureBroker
@@ -227,16 +229,27 @@ class BrokerHandle:
     def committed(self, group: str, topic: str) -> dict[int, int]:
         """Return a group's committed offsets by partition. Each is the next offset to read.
 
-        It is empty if there is no such topic.
+        For a share group, each is the first unfinished offset. The result is empty if there is no
+        such topic.
         """
 
-        async def read(log: EmbeddedLog) -> dict[int, int]:
-            try:
-                return await log.committed(group, topic)
-            except UnknownTopicOrPartition:
-                return {}
+        async def read(broker: Broker) -> dict[int, int]:
+            await broker.log.barrier()
+            state = broker.log.state
+            count = state.topics[topic].partition_count if topic in state.topics else 0
+            found = (progress_in(state, group, TopicPartition(topic, n)) for n in range(count))
+            return {each.partition.partition: each.offset for each in found if each}
 
-        return self._thread.with_log(read)
+        return self._thread.with_broker(read)
+
+    def configure_group(self, group: str, configs: Mapping[str, str]) -> None:
+        """Set configs of a group, such as `share.auto.offset.reset`. The group need not exist.
+
+        Raises:
+            InvalidRequest: A config is unknown or invalid.
+        """
+        texts = {name: str(value) for name, value in configs.items()}
+        self._thread.with_broker(lambda broker: broker.group_configs.set(group, texts))
 
     def transactions(self) -> dict[str, str]:
         """Return the state of each transactional id.

@@ -310,6 +310,9 @@ class BrokerThread:
         ):
             await broker.log.barrier()
             await create_declared_topics(broker)
+            for group_id, configs in broker.settings.declared_group_configs:
+                await broker.log.wait_until_recovered()
+                await broker.group_configs.set(group_id, configs)
             first, *others = [item._replace(socket=item.socket.dup()) for item in self.listening]
             listeners = [*self.extension.attach(broker, first), *others]
             server = self._server = Server(broker, requests, self._quarantine.request_handler)

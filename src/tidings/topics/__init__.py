@@ -6,6 +6,7 @@
 - `schema_validation` refuses records without a registered schema, if their topic requires one.
 - `compaction_keys` selects the records that compaction keeps.
 - `offsets_by_time` finds the offset for a timestamp.
+- `progress` computes a group's position and lag, for every type of group.
 - `share_documents` names the stored state of share groups, and starts it for added partitions.
 - `share_letters` builds and recognizes the dead letters of share groups.
 - `transactions` coordinates transactional producers, and `aborted` recognizes aborted batches.

@@ -1,6 +1,6 @@
 """The shared documents in which share groups store their progress, one for each partition."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
@@ -25,6 +25,9 @@ STORAGE_FULL = "the storage for share groups is full: delete unused share groups
 
 SAVED_AT_ONCE = 500
 """The maximum number of documents saved per operation, so that it fits in one journal entry."""
+
+
+_AT_ZERO = encode_share_partition(SharePartitionDocument(0))
 
 
 class ShareKey(NamedTuple):
@@ -70,19 +73,23 @@ async def start_added_partitions(log: Log, topic: Topic, partition_count: int) -
         key.group_id: None async for key in stored_keys(log) if key.topic_id == topic.topic_id
     }
     numbers = range(topic.partition_count, partition_count)
-    content = encode_share_partition(SharePartitionDocument(0))
     needed_bytes = len(numbers) * sum(
-        len(ShareKey(group, topic.topic_id, partition_count).document) + len(content)
+        len(ShareKey(group, topic.topic_id, partition_count).document) + len(_AT_ZERO)
         for group in groups
     )
     if needed_bytes and log.state.shared.size_of(DOCUMENTS) + needed_bytes > STORED_BYTES_MAX:
         raise InvalidRequest(f"cannot add partitions, because {STORAGE_FULL}")
-    names = (
-        ShareKey(group, topic.topic_id, number).document for group in groups for number in numbers
+    await start_at_zero(
+        log, (ShareKey(group, topic.topic_id, number) for group in groups for number in numbers)
     )
+
+
+async def start_at_zero(log: Log, keys: Iterable[ShareKey]) -> None:
+    """Store the start offset 0 for those of these share partitions that have none."""
+    names = (key.document for key in keys)
     while chunk := list(islice(names, SAVED_AT_ONCE)):
         # A conflict means that a concurrent request has stored one of these, so the loop ends.
         while chunk := [name for name in chunk if name not in log.state.shared.by_name]:
             with suppress(Conflict):
                 versions = dict.fromkeys(chunk, ABSENT)
-                await log.save_documents(dict.fromkeys(chunk, content), versions=versions)
+                await log.save_documents(dict.fromkeys(chunk, _AT_ZERO), versions=versions)

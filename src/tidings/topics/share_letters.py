@@ -46,15 +46,16 @@ class ShareLetters:
         letter is too large for the topic.
         """
         letters = list(self._letters(failures, originals, rules.max_message_bytes, now_ms))
-        for records, compression in _attempts(letters):
+
+        def attempt(records: list[RecordFields], compression: Compression) -> Accepted | Refusal:
             data = encode_batch(records, compression)
-            outcome = accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
-            is_too_large = (
-                isinstance(outcome, Refusal) and outcome.error_code is ErrorCode.message_too_large
-            )
-            if not is_too_large:
-                break
-        return outcome
+            return accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
+
+        for records, compression in _attempts(letters):
+            outcome = attempt(records, compression)
+            if isinstance(outcome, Accepted) or outcome.error_code != ErrorCode.message_too_large:
+                return outcome
+        return attempt([letters[0]._replace(key=None, value=None)], Compression.NONE)
 
     def _letters(
         self,
@@ -110,4 +111,3 @@ def _attempts(letters: list[RecordFields]) -> Iterator[tuple[list[RecordFields],
         yield letters, Compression.NONE
         letters = letters[: len(letters) // 2]
     yield [first], Compression.ZSTD
-    yield [first._replace(key=None, value=None)], Compression.NONE

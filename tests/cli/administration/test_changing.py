@@ -1,15 +1,18 @@
 """Tests for the commands that reset offsets and alter topics, against a real broker."""
 
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
 import pytest
-from click.testing import Result
+from click.testing import CliRunner, Result
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
+from tidings.cli import main
 from tidings.cli.administration.group_reset import OFFSETS_FILE_BYTES_MAX
+from tidings.errors import InvalidRequest
 from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real
@@ -124,7 +127,7 @@ def test_reset_rejects_ambiguous_options(run: Run, options: str, error: str) -> 
 
 def test_reset_fails_unless_it_can_move_what_was_named(run: Run, kafka: RunningBroker) -> None:
     reset = ["groups", "reset", "readers", "--topic", "news", "--yes"]
-    assert "no committed offsets" in run(*reset, "--to", "+1", status=1).stderr
+    assert "no committed offsets" in run(*reset, "--create", "--to", "+1", status=1).stderr
     commit(kafka, 5, 2)
     partitions = ["--partition", "0", "--partition", "9"]
     assert "no partition 9" in run(*reset, *partitions, "--to", "latest", status=1).stderr
@@ -213,8 +216,11 @@ def test_misspelled_group_is_created_only_with_create_option(
 @pytest.mark.parametrize("group", ["billing", "readers-v2", "readers2"])
 def test_offsets_can_be_set_before_a_group_exists(run, kafka, group) -> None:
     commit(kafka, 5, 2)
-    result = run("groups", "reset", group, "--topic", "news", "--to", "latest", "--yes")
-    assert f"group {group} does not exist" in result.stderr
+    command = ["groups", "reset", group, "--topic", "news", "--to", "latest", "--yes"]
+    assert f"Group {group} does not exist. To create" in run(*command, status=1).stderr
+    assert f"group {group} does not exist" in run(*command, "--dry-run").stderr
+    assert group not in run("groups", "list").stdout
+    run(*command, "--create")
     assert committed_offsets(run, group) == [10, 4]
 
 
@@ -263,6 +269,59 @@ def test_share_group_can_be_reset(run: Run, kafka: RunningBroker) -> None:
     assert [row["committed_offset"] for row in description["partitions"]] == [0, 0]
 
 
+def test_share_group_can_be_created_before_its_first_worker(run, kafka) -> None:
+    command = ["groups", "reset", "queue", "--topic", "news", "--to", "earliest", "--yes"]
+    run(*command, "--create", "--type", "share")
+    assert kafka.committed("queue", "news") == {0: 0, 1: 0}
+    (listed,) = json.loads(run("groups", "list", "--json").stdout)
+    assert (listed["type"], listed["lag"]) == ("share", 14)
+    assert "is a share group" in run(*command, "--create", "--type", "consumer", status=1).stderr
+    with ShareConsumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": "queue"}) as one:
+        one.subscribe(["news"])
+        assert any(one.poll(1) for _ in range(60))
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "default"),
+    [
+        (["groups", "{}", "queue"], "share.redelivery.backoff.ms", "0"),
+        (["brokers", "{}"], "log.cleaner.delete.retention.ms", "86400000"),
+        (["brokers", "{}", "--node-id", "1"], "log.cleaner.delete.retention.ms", "86400000"),
+    ],
+)
+def test_configs_of_groups_and_brokers_are_shown_and_changed(run, kind, name, default) -> None:
+    def shown():
+        rows = json.loads(run(*(word.format("configs") for word in kind), "--json").stdout)
+        return next((row["value"], row["is_set"]) for row in rows if row["name"] == name)
+
+    alter = [word.format("alter") for word in kind]
+    run(*alter, "--config", f"{name}=5s")
+    assert shown() == ("5000", True)
+    run(*alter, "--default", name)
+    assert shown() == (default, False)
+    assert "nosuch" in run(*alter, "--config", "nosuch=1", status=1).stderr
+    run(*alter, status=2)
+
+
+def test_fixture_sets_group_configs(run, kafka) -> None:
+    kafka.configure_group("queue", {"share.auto.offset.reset": "earliest"})
+    assert re.search(r"share.auto.offset.reset +earliest", run("groups", "configs", "queue").stdout)
+    with pytest.raises(InvalidRequest, match="Unknown group config name: nosuch"):
+        kafka.configure_group("queue", {"nosuch": "1"})
+
+
+def test_compatibility_level_is_shown_and_changed(kafka) -> None:
+    def level(*words):
+        options = ["--schema-registry", kafka.schema_registry_url]
+        result = CliRunner().invoke(main, ["schemas", "compatibility", *words, *options])
+        return result.stdout.strip() or result.exit_code
+
+    assert level("a-value", "--set", "full") == level("a-value") == "FULL"
+    assert level() == "BACKWARD"
+    assert level("--set", "NONE") == level("a-value", "--default") == "NONE"
+    assert level("--set", "nosuch") == 1
+
+
 def test_describe_reports_missing_group(run: Run) -> None:
     assert "there is no group nosuch" in run("groups", "describe", "nosuch", status=1).stderr
 
@@ -293,7 +352,7 @@ def test_describe_warns_about_partitions_without_committed_offset(run, kafka) ->
     kafka.create_topic("parcels", 3)
     kafka.append("parcels", [b"1", b"2"], partition=1)
     options = ["--topic", "parcels", "-p", "0", "--to", "latest", "--yes"]
-    run("groups", "reset", "couriers", *options)
+    run("groups", "reset", "couriers", "--create", *options)
     result = run("groups", "describe", "couriers", "--json")
     assert [row["partition"] for row in json.loads(result.stdout)["partitions"]] == [0]
     assert "omits 2 records in 1 partition without a committed offset" in result.stderr

@@ -266,3 +266,19 @@ def test_stored_data_is_used_only_if_the_command_line_names_it(start, tmp_path):
 )
 def test_invalid_command_line_starts_no_broker(start, line, message):
     assert message in start(*line.split())
+
+
+@pytest.mark.real
+def test_group_configs_are_set_and_survive_a_reset():
+    script = (
+        "import os, sys, urllib.request\n"
+        "urllib.request.urlopen(os.environ['TIDINGS_RESET_URL'], b'')\n"
+        "os.execv(sys.executable, [sys.executable, '-m', 'tidings', 'groups', 'configs', 'a:b'])"
+    )
+    command = [*RUN, "--configure-group", "a:b:share.auto.offset.reset=by_duration:PT1H"]
+    output = subprocess.check_output([*command, sys.executable, "-c", script], text=True)
+    assert "by_duration:PT1H" in output
+    command = [*RUN, "--configure-group", "a:nosuch=1", "true"]
+    failed = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert failed.returncode == 2, failed.stderr
+    assert "Unknown group config name: nosuch" in failed.stderr

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from random import Random
 
 import pytest
 from confluent_kafka import Producer
@@ -73,7 +74,7 @@ def test_resumed_pipe_sends_each_record_once_although_new_ones_have_arrived(run,
     kafka.create_topic("dead", partitions=2)
     kafka.create_topic("orders", partitions=3, configs={"max.message.bytes": "3000"})
     kafka.append("dead", numbered(range(100)), partition=0)
-    large = NewRecord(b" " * 5000 + b"150")
+    large = NewRecord(b"150", Random(1).randbytes(5000))
     kafka.append("dead", [*numbered(range(100, 150)), large, *numbered([151])], partition=1)
     command = ["produce", "orders", "--json", *mode]
     failed = run(*command, stdin=run("consume", "dead", "--json").stdout, status=1)

@@ -14,6 +14,7 @@ from itertools import count
 from random import Random
 
 import pytest
+from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
@@ -22,6 +23,7 @@ from tests.support.servers.console_pages import Page
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tests.support.servers.ports import free_port
 from tests.support.sweeps import sample
+from tidings.cli import main
 from tidings.embedded import NewRecord
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
@@ -61,6 +63,24 @@ def numbered(total, keyless=()):
 
 def stored(kafka, topic):
     return sorted(int(record.value) for record in kafka.records(topic))
+
+
+def test_share_group_is_shown_and_reset_and_its_letter_is_completed(kafka, console):
+    jobs = new_topic(kafka, numbered(3))
+    reset = ["groups", "reset", jobs, "--topic", jobs, "--to", "1", "--create", "--type", "share"]
+    result = CliRunner().invoke(main, [*reset, "--yes", "--broker", kafka.bootstrap_servers])
+    assert result.exit_code == 0, result.output
+    group = console.get("group", id=jobs)
+    assert (group["is_share"], group["lag"], group["oldest_age_ms"] is None) == (True, 2, False)
+    console.send("POST", "group", {"to": "start", "is_try": False}, id=jobs)
+    assert [row["lag"] for row in console.get(f"topics/{jobs}/groups")["groups"]] == [3]
+    console.send("DELETE", "group", id=jobs, topic=jobs)
+    assert kafka.committed(jobs, jobs) == {}
+
+    place = {"topic": jobs.encode(), "partition": b"0", "offset": b"1"}
+    headers = [(f"__dlq.errors.{name}", value) for name, value in place.items()]
+    console.resend(new_topic(kafka, [NewRecord(None, headers=headers)]), jobs)
+    assert stored(kafka, jobs) == [0, 1, 1, 2]
 
 
 def letter_from(origin, key=b"key", value=b"1"):

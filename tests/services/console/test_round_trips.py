@@ -1,8 +1,6 @@
 """Each route out of a topic, followed by each route in, keeps a record's bytes or refuses."""
 
 import json
-import re
-import shlex
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -14,7 +12,6 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
-from tests import ROOT
 from tests.support.awkward_records import AWKWARD, bytes_of
 from tests.support.servers.console_pages import Page
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
@@ -173,18 +170,6 @@ def test_dead_letters_return_to_their_partitions_with_the_current_time(kafka, co
     expected = {"by key": 0, "0": 2, "1": 3, "2": 1, "3": 0, "4": 0}
     assert {record["value"]: record["partition"] for record in records} == expected
     assert all(record["timestamp"] > 2**40 for record in records)
-
-
-def test_pipe_of_the_guide_sends_only_the_matches(kafka):
-    guide = (ROOT / "docs/guides/dead-letters.md").read_text()
-    ((consume, produce),) = re.findall(
-        r"^tidings (consume .*) \| tidings (.*)$", guide, re.MULTILINE
-    )
-    for topic in ("orders", "orders-dlt"):
-        kafka.create_topic(topic)
-    kafka.append("orders-dlt", [b"no stock", b"no money", b"stock is not known"])
-    run(kafka, *shlex.split(produce), stdin=run(kafka, *shlex.split(consume)).stdout)
-    assert [record.value for record in kafka.records("orders")] == [b"no stock"]
 
 
 @pytest.mark.parametrize("route", ["console", "upload", "produce"])

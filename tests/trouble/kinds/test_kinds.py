@@ -6,7 +6,7 @@ from itertools import accumulate, combinations, takewhile
 
 import aiokafka
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 
 from tests.support.trouble.copy_application import ORDERS, TIMEOUT_S, run
 from tests.support.trouble.forced_trouble import forced, kind_named
@@ -252,6 +252,30 @@ def test_every_input_layout_has_the_same_committed_records(kafka, layout) -> Non
     assert [event.kind for event in kafka.trouble()] == [*names, "small batches"]
     has_aborted = len(kafka.records("orders", committed=False)) > len(records)
     assert has_aborted == ("aborted input" in names)
+
+
+def test_librdkafka_reads_a_long_input_with_empty_batches_in_small_fetches(kafka) -> None:
+    records = [(b"key", b"%d" % number) for number in range(40)]
+    with forced(*map(kind_named, ("empty batches", "single records", "small batches"))):
+        start_run(kafka)
+        Feeder(kafka.thread, [Input("orders", keyed(records))])
+        consumer = create_consumer(kafka)
+        consumer.assign([TopicPartition("orders", 0, 0)])
+        received = consumer.consume(len(records), TIMEOUT_S)
+        consumer.close()
+    assert [record.error() for record in received] == [None] * len(records)
+
+
+def test_share_group_starts_at_the_first_input(kafka) -> None:
+    with forced():
+        start_run(kafka)
+        Feeder(kafka.thread, [Input("orders", keyed([(b"key", b"first")]))])
+        kafka.thread.trouble.position_groups(["orders"], in_sources=True)
+        settings = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "workers"}
+        with ShareConsumer(settings | {"log_level": 0}) as worker:
+            worker.subscribe(["orders"])
+            jobs = next(filter(None, (worker.poll(1) for _ in range(30))), [])
+            assert [job.value() for job in jobs] == [b"first"]
 
 
 def test_input_without_keys_is_never_compacted(kafka: RunningBroker) -> None:

@@ -1,6 +1,6 @@
 """The commands that administer any Kafka cluster.
 
-They are `topics`, `groups`, `schemas`, `tables`, `transactions`, `acls` and `users`.
-`topic_changes` and `group_reset` have subcommands of the first two, and `proto_imports` finds the
-files that a schema needs.
+They are `topics`, `groups`, `brokers`, `schemas`, `tables`, `transactions`, `acls` and `users`.
+`topic_changes` and `group_reset` have subcommands of the first two. `config_changes` has the
+options for configs, and `proto_imports` finds the files that a schema needs.
 """

@@ -16,10 +16,10 @@ from tidings.cli.confirmation import confirm
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.cli.positions import Position, position
+from tidings.cli.settings.values import Word
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import GroupOffset, commit_all, group_offsets, offsets_at
-from tidings.client.share_offsets import move_share_group, share_group_offsets
 from tidings.client.topics import PartitionKey, summaries
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.cells import split_rows
@@ -102,8 +102,12 @@ def _target(
     type=click.File("rb"),
     help="Read the offsets from a CSV file with topic,partition,offset, in the format of --export.",
 )
+@click.option("--create", is_flag=True, help="Create the group if it does not exist.")
 @click.option(
-    "--create", is_flag=True, help="Create the group even if its name resembles an existing one."
+    "--type",
+    "new_type",
+    type=Word([admin.CONSUMER, admin.SHARE]),
+    help="With --create: the kind of client that will join the group. Default: consumer.",
 )
 @click.option(
     "--clamp",
@@ -124,6 +128,7 @@ def reset(
     target: ResetTarget | None,
     file: BinaryIO | None,
     create: bool,
+    new_type: str | None,
     clamp: bool,
     export: bool,
     dry_run: bool,
@@ -133,8 +138,7 @@ def reset(
 ) -> None:
     """Reset the committed offsets of GROUP. The group must have no active members.
 
-    The command shows the old and new offset of each partition, and asks for confirmation. A group
-    that does not exist is created with a warning, unless its name looks like a typo.
+    The command shows the old and new offset of each partition, and asks for confirmation.
     """
     if (target is None) == (file is None):
         raise click.UsageError("Specify either --to or --from-file.")
@@ -146,25 +150,31 @@ def reset(
         raise click.UsageError("Specify either --topic or --all-topics.")
     if numbers and len(topics) != 1:
         raise click.UsageError("--partition requires a single --topic.")
+    if new_type and not create:
+        raise click.UsageError("--type requires --create.")
     if export:
         warn_if_given("--json", "with --export, which prints CSV")
     requested = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
 
     async def act(cluster: Cluster) -> None:
         described = await admin.describe_group(cluster, group)
-        if described.state == "Dead" and not create:
-            _check_new_group(group, await admin.groups(cluster))
+        is_missing = described.state == "Dead"
+        if is_missing and not create:
+            _refuse_new_group(group, await admin.groups(cluster), is_preview=export or dry_run)
+        is_share = (new_type if is_missing else described.type) == admin.SHARE
+        if new_type and is_share != (new_type == admin.SHARE):
+            raise click.ClickException(f"Group {group} exists, and is a {described.type} group.")
         if described.members and not (export or dry_run):
             raise click.ClickException(
                 f"Cannot reset group {group} while it is active. Stop its members first: "
                 f"{', '.join(described.members)}"
             )
-        kind = described.type
         if requested is not None:
-            offsets = await _offsets(cluster, group, kind, tuple({topic for topic, _ in requested}))
+            names = tuple({topic for topic, _ in requested})
+            offsets = await _offsets(cluster, group, names, is_share=is_share)
             destinations = requested
         else:
-            offsets = await _offsets(cluster, group, kind, None if all_topics else topics)
+            offsets = await _offsets(cluster, group, topics or None, is_share=is_share)
             offsets = _choose(offsets, numbers, topics)
             destinations = await _destinations(cluster, offsets, target)
         if not (clamp or export) and isinstance(target, int | None):
@@ -181,25 +191,27 @@ def reset(
         if not yes:
             confirm(f"Move {group} in {counted(len(moves), 'partition')}?")
         new = {(move.topic, move.partition): move.new for move in moves}
-        await (move_share_group if kind == admin.SHARE else commit_all)(cluster, group, new)
+        await commit_all(cluster, group, new, is_share=is_share)
         say(f"moved {group} in {counted(len(moves), 'partition')}", err=True)
 
     run_with_cluster(broker, act)
 
 
-def _check_new_group(group: str, existing: Iterable[str]) -> None:
-    """Warn that a group does not exist, or fail if it looks like a typo of an existing one.
+def _refuse_new_group(group: str, existing: Iterable[str], *, is_preview: bool) -> None:
+    """Fail for a group that does not exist. A preview only warns, unless the name is a typo.
 
     A name that differs only in a trailing number, such as `billing-v2`, is not a typo.
     """
     stem = _VERSION_SUFFIX.sub("", group)
     others = {name.lower(): name for name in existing if _VERSION_SUFFIX.sub("", name) != stem}
-    if similar := get_close_matches(group.lower(), others, 1, _TYPO_SIMILARITY):
-        raise click.ClickException(
-            f"Group {group} does not exist. Did you mean {others[similar[0]]}? Add --create to "
-            "create it."
-        )
-    warn(f"group {group} does not exist. Setting its offsets creates it.")
+    similar = get_close_matches(group.lower(), others, 1, _TYPO_SIMILARITY)
+    guess = f" Did you mean {others[similar[0]]}?" if similar else ""
+    remedy = (
+        "To create it, add --create for consumers, or --create --type share for share consumers."
+    )
+    if similar or not is_preview:
+        raise click.ClickException(f"Group {group} does not exist.{guess} {remedy}")
+    warn(f"group {group} does not exist. {remedy}")
 
 
 def _check_ends(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey, int]) -> None:
@@ -218,7 +230,7 @@ def _check_ends(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey,
 
 
 async def _offsets(
-    cluster: Cluster, group: str, kind: str, topics: Sequence[str] | None
+    cluster: Cluster, group: str, topics: Sequence[str] | None, *, is_share: bool
 ) -> list[GroupOffset]:
     """Return a group's offsets in all partitions of `topics`; if None, its committed offsets."""
     places: list[PartitionKey] = []
@@ -228,9 +240,7 @@ async def _offsets(
             if topic not in existing:
                 raise click.ClickException(f"Topic {topic} does not exist.")
             places += [(topic, number) for number in existing[topic].leaders]
-    if kind == admin.SHARE:
-        return await share_group_offsets(cluster, group, places or None)
-    offsets = await group_offsets(cluster, group, places)
+    offsets = await group_offsets(cluster, group, places, is_share=is_share)
     return [position for position in offsets if topics is None or position.topic in topics]
 
 

@@ -1,7 +1,10 @@
 """`tidings groups`: manages the consumer, streams and share groups of any Kafka cluster."""
 
+from collections.abc import Mapping
+
 import click
 
+from tidings.cli.administration.config_changes import change_options, changes_of, say_configs
 from tidings.cli.administration.group_reset import reset
 from tidings.cli.client_options import (
     Brokers,
@@ -14,14 +17,19 @@ from tidings.cli.completion import group_argument
 from tidings.cli.output import counted, say, say_json, say_table, warn
 from tidings.client import admin
 from tidings.client.cluster import Cluster
+from tidings.client.configs import ConfigResourceType, change_configs, describe_configs
+from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, group_offsets
+from tidings.client.oldest_jobs import oldest_ages_ms
+from tidings.clock import SystemClock
+from tidings.types import Json
 
 
 @click.group()
 @broker_option
 @json_option
 def groups(**_of_commands: object) -> None:
-    """List, describe, reset and delete consumer, streams and share groups."""
+    """List, describe, configure, reset and delete consumer, streams and share groups."""
     warn_of_unused_json()
 
 
@@ -29,22 +37,40 @@ def groups(**_of_commands: object) -> None:
 @broker_option
 @json_option
 def list_groups(*, broker: Brokers, as_json: bool) -> None:
-    """List the groups with their states and member counts."""
+    """List the groups with their states, member counts and lag."""
 
     async def act(cluster: Cluster) -> None:
         infos = [
             await admin.describe_group(cluster, group, kind)
             for group, kind in (await admin.groups(cluster)).items()
         ]
+        lags = [await _total_lag(cluster, info) for info in infos]
+        rows = list(zip(infos, lags, strict=True))
         if as_json:
-            say_json([info._asdict() for info in infos])
+            say_json([{**info._asdict(), "lag": lag} for info, lag in rows])
         else:
             say_table(
-                ("GROUP", "STATE", "MEMBERS", "TYPE"),
-                [(info.group, info.state, len(info.members), info.type) for info in infos],
+                ("GROUP", "STATE", "MEMBERS", "TYPE", "LAG"),
+                [
+                    (info.group, info.state, len(info.members), info.type, _cell(lag))
+                    for info, lag in rows
+                ],
             )
 
     run_with_cluster(broker, act)
+
+
+async def _total_lag(cluster: Cluster, info: admin.GroupInfo) -> int | None:
+    """Return None if the group has no offsets that the client may see."""
+    try:
+        offsets = await group_offsets(cluster, info.group, is_share=info.type == admin.SHARE)
+    except BrokerRefused:
+        return None
+    return sum(offset.lag for offset in offsets) if offsets else None
+
+
+def _cell(number: int | None) -> int | str:
+    return "-" if number is None else number
 
 
 @groups.command()
@@ -54,33 +80,39 @@ def list_groups(*, broker: Brokers, as_json: bool) -> None:
 def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
     """Show the members of GROUP and its lag in each partition.
 
-    A negative lag means that the committed offset is beyond the end of the partition.
+    A negative lag means that the committed offset is beyond the end of the partition. The lag of a
+    share group is its unfinished records, and OLDEST is the age of their first batch in seconds.
     """
 
     async def act(cluster: Cluster) -> None:
         info = await admin.describe_group(cluster, group)
         if info.state == "Dead":
             raise click.ClickException(f"there is no group {group}")
-        if info.type == admin.SHARE:
-            lags = await admin.share_lags(cluster, group)
-        else:
-            offsets = await group_offsets(cluster, group, whole_topics=True)
-            lags = _lags(offsets)
-            if waiting := [offset.uncommitted for offset in offsets if offset.uncommitted]:
-                warn(
-                    f"the lag omits {counted(sum(waiting), 'record')} in "
-                    f"{counted(len(waiting), 'partition')} without a committed offset."
-                )
+        is_share = info.type == admin.SHARE
+        offsets = await group_offsets(cluster, group, whole_topics=True, is_share=is_share)
+        if waiting := [offset.uncommitted for offset in offsets if offset.uncommitted]:
+            warn(
+                f"the lag omits {counted(sum(waiting), 'record')} in "
+                f"{counted(len(waiting), 'partition')} without a committed offset."
+            )
+        offsets = [offset for offset in offsets if offset.committed is not None]
+        rows = [_row(offset) for offset in offsets]
+        if is_share:
+            ages_ms = await oldest_ages_ms(cluster, offsets, SystemClock().now_ms())
+            for row, offset in zip(rows, offsets, strict=True):
+                age_ms = ages_ms.get((offset.topic, offset.partition))
+                row["oldest_age_seconds"] = None if age_ms is None else age_ms // 1000
         if as_json:
-            say_json({**info._asdict(), "partitions": [lag._asdict() for lag in lags]})
+            say_json({**info._asdict(), "partitions": rows})
             return
         say(f"{group}: {info.state}, members: {', '.join(info.members) or 'none'}")
-        say_table(("TOPIC", "PARTITION", "COMMITTED", "END", "LAG"), lags)
-        for lag in lags:
-            if lag.committed_offset > lag.end_offset:
+        titles = ("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", *["OLDEST"] * is_share)
+        say_table(titles, [[*map(_cell, row.values())] for row in rows])
+        for offset in offsets:
+            if offset.beyond_end:
                 say(
-                    f"Warning: the committed offset of {lag.topic} {lag.partition} is beyond the "
-                    "end, so the group may skip new records. Stop its members and run `tidings "
+                    f"Warning: the committed offset of {offset.topic} {offset.partition} is beyond "
+                    "the end, so the group may skip new records. Stop its members and run `tidings "
                     "groups reset`.",
                     err=True,
                 )
@@ -88,19 +120,45 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
     run_with_cluster(broker, act)
 
 
-def _lags(offsets: list[GroupOffset]) -> list[admin.Lag]:
-    """Return the lag in every partition that has a committed offset."""
-    return [
-        admin.Lag(
-            position.topic,
-            position.partition,
-            position.committed,
-            position.end,
-            position.lag - position.beyond_end,
-        )
-        for position in offsets
-        if position.committed is not None
-    ]
+def _row(offset: GroupOffset) -> dict[str, Json]:
+    return {
+        "topic": offset.topic,
+        "partition": offset.partition,
+        "committed_offset": offset.committed,
+        "end_offset": offset.end,
+        "lag": offset.lag - offset.beyond_end,
+    }
+
+
+@groups.command(name="configs")
+@group_argument
+@broker_option
+@json_option
+def show_configs(*, group: str, broker: Brokers, as_json: bool) -> None:
+    """Show the effective configs of GROUP. The group need not exist."""
+
+    async def act(cluster: Cluster) -> None:
+        configs = await describe_configs(cluster, ConfigResourceType.GROUP, group)
+        say_configs(configs, as_json=as_json)
+
+    run_with_cluster(broker, act)
+
+
+@groups.command()
+@group_argument
+@change_options("share.auto.offset.reset=earliest")
+@broker_option
+def alter(
+    *, group: str, configs: Mapping[str, str], defaults: tuple[str, ...], broker: Brokers
+) -> None:
+    """Change the configs of GROUP. The group need not exist."""
+    changes = changes_of(configs, defaults)
+
+    async def act(cluster: Cluster) -> None:
+        await change_configs(cluster, ConfigResourceType.GROUP, group, changes)
+        say(f"changed {', '.join(changes)}")
+
+    run_with_cluster(broker, act)
 
 
 groups.add_command(reset)

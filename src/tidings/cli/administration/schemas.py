@@ -83,7 +83,7 @@ _VERSION = click.IntRange(1, 2**31 - 1)
 @click.group()
 @_registry_options
 def schemas(**_of_commands: object) -> None:
-    """List, show, register, check and delete schemas."""
+    """List, show, register, check and delete schemas, and set their compatibility."""
 
 
 @schemas.command(name="list")
@@ -176,6 +176,30 @@ def check(
         for message in [*result.get("messages", ()), *result.get("notes", ())]:
             say(f"  {message}")
     click.get_current_context().exit(0 if result["is_compatible"] else 1)
+
+
+@schemas.command()
+@click.argument("subject", required=False)
+@click.option("--set", "level", metavar="LEVEL", help="Set the level, such as FULL or NONE.")
+@click.option("--default", "resets", is_flag=True, help="Remove the level that was set.")
+@_registry_options
+def compatibility(
+    *, subject: str | None, level: str | None, resets: bool, url: str, as_json: bool
+) -> None:
+    """Show or change the compatibility level of SUBJECT, or else the registry's default."""
+    if level is not None and resets:
+        raise click.UsageError("--set and --default cannot be combined.")
+    registry = _Registry(url)
+    path = ("config",) if subject is None else ("config", subject)
+    if level is not None:
+        registry.call("PUT", *path, body={"compatibility": level.upper()})
+    elif resets:
+        registry.call("DELETE", *path, ignores_status=404)
+    effective = registry.call("GET", *path, flag="defaultToGlobal")["compatibilityLevel"]
+    if as_json:
+        say_json({"subject": subject, "compatibility": effective})
+    else:
+        say(effective)
 
 
 @schemas.command()

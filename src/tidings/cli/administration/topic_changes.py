@@ -5,7 +5,8 @@ from datetime import datetime
 
 import click
 
-from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster
+from tidings.cli.administration.config_changes import change_options, changes_of
+from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm
 from tidings.cli.output import counted, say
@@ -14,20 +15,6 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs
 from tidings.client.topics import add_partitions, delete_records
-from tidings.errors import InvalidRequest
-from tidings.inputs.quantities import plain_config
-
-
-def configs_with_units(
-    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
-) -> Mapping[str, str]:
-    """Return configs with values such as `7d` and `1GiB` converted to plain numbers."""
-    raw_configs = pairs(context, parameter, texts)
-    configs = {name.strip(): value.strip() for name, value in raw_configs.items()}
-    try:
-        return {name: plain_config(name, value) for name, value in configs.items()}
-    except InvalidRequest as error:
-        raise click.BadParameter(str(error)) from error
 
 
 @click.command()
@@ -35,21 +22,7 @@ def configs_with_units(
 @click.option(
     "--partitions", type=click.IntRange(min=1), help="The new total number of partitions."
 )
-@click.option(
-    "--config",
-    "configs",
-    multiple=True,
-    metavar="NAME=VALUE",
-    callback=configs_with_units,
-    help="Set a config, such as retention.ms=7d. Can be repeated.",
-)
-@click.option(
-    "--default",
-    "defaults",
-    multiple=True,
-    metavar="NAME",
-    help="Reset a config to its default. Can be repeated.",
-)
+@change_options("retention.ms=7d")
 @broker_option
 def alter(
     *,
@@ -60,11 +33,9 @@ def alter(
     broker: Brokers,
 ) -> None:
     """Change the configs of TOPIC, or add partitions."""
-    changes: dict[str, str | None] = {**configs, **dict.fromkeys(defaults)}
+    changes = changes_of(configs, defaults, is_required=False)
     if not changes and partitions is None:
         raise click.UsageError("Specify --config, --default or --partitions.")
-    if len(changes) < len(configs) + len(defaults):
-        raise click.UsageError("Each config may appear only once in --config and --default.")
 
     async def act(cluster: Cluster) -> None:
         # Adding partitions is more likely to be rejected, so try it before changing anything else.

@@ -5,7 +5,8 @@ from collections.abc import Mapping, Sequence
 import click
 from kio.schema.errors import ErrorCode
 
-from tidings.cli.administration.topic_changes import alter, configs_with_units, purge
+from tidings.cli.administration.config_changes import configs_with_units
+from tidings.cli.administration.topic_changes import alter, purge
 from tidings.cli.client_options import (
     Brokers,
     broker_option,

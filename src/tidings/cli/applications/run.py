@@ -40,7 +40,9 @@ from tidings.cli.broker.serve import run_broker
 from tidings.cli.output import say_text
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
+from tidings.cli.settings.values import ParsedValue
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.quantities import plain_config
 from tidings.kafka.serve import Ready, tune_process
 from tidings.kafka.web.parts import WebPart
 from tidings.system.foreground import Job, Launch
@@ -66,6 +68,14 @@ class _Run(Serving):
         return super().parse_args(ctx, args)
 
 
+def _group_config(text: str) -> tuple[str, str, str]:
+    place, has_value, value = text.partition("=")
+    group, _, name = place.rpartition(":")
+    if not (group and name and has_value):
+        raise InvalidRequest(f"{text!r} is not GROUP:NAME=VALUE.")
+    return group, name, plain_config(name, value)
+
+
 @click.command(
     cls=_Run,
     # Options after the command belong to it, even without `--`.
@@ -78,6 +88,14 @@ class _Run(Serving):
 @variable_option
 @registry_variable_option
 @three_nodes_option()
+@click.option(
+    "--configure-group",
+    "group_configs",
+    multiple=True,
+    metavar="GROUP:NAME=VALUE",
+    type=ParsedValue("config", _group_config),
+    help="Set a group config, such as workers:share.auto.offset.reset=earliest. Can be repeated.",
+)
 @system_options
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.pass_context
@@ -88,6 +106,7 @@ def run(
     variables: Sequence[str],
     registry_variables: Sequence[str],
     three_nodes: bool,
+    group_configs: tuple[tuple[str, str, str], ...],
     command: Sequence[str],
     **values: object,
 ) -> None:
@@ -110,8 +129,10 @@ def run(
     check_registry_variables(registry_variables, values)
     suite = _Suite(command, variables, registry_variables)
     if not (lasting := lasting_option(context, values)):
-        _with_temporary_broker(context, values, suite, has_three_nodes=three_nodes)
-    elif option := chosen_system(context).option or ("--three-nodes" if three_nodes else ""):
+        _with_temporary_broker(context, values, suite, group_configs, has_three_nodes=three_nodes)
+    elif option := chosen_system(context).option or (
+        "--three-nodes" if three_nodes else "--configure-group" if group_configs else ""
+    ):
         raise click.UsageError(f"{option} needs a temporary broker: omit {lasting}.")
     else:
         _with_lasting_broker(context, values, suite)
@@ -183,6 +204,7 @@ def _with_temporary_broker(
     context: click.Context,
     values: dict[str, object],
     suite: _Suite,
+    group_configs: tuple[tuple[str, str, str], ...],
     *,
     has_three_nodes: bool,
 ) -> None:
@@ -190,6 +212,7 @@ def _with_temporary_broker(
         with broker_logs(values):
             broker = TemporaryBroker(context, values)
             broker.has_three_nodes = has_three_nodes
+            broker.declare_group_configs(group_configs)
             tune_process(broker.settings)
             with launched(broker, chosen_system(context)) as ((thread,), system):
                 variables = variables_for(thread.listening, thread.parts, *suite.variable_names)

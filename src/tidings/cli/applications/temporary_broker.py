@@ -19,9 +19,11 @@ from tidings.cli.settings.security_builder import secret_files
 from tidings.cli.settings.serve import FIELDS
 from tidings.cli.settings.topics import declared_topics
 from tidings.inputs.addresses import reachable_host, write_address
+from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.file_permissions import warn_of_readable
 from tidings.inputs.paths import MEMORY_URL
 from tidings.inputs.setting_keys import ResolvedValue
+from tidings.kafka.configs.group_configs import GroupConfigRules
 from tidings.kafka.serve import Ready
 from tidings.kafka.server.listeners import Listening
 from tidings.kafka.web.exposure import warn_of_open_listeners
@@ -157,6 +159,23 @@ class TemporaryBroker:
         self.settings = replace(
             self.settings, declared_topics=(*declared, *self.settings.declared_topics)
         )
+
+    def declare_group_configs(self, configs: Sequence[tuple[str, str, str]]) -> None:
+        """Set these groups, names and values at the start, and after each reset.
+
+        Raises:
+            UsageError: A config is invalid.
+        """
+        by_group: dict[str, dict[str, str]] = {}
+        for group, name, value in configs:
+            by_group.setdefault(group, {})[name] = value
+        rules = GroupConfigRules(self.settings)
+        for group, own in by_group.items():
+            try:
+                rules.check(rules.parse(own))
+            except InvalidConfig as error:
+                raise click.UsageError(f"group {group}: {error}") from error
+        self.settings = replace(self.settings, declared_group_configs=tuple(by_group.items()))
 
     @contextmanager
     def running(self, *, has_trouble: bool) -> Iterator[TroubleThread]:

@@ -4,6 +4,7 @@
   `produce_schemas`, addresses records with `produce_destination`, checks them with
   `produce_guard`, and sends them with `produce_progress`.
 - `consume` has the format strings in `record_format`.
+- `resend` sends dead letters back. It shares `selection_options` with `consume`.
 - `sql` prints results with `sql_results`, and has the shell in `sql_shell`.
 - `export` writes files.
 """

@@ -17,8 +17,9 @@ from tidings.cli.completion import topics_argument
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_final_output, say, say_bytes, sync_output, warn
-from tidings.cli.positions import Position, offsets_of_position, position, range_between
+from tidings.cli.positions import Position, offsets_of_position, range_between
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
+from tidings.cli.records.selection_options import selection_options
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import admin
 from tidings.client.cluster import Cluster
@@ -30,13 +31,11 @@ from tidings.client.record_lines import json_of
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_search import TopicSearch
 from tidings.client.topic_source import ClusterSource
-from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import Decoded, schema_header
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.data.schemas.record_types import TYPE, TYPES_MAX, TopicTypes
 from tidings.errors import InvalidRequest, TidingsError
-from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.escaping import visible_json
 from tidings.inputs.times import ALL_TIMES
@@ -64,31 +63,13 @@ _PRINTED = JsonDialect.PRINTED
 
 @click.command(cls=CommandBySection)
 @topics_argument
-@click.option("-p", "--partition", type=click.IntRange(min=0), help="Read only this partition.")
-@click.option(
-    "--from",
-    "start",
-    default="earliest",
-    show_default=True,
-    callback=position,
-    help="Where to start: earliest, latest, an offset, an ISO 8601 time, a relative time such as "
-    "-2h, or milliseconds since the epoch.",
-)
-@click.option(
-    "--until",
-    "stop",
-    default="latest",
-    show_default=True,
-    callback=position,
-    help="Print only the records before this offset or time, which is written as for --from.",
-)
+@selection_options
 @click.option(
     "--last",
     type=click.IntRange(1, LAST_MAX),
     metavar="N",
     help="Print the newest N matching records of each topic, oldest first.",
 )
-@click.option("-n", "--count", type=click.IntRange(min=1), help="Stop after this many records.")
 @click.option("-f", "--follow", is_flag=True, help="Wait for new records until Ctrl-C.")
 @click.option(
     "-g",
@@ -101,23 +82,6 @@ _PRINTED = JsonDialect.PRINTED
     default=None,
     help="Whether --group commits the records that were printed. Default: commit, but a pipe "
     "requires one of these options, because its reader may fail.",
-)
-@click.option(
-    "--key", "wanted_keys", multiple=True, help="Select records with this key. Can be repeated."
-)
-@click.option(
-    "--grep",
-    "search",
-    default="",
-    help="Select records that have all these words in the key, value or headers. Case is ignored. "
-    "Put a phrase in double quotes.",
-)
-@click.option(
-    "--where",
-    "conditions",
-    multiple=True,
-    type=ParsedValue("condition", lambda text: read_condition(text, SystemClock().now_ms())),
-    help="Select records with an SQL condition, such as 'value.total > 100'. Can be repeated.",
 )
 @click.option(
     "--uncommitted", is_flag=True, help="Include records from open and aborted transactions."

@@ -183,6 +183,11 @@ def _csv_options(command: _Command) -> _Command:
     "Default: keep them, with a warning.",
 )
 @click.option(
+    "--any-origin",
+    is_flag=True,
+    help="With --resend: also send the dead letters that came from another topic.",
+)
+@click.option(
     "--schema",
     metavar="SUBJECT[@VERSION]",
     help="Serialize JSON values with this registered Avro, Protobuf or JSON schema.",
@@ -254,6 +259,7 @@ def produce(  # noqa: PLR0913 -- one for each option
     partitioner: str | None,
     resend: bool,
     failure_headers: str | None,
+    any_origin: bool,
     schema: str | None,
     message: str | None,
     key_schema: str | None,
@@ -307,6 +313,7 @@ def produce(  # noqa: PLR0913 -- one for each option
         "--resend chooses the partitions, so it cannot be combined with --partition or "
         "--any-partition.": resend and (any_partition or partition is not None),
         "--failure-headers requires --resend.": failure_headers and not resend,
+        "--any-origin requires --resend.": any_origin and not resend,
         "--partition and --partitioner cannot be combined.": partitioner and partition is not None,
         "--any-partition requires --json.": any_partition and not as_json,
         "--partition and --any-partition cannot be combined.": any_partition
@@ -348,6 +355,7 @@ def produce(  # noqa: PLR0913 -- one for each option
         partitioner,
         any_partition=any_partition,
         resends=resend,
+        any_origin=any_origin,
         failure_headers=failure_headers,
     )
     codec = Compression[compression.upper()]
@@ -396,6 +404,7 @@ def produce(  # noqa: PLR0913 -- one for each option
                     retries=Retries(retry_timeout_s, warn),
                     start=resume_at,
                     on_refusal=warn if skip_refused else None,
+                    compresses_to_fit=resend,
                 )
                 guard = LoadGuard(cluster, leaders, destination, loader, retention)
                 json_check = PlainJsonCheck(cluster, topic, is_allowed=plain_json)

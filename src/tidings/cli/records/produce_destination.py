@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.cli.output import warn
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
-from tidings.client.loading.dead_letters import failure_of, resent
+from tidings.client.loading.dead_letters import failure_of, lacks_record, resent
 from tidings.client.loading.outgoing import Outgoing
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches.records import Headers
@@ -32,6 +32,7 @@ class Destination:
     _: KW_ONLY
     any_partition: bool
     resends: bool
+    any_origin: bool
     failure_headers: str | None
     _leaders: Mapping[int, int] = field(init=False, default_factory=dict)
     _checked: set[str] = field(init=False, default_factory=set)
@@ -51,6 +52,7 @@ class Destination:
         """Return a record with its final partition and headers."""
         count = len(self._leaders)
         if self.resends:
+            self._check_letter(record)
             self._warn_of_failure_headers(record)
             removes = self.failure_headers == REMOVE
             record = resent(record, self.topic, count, removes_headers=removes)
@@ -83,6 +85,21 @@ class Destination:
         if subject not in self._checked:
             self._checked.add(subject)
             warn(message)
+
+    def _check_letter(self, record: Outgoing) -> None:
+        if lacks_record(record.key, record.value, record.headers):
+            raise InvalidRequest(
+                f"line {record.number} is a dead letter without a copy of its record. Use "
+                "`tidings resend`, which finds the original."
+            )
+        failure = failure_of(record.headers)
+        is_foreign = all(origin["topic"] != self.topic for origin in failure.origins)
+        if failure.origins and is_foreign and not self.any_origin:
+            raise InvalidRequest(
+                f"line {record.number} is a dead letter of {failure.topics[0]}. Use `tidings "
+                f"resend` to send each letter to its origin, or add --any-origin to send it to "
+                f"{self.topic}."
+            )
 
     def _warn_of_failure_headers(self, record: Outgoing) -> None:
         if self.failure_headers is not None or "headers" in self._checked:

@@ -5,5 +5,7 @@
   `source_offsets`, or at a `resume_point` if the records have no offsets. `advice` says what to do
   if the next input does not fit.
 - `dead_letters` decides how a record is sent again, and `key_placement` infers a partitioner.
+- `originals` completes the dead letters of share groups.
+- `resender` sends the steps of a `resend_plan`, and records them in a `resend_ledger`.
 - `retention` finds the records that the topic would delete at once.
 """

@@ -1,13 +1,18 @@
 """Reads the origin and the failure of a dead letter from its headers, and prepares to resend it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
 
-from tidings.client.loading.outgoing import Outgoing
+from tidings.client.consumer import ConsumedRecord
+from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
+from tidings.client.loading.source_offsets import Source
+from tidings.protocol.batches.partitioning import partition_by
 from tidings.protocol.batches.records import Headers
+
+SHARE_PREFIX = "__dlq.errors."
 
 _DIGITS_MAX = 19
 _BINARY_BYTES_MAX = 8
@@ -41,7 +46,13 @@ class _Convention:
     """Whether later origins may be retry topics, so that the latest may be the wrong one."""
 
 
+_SHARE_GROUPS = _Convention(
+    _named(SHARE_PREFIX, **_PLACE, group="group", attempts="delivery.count", message="message"),
+    (SHARE_PREFIX,),
+)
+
 _CONVENTIONS = (
+    _SHARE_GROUPS,
     _Convention(  # Spring's DeadLetterPublishingRecoverer
         _named("kafka_dlt-original-", **_SPRING_PLACE, group="consumer-group")
         | _named("kafka_dlt-exception-", **_SPRING_ERROR)
@@ -155,6 +166,21 @@ def number_of(data: bytes | None) -> int | None:
     return None
 
 
+def share_origin(headers: Headers) -> tuple[str, int, int] | None:
+    """Return the topic, partition and offset that the letter of a share group names."""
+    failure = failure_of([header for header in headers if header[0].startswith(SHARE_PREFIX)])
+    match failure.origins:
+        case [{"topic": str(topic), "partition": int(partition), "offset": int(offset)}, *_]:
+            return topic, partition, offset
+        case _:
+            return None
+
+
+def lacks_record(key: bytes | None, value: bytes | None, headers: Headers) -> bool:
+    """Return whether this is the letter of a share group that has no copy of its record."""
+    return key is None and value is None and share_origin(headers) is not None
+
+
 def original_partition(failure: Failure, topic: str, partitions: int) -> int | None:
     """Return the partition of `topic` from which a dead letter came, if that partition exists."""
     for origin in failure.origins:
@@ -179,3 +205,25 @@ def resent(
         headers = [header for index, header in enumerate(headers) if index not in removed]
     partition = original_partition(failure, topic, partitions)
     return msgspec.structs.replace(record, headers=headers, timestamp_ms=None, partition=partition)
+
+
+def outgoing_of(record: ConsumedRecord) -> Outgoing:
+    """Return a record of a topic for sending. Its number is its offset."""
+    _, key, value, headers = record.fields
+    source = Source("", record.partition, record.offset)
+    return Outgoing(record.offset, key, value, headers, source=source)
+
+
+def placed(records: Sequence[Outgoing], partitioner: str, partitions: int) -> list[Outgoing]:
+    """Give each record a partition, which is the same whenever the record is sent."""
+    result = []
+    for record in records:
+        assert record.source is not None, "the record comes from a topic"
+        partition = record.partition
+        if partition is None:
+            partition = partition_by(partitioner, record.key, partitions)
+        if partition is None:
+            turn = record.source.partition + record.source.offset // RESEND_RECORDS
+            partition = turn % partitions
+        result.append(msgspec.structs.replace(record, partition=partition))
+    return result

@@ -55,12 +55,14 @@ class Loader:
         sequences: Sequences | None = None,
         start: Position | None = None,
         on_refusal: Callable[[str], None] | None = None,
+        compresses_to_fit: bool = False,
     ) -> None:
         """Prepare a load, which leaves out the records before `start`.
 
         `unit` is the word for a record's number in messages, such as "line" or "row", or None if
         records have only their source. With `on_refusal`, a refused record is reported and skipped.
-        `partitioner` defaults to the one that `start` depends on, or else to Java's.
+        `partitioner` defaults to the one that `start` depends on, or else to Java's. For
+        `compresses_to_fit`, see `Producer`.
 
         Raises:
             InvalidRequest: `start` depends on another partitioner or number of partitions.
@@ -85,7 +87,7 @@ class Loader:
         self._cluster = cluster
         self._topic = topic
         self._now_ms = now_ms
-        self._compression = compression
+        self._is_uncompressed = compression == Compression.NONE and not compresses_to_fit
         self._unit = unit
         self._on_refusal = on_refusal
         self._producer = Producer(
@@ -96,6 +98,7 @@ class Loader:
             retries,
             partitioner=partitioner,
             sequences=sequences,
+            compresses_to_fit=compresses_to_fit,
         )
 
     @property
@@ -144,7 +147,7 @@ class Loader:
         limit = configs.get("max.message.bytes")
         size, number = survey.largest
         # The size of a record is an estimate, so the broker decides the cases near the limit.
-        if limit and self._compression == Compression.NONE and size > int(limit) + HEADER_BYTES:
+        if limit and self._is_uncompressed and size > int(limit) + HEADER_BYTES:
             raise RecordRefused(
                 f"{self._unit} {number} has about {size:,} bytes, but max.message.bytes of "
                 f"{self._topic} is {int(limit):,}. Raise that config, or use compression."

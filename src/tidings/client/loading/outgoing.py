@@ -7,7 +7,7 @@ from zlib import crc32
 import msgspec
 
 from tidings.client.loading.source_offsets import Source
-from tidings.client.producer import record_bytes
+from tidings.client.producer import BATCH_BYTES, record_bytes
 from tidings.client.record_lines import NULL, RecordLine, bytes_of
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.formats import open_rows
@@ -23,6 +23,10 @@ RESEND_RECORDS = 500
 """The limit for records that are resent. A failure scatters the outcomes of one chunk over the
 source offsets, so this bounds both the records in doubt and the length of the account.
 """
+
+
+STEP_BYTES = 2 * BATCH_BYTES
+"""The size at which a step ends. A broker recognizes only the last five batches of a producer."""
 
 
 class Encoder(Protocol):

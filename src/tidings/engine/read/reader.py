@@ -455,15 +455,23 @@ class Reader(Locator, ABC):
         Raises:
             UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
         """
+        if entry := await self.entry_at(name, offset):
+            return entry.end_bytes - entry.where.size_bytes
+        return self._partition(name).end_bytes
+
+    async def entry_at(self, name: TopicPartition, offset: Offset) -> IndexEntry | None:
+        """Return the index entry of the first batch that reaches `offset`, and is not deleted.
+
+        Raises:
+            UnknownTopicOrPartition, Unavailable, Corrupt: See `fetch`.
+        """
 
         async def find() -> list[IndexEntry]:
             # The sections below the log start offset may be gone, which would look like a loss.
             start = self._partition(name).log_start_offset
             return await self.find(name, covers(max(offset, start)))
 
-        if entries := await self._with_retries(name, find):
-            return entries[0].end_bytes - entries[0].where.size_bytes
-        return self._partition(name).end_bytes
+        return next(iter(await self._with_retries(name, find)), None)
 
     async def load(self, index: list[IndexEntry]) -> list[bytes]:
         """Return the record bytes of batches, in order. This bypasses the blob cache.

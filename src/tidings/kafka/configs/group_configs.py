@@ -213,28 +213,16 @@ class GroupSettings(msgspec.Struct, frozen=True):
     copies_to_letters: bool
 
 
-class GroupConfigs(ConfigDocuments):
-    """The configs of all groups."""
+class GroupConfigRules:
+    """The defaults and limits that a broker's settings give to group configs."""
 
-    def __init__(self, log: Log, settings: BrokerSettings) -> None:
-        """`settings` provides the default values."""
-        super().__init__(log, DOCUMENTS)
+    def __init__(self, settings: BrokerSettings) -> None:
         self._settings = settings
-        self.share_sessions_max = settings.group_share_max_share_sessions
 
     @cached_property
     def defaults(self) -> dict[str, str]:
         """The default configs. They are derived at first use, which keeps a reset cheap."""
         return defaults_of_groups(self._settings)
-
-    @cached_property
-    def _default_settings(self) -> GroupSettings:
-        return _settings_of(self.defaults)
-
-    def of(self, group_id: str) -> GroupSettings:
-        """Return the effective settings of a group."""
-        own = self.own(group_id)
-        return _settings_of({**self.defaults, **own}) if own else self._default_settings
 
     def parse(self, configs: Mapping[str, str]) -> dict[str, str]:
         """Validate group configs from a client, and return them in their stored form.
@@ -269,6 +257,36 @@ class GroupConfigs(ConfigDocuments):
                     f"{session} ({effective[session]}) must be above "
                     f"{heartbeat} ({effective[heartbeat]})"
                 )
+
+
+class GroupConfigs(GroupConfigRules, ConfigDocuments):
+    """The configs of all groups."""
+
+    def __init__(self, log: Log, settings: BrokerSettings) -> None:
+        """`settings` provides the default values."""
+        GroupConfigRules.__init__(self, settings)
+        ConfigDocuments.__init__(self, log, DOCUMENTS)
+        self.share_sessions_max = settings.group_share_max_share_sessions
+
+    @cached_property
+    def _default_settings(self) -> GroupSettings:
+        return _settings_of(self.defaults)
+
+    def of(self, group_id: str) -> GroupSettings:
+        """Return the effective settings of a group."""
+        own = self.own(group_id)
+        return _settings_of({**self.defaults, **own}) if own else self._default_settings
+
+    async def set(self, group_id: str, configs: Mapping[str, str]) -> None:
+        """Validate and set some configs of a group.
+
+        Raises:
+            InvalidRequest: A config is unknown or invalid.
+        """
+        try:
+            await self.change(group_id, lambda _: self.parse(configs))
+        except InvalidConfig as error:
+            raise InvalidRequest(f"group {group_id}: {error}") from error
 
 
 def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:

@@ -16,7 +16,6 @@ from tidings.core.membership.document import ShareGroupDocument
 from tidings.core.membership.messages import JOINS, LEAVES, ConsumerHeartbeat, GroupError
 from tidings.core.sharing import (
     SharePartitionDocument,
-    decode_share_partition,
     encode_share_partition,
 )
 from tidings.errors import TidingsError
@@ -35,6 +34,7 @@ from tidings.kafka.security.rights import (
 )
 from tidings.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.progress import progress_in
 from tidings.topics.share_documents import STORAGE_FULL, ShareKey, stored_keys
 from tidings.types import TopicPartition
 
@@ -168,30 +168,15 @@ def _offset_of(
     group_id: str,
     name: TopicPartition,
 ) -> dict[str, Any]:
-    row = {"partition_index": name.partition, "leader_epoch": 0, "lag": _NO_OFFSET}
-    state = broker.log.state
+    row = {"partition_index": name.partition, "leader_epoch": 0}
+    row |= {"start_offset": _NO_OFFSET, "lag": _NO_OFFSET}
     if not context.allows(DESCRIBE_TOPIC, name.topic):
         refusal = lacking(DESCRIBE_TOPIC, name.topic)
-        return {**row, "start_offset": _NO_OFFSET, **error_fields(refusal)}
-    document = _stored(broker, group_id, name)
-    if document is not None:
-        row["lag"] = document.lag(state.log_start_offset(name), state.end_offset(name))
-    return {
-        **row,
-        "start_offset": _NO_OFFSET if document is None else document.start_offset,
-        "error_code": ErrorCode.none,
-        "error_message": None,
-    }
-
-
-def _stored(broker: Broker, group_id: str, name: TopicPartition) -> SharePartitionDocument | None:
-    """Return a group's stored state for a partition, or None."""
-    topic = broker.log.state.topics.get(name.topic)
-    if topic is None or not broker.log.state.has_partition(name):
-        return None
-    key = ShareKey(group_id, topic.topic_id, name.partition)
-    stored = broker.log.state.shared.by_name.get(key.document)
-    return None if stored is None else decode_share_partition(stored.content)
+        return {**row, **error_fields(refusal)}
+    progress = progress_in(broker.log.state, group_id, name)
+    if progress is not None and progress.is_share:
+        row |= {"start_offset": progress.offset, "lag": progress.lag}
+    return {**row, "error_code": ErrorCode.none, "error_message": None}
 
 
 def _topic_id(broker: Broker, name: str) -> uuid.UUID | None:

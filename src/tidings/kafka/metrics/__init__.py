@@ -4,6 +4,6 @@
 `tidings.web.prometheus`.
 
 - `requests`, `stores` and `appends` update counters while the broker runs.
-- `state` reads gauges at scrape time.
+- `state` and `groups` read gauges at scrape time.
 - `startup` responds to health checks until the broker has started.
 """

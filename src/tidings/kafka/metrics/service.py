@@ -14,6 +14,7 @@ from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import ClusterMembership
 from tidings.kafka.metrics.appends import AppendMetrics
+from tidings.kafka.metrics.groups import GroupMetrics
 from tidings.kafka.metrics.http import PlainResponse, pages_application
 from tidings.kafka.metrics.requests import RequestMetrics
 from tidings.kafka.metrics.state import families
@@ -62,6 +63,7 @@ class Metrics:
         It also requires HTTPS if the broker has a certificate.
         """
         appends = AppendMetrics(around.peers.node_id)
+        groups = GroupMetrics(broker)
         broker.holds.observe = self.requests.observe_hold
         connections.produce_rounds.observe = self.requests.observe_round
 
@@ -72,6 +74,7 @@ class Metrics:
                     await room_of(broker.order)
             all_families = [
                 *families(broker, connections),
+                *await groups.families(),
                 *around.families(),
                 *self.requests.families(),
                 *appends.families(),

@@ -8,12 +8,11 @@ from itertools import islice
 import tidings
 from tidings.core.extents import compacted_part, end_of
 from tidings.core.levels import NEWEST_LEVEL
-from tidings.core.state import State
 from tidings.engine.calls.base import eraser_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.server.connections import Connections, Guests
 from tidings.system.open_files import open_files_max
-from tidings.types import Offset, TopicPartition
+from tidings.types import TopicPartition
 from tidings.web.prometheus import Family, Sample
 
 SERIES_MAX = 10_000
@@ -60,16 +59,6 @@ def families(broker: Broker, connections: Connections) -> Iterator[Family]:
     )
     yield from _journal(broker)
     yield from _partitions(broker)
-    yield from _groups(broker)
-    yield Family(
-        "tidings_share_exhausted_records_total",
-        "counter",
-        "Records that a share group skipped because they reached its delivery limit.",
-        [
-            Sample(count, {"group": group})
-            for group, count in broker.sharing.exhausted.counts.items()
-        ],
-    )
     yield _oldest_transaction(broker)
     yield from _process()
     for more in broker.more_metrics:
@@ -148,59 +137,32 @@ def _partitions(broker: Broker) -> Iterator[Family]:
         "tidings_partition_end_offset",
         "gauge",
         "The log end offset of each non-empty partition.",
-        [Sample(partition.end_offset, _labels(name)) for name, partition in partitions],
+        [Sample(partition.end_offset, partition_labels(name)) for name, partition in partitions],
     )
     yield Family(
         "tidings_partition_log_start_offset",
         "gauge",
         "The log start offset of each non-empty partition.",
-        [Sample(partition.log_start_offset, _labels(name)) for name, partition in partitions],
+        [
+            Sample(partition.log_start_offset, partition_labels(name))
+            for name, partition in partitions
+        ],
     )
     yield Family(
         "tidings_partition_compacted_offset",
         "gauge",
         "The first uncompacted offset of each partition of a compacted topic.",
         [
-            Sample(end_of(compacted), _labels(name))
+            Sample(end_of(compacted), partition_labels(name))
             for name, partition in partitions
             if (compacted := compacted_part(partition.extents))
         ],
     )
 
 
-def _labels(name: TopicPartition) -> dict[str, str]:
+def partition_labels(name: TopicPartition) -> dict[str, str]:
+    """Return the labels that identify a partition."""
     return {"topic": name.topic, "partition": str(name.partition)}
-
-
-def _groups(broker: Broker) -> Iterator[Family]:
-    state = broker.log.state
-    yield _gauge("tidings_groups", "Consumer groups, with or without members.", len(state.groups))
-    everywhere = (
-        (group_id, name, commit.offset)
-        for group_id, group in state.groups.items()
-        for name, commit in group.committed.items()
-        if commit.offset >= 0  # negative offsets mean the beginning or the end
-    )
-    committed = list(islice(everywhere, SERIES_MAX))
-    yield Family(
-        "tidings_group_lag_records",
-        "gauge",
-        "A group's lag in a partition, excluding deleted records.",
-        [
-            Sample(_lag(state, name, offset), {"group": group_id, **_labels(name)})
-            for group_id, name, offset in committed
-        ],
-    )
-    yield Family(
-        "tidings_group_beyond_end_records",
-        "gauge",
-        "How far a committed offset is beyond the log end offset. Absent if it is within the log.",
-        [
-            Sample(offset - state.end_offset(name), {"group": group_id, **_labels(name)})
-            for group_id, name, offset in committed
-            if offset > state.end_offset(name)
-        ],
-    )
 
 
 def _oldest_transaction(broker: Broker) -> Family:
@@ -211,11 +173,6 @@ def _oldest_transaction(broker: Broker) -> Family:
         "Age of the oldest open transaction; 0 if there is none.",
         max([0, *ages_ms]) / 1000,
     )
-
-
-def _lag(state: State, name: TopicPartition, committed: Offset) -> int:
-    """Return how many records a group still has to read, excluding deleted records."""
-    return max(state.end_offset(name) - max(committed, state.log_start_offset(name)), 0)
 
 
 def _process() -> Iterator[Family]:

@@ -7,7 +7,9 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupDetails, GroupOffset, group_offsets
+from tidings.client.oldest_jobs import oldest_ages_ms
 from tidings.client.topics import PartitionKey
+from tidings.clock import SystemClock
 from tidings.errors import TidingsError
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
@@ -22,7 +24,19 @@ _MARKERS_BYTES = 2048
 async def all_offsets(cluster: Cluster, group: GroupDetails) -> list[GroupOffset]:
     """Return the offsets in all partitions of the topics that a group has committed or reads."""
     assigned = [partition for member in group.members for partition in member.partitions]
-    return await group_offsets(cluster, group.group, assigned, whole_topics=True)
+    return await group_offsets(
+        cluster, group.group, assigned, whole_topics=True, is_share=group.is_share
+    )
+
+
+async def oldest_age_ms_of(
+    cluster: Cluster, group: GroupDetails, offsets: Sequence[GroupOffset]
+) -> int | None:
+    """Return how long a share group's oldest unfinished batch has waited, if there is one."""
+    if not group.is_share:
+        return None
+    ages_ms = await oldest_ages_ms(cluster, offsets, SystemClock().now_ms())
+    return max(ages_ms.values(), default=None)
 
 
 async def only_markers_left(cluster: Cluster, offsets: Sequence[GroupOffset]) -> set[PartitionKey]:
@@ -32,7 +46,7 @@ async def only_markers_left(cluster: Cluster, offsets: Sequence[GroupOffset]) ->
     """
     by_topic: dict[str, dict[int, GroupOffset]] = {}
     for offset in offsets:
-        if 0 < offset.lag <= MARKERS_MAX:
+        if 0 < offset.lag <= MARKERS_MAX and offset.unfinished is None:
             by_topic.setdefault(offset.topic, {})[offset.partition] = offset
     found: set[PartitionKey] = set()
     for topic, lagging in by_topic.items():

@@ -16,10 +16,16 @@ from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, ListedGroup
 from tidings.client.search import Search
+from tidings.client.share_offsets import forget_share_topic
 from tidings.client.topics import PartitionKey, summary
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.group_lag import all_offsets, lag_totals, only_markers_left
+from tidings.services.console.group_lag import (
+    all_offsets,
+    lag_totals,
+    oldest_age_ms_of,
+    only_markers_left,
+)
 from tidings.services.console.lag_history import LagHistory, Pace
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
@@ -87,11 +93,14 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             details = await group_details.group_details(cluster, group)
             offsets = await all_offsets(cluster, details)
             marked = await only_markers_left(cluster, offsets)
+            oldest_age_ms = await oldest_age_ms_of(cluster, details, offsets)
         recording = history.look(group, offsets)
         return JsonResponse(
             {
                 "group": group,
                 "state": details.state,
+                "is_share": details.is_share,
+                "oldest_age_ms": oldest_age_ms,
                 "members": [member._asdict() for member in details.members],
                 "offsets": [
                     {**offset._asdict(), **lag_totals([offset], marked)} for offset in offsets
@@ -105,10 +114,11 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
     async def move(request: Request) -> Response:
         group, body = _id_of(request), await body_of(request, Move)
         async with pool.cluster() as cluster:
-            offsets = await _chosen(cluster, group, body)
+            is_share = await _is_share(cluster, group)
+            offsets = await _chosen(cluster, group, body, is_share=is_share)
             moved = await _moved(cluster, offsets, body)
             if not body.is_try:
-                await group_details.commit_all(cluster, group, moved)
+                await group_details.commit_all(cluster, group, moved, is_share=is_share)
                 history.moved(group)
                 figures.clear()
         return JsonResponse(
@@ -127,9 +137,7 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             if topic is None:
                 await admin.delete_group(cluster, group)
             else:
-                committed = await admin.committed(cluster, group)
-                numbers = [number for name, number in committed if name == topic]
-                await group_details.forget_topic(cluster, group, topic, numbers)
+                await _forget_topic(cluster, group, topic)
         return JsonResponse({})
 
     return [
@@ -176,7 +184,7 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
     """Return a group's lag in a topic, or None if the group does not consume the topic."""
     try:
         offsets = await group_details.group_offsets(
-            cluster, group.group, only=topic, whole_topics=True
+            cluster, group.group, only=topic, whole_topics=True, is_share=group.type == admin.SHARE
         )
     except BrokerRefused:
         return None
@@ -185,7 +193,23 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
     return {**group._asdict(), **lag_totals(offsets, await only_markers_left(cluster, offsets))}
 
 
-async def _chosen(cluster: Cluster, group: str, body: Move) -> Sequence[GroupOffset]:
+async def _is_share(cluster: Cluster, group: str) -> bool:
+    return (await admin.describe_group(cluster, group)).type == admin.SHARE
+
+
+async def _forget_topic(cluster: Cluster, group: str, topic: str) -> None:
+    if await _is_share(cluster, group):
+        await forget_share_topic(cluster, group, topic)
+    else:
+        numbers = [
+            number for name, number in await admin.committed(cluster, group) if name == topic
+        ]
+        await group_details.forget_topic(cluster, group, topic, numbers)
+
+
+async def _chosen(
+    cluster: Cluster, group: str, body: Move, *, is_share: bool
+) -> Sequence[GroupOffset]:
     """Return the partitions to reset, including those without a committed offset."""
     also: list[PartitionKey] = []
     if body.topic is not None:
@@ -193,7 +217,7 @@ async def _chosen(cluster: Cluster, group: str, body: Move) -> Sequence[GroupOff
         also = [(body.topic, number) for number in leaders]
     return [
         position
-        for position in await group_details.group_offsets(cluster, group, also)
+        for position in await group_details.group_offsets(cluster, group, also, is_share=is_share)
         if body.topic in (None, position.topic) and body.partition in (None, position.partition)
     ]
 

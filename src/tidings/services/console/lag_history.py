@@ -68,7 +68,7 @@ class Recording:
         """Add a sample, and drop old ones."""
         _, _, read, written, _ = self.samples[-1] if self.samples else (0, 0, 0, 0, 0)
         now = {
-            (position.topic, position.partition): (position.committed, position.end)
+            (position.topic, position.partition): (position.finished, position.end)
             for position in offsets
             if position.committed is not None
         }

@@ -24,18 +24,26 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
-from tidings.client.loading.dead_letters import failure_of, original_partition, resent
+from tidings.client.loading.dead_letters import (
+    failure_of,
+    original_partition,
+    outgoing_of,
+    placed,
+    resent,
+)
+from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.loader import Loader
-from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
-from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, Source
-from tidings.client.producer import BATCH_BYTES, record_bytes
+from tidings.client.loading.originals import LOST, with_originals
+from tidings.client.loading.outgoing import RESEND_RECORDS, STEP_BYTES, Outgoing
+from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT
+from tidings.client.producer import record_bytes
 from tidings.client.topic_search import records_at
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
-from tidings.protocol.batches.partitioning import PARTITIONER_NAMES, partition_by
+from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 from tidings.protocol.batches.records import NO_PRODUCER
 from tidings.services.connection_pool import ConnectionPool
-from tidings.services.console.partitioning import Partitioning, partitioning_of, sample_keys
+from tidings.services.console.partitioning import partitioning_of, sample_keys
 from tidings.services.console.producer import ConsoleRecord, Part, content_of
 from tidings.services.console.record_views import Line
 from tidings.services.console.responses import JsonResponse, body_of, failure
@@ -47,9 +55,6 @@ NAMES_MAX = 40
 
 RANGES_MAX = 100_000
 """The maximum number of offset ranges in all steps. They must fit into the browser's storage."""
-
-STEP_BYTES = 2 * BATCH_BYTES
-"""The size at which a step ends. A broker recognizes only the last five batches of a producer."""
 
 DELETED = "deleted before sending"
 
@@ -218,6 +223,7 @@ async def _send(
     elif any(record.transaction for record in records):
         raise HTTPException(400, "The records of aborted and open transactions are not sent.")
     else:
+        records = await _completed(cluster, records)
         chunk = await run_in_threadpool(_unedited, records, topic, len(leaders), step)
     partitioning.check(chunk)
     refusals: list[str] = []
@@ -229,11 +235,12 @@ async def _send(
         partitioner=partitioner,
         unit=None,
         sequences=sequences,
+        compresses_to_fit=True,
         on_refusal=refusals.append if step.skips_refused else None,
     )
     result: Line = {}
     try:
-        await loader.send(await run_in_threadpool(_placed, chunk, partitioner, len(leaders)))
+        await loader.send(await run_in_threadpool(placed, chunk, partitioner, len(leaders)))
     except (TidingsError, BrokerRefused) as error:
         result["status"], result["error"] = failure(error)
     outcomes = [(p, run.first, run.last, run.outcome) for p, run in loader.account.runs()]
@@ -262,17 +269,19 @@ def _sequences_of(producer: StepProducer | None, topic: str, partitions: int) ->
     )
 
 
-def _outgoing(record: ConsumedRecord) -> Outgoing:
-    _, key, value, headers = record.fields
-    source = Source("", record.partition, record.offset)
-    return Outgoing(record.offset, key, value, headers, source=source)
+async def _completed(cluster: Cluster, letters: Sequence[ConsumedRecord]) -> list[ConsumedRecord]:
+    records = await with_originals(cluster, letters)
+    if None in records:
+        partition, offset, *_ = letters[records.index(None)]
+        raise HTTPException(400, f"Partition {partition}, offset {offset} cannot be sent: {LOST}.")
+    return [*filter(None, records)]
 
 
 def _unedited(
     records: Sequence[ConsumedRecord], topic: str, partitions: int, step: Step
 ) -> list[Outgoing]:
     return [
-        resent(_outgoing(record), topic, partitions, removes_headers=step.removes_headers)
+        resent(outgoing_of(record), topic, partitions, removes_headers=step.removes_headers)
         for record in records
     ]
 
@@ -295,20 +304,5 @@ async def _edited(
     if partition is None and key == old.key:
         partition = original_partition(failure_of(old.headers), topic, partitions)
     return msgspec.structs.replace(
-        _outgoing(record), key=key, value=value, headers=headers, partition=partition
+        outgoing_of(record), key=key, value=value, headers=headers, partition=partition
     )
-
-
-def _placed(records: Sequence[Outgoing], partitioner: str, partitions: int) -> list[Outgoing]:
-    """Give each record a partition, which is the same whenever the record is sent."""
-    placed = []
-    for record in records:
-        assert record.source is not None, "the record comes from a topic"
-        partition = record.partition
-        if partition is None:
-            partition = partition_by(partitioner, record.key, partitions)
-        if partition is None:
-            turn = record.source.partition + record.source.offset // RESEND_RECORDS
-            partition = turn % partitions
-        placed.append(msgspec.structs.replace(record, partition=partition))
-    return placed

@@ -19,6 +19,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.kcat_lines import is_from_kcat, with_base64
 from tidings.client.loading.dead_letters import failure_of, resent
+from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import (
     RESEND_RECORDS,
@@ -41,7 +42,7 @@ from tidings.inputs.text import read_encoding
 from tidings.protocol.batches.records import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
-from tidings.services.console.partitioning import Partitioning, partitioning_of
+from tidings.services.console.partitioning import partitioning_of
 from tidings.services.console.resending import NAMES_MAX
 from tidings.services.console.responses import (
     JsonResponse,

@@ -23,6 +23,7 @@ from tidings.kafka.server.request_handler import (
 )
 from tidings.protocol.wire.codec import Buffers, field
 from tidings.topics.names import name_refusal
+from tidings.topics.share_documents import ShareKey, start_at_zero
 from tidings.trouble.cluster.exchange import (
     COORDINATOR_APIS,
     LEADER_APIS,
@@ -275,6 +276,8 @@ class _Run:
             )
         if request.module == "offset_fetch":
             await self._position(request)
+        elif request.module == "share_fetch":
+            await self._position_share_group(request)
 
     async def _admit(self, exchange: Exchange) -> None:
         """Note that an instance is working if its fetch has records, and split a redelivery.
@@ -319,6 +322,17 @@ class _Run:
         }
         if offsets:
             await log.commit_offsets(group_id, offsets)  # This moves no offset back.
+
+    async def _position_share_group(self, request: ClientRequest) -> None:
+        """Start a share group at offset 0 in each requested partition that it has not read yet."""
+        log, is_positioned = self.cluster.broker.log, self.is_positioned
+        if request.body.group_id and is_positioned:
+            keys = [
+                ShareKey(request.body.group_id, log.state.topics[topic].topic_id, number)
+                for topic, number in fetches.partitions_read(log.state, request)
+                if is_positioned(topic)
+            ]
+            await start_at_zero(log, keys)
 
     async def handle_call(self, call: RelayedRequest, moment: Moment) -> None:
         """Apply any event that is scheduled for a request to a dependency."""

@@ -85,8 +85,11 @@ function seriesOf(history) {
   return [["Lag", history], ...(hasBacklog ? [["Records without a commit", backlog]] : [])];
 }
 
-function factsOf({ members, offsets, lag, markers, beyond_end, uncommitted, pace }) {
-  const facts = [plural(members.length, "member"), `lag ${count(lag)}`];
+function factsOf(group) {
+  const { members, offsets, lag, markers, beyond_end, uncommitted, pace, oldest_age_ms } = group;
+  const behind = group.is_share ? plural(lag, "unfinished record") : `lag ${count(lag)}`;
+  const facts = [plural(members.length, "member"), behind];
+  if (oldest_age_ms !== null) facts.push(`the oldest has waited ${duration(oldest_age_ms)}`);
   if (lag && lag === markers) facts.push("only transaction markers are unread");
   if (uncommitted) {
     const partitions = plural(offsets.filter((offset) => offset.uncommitted).length, "partition");

@@ -1,0 +1,67 @@
+"""What the commands share that show and change the configs of topics, groups and brokers."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TypeVar
+
+import click
+
+from tidings.cli.client_options import pairs
+from tidings.cli.output import say_json, say_table
+from tidings.client.configs import Config
+from tidings.errors import InvalidRequest
+from tidings.inputs.quantities import plain_config
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+def configs_with_units(
+    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
+) -> Mapping[str, str]:
+    """Return configs with values such as `7d` and `1GiB` converted to plain numbers."""
+    raw_configs = pairs(context, parameter, texts)
+    configs = {name.strip(): value.strip() for name, value in raw_configs.items()}
+    try:
+        return {name: plain_config(name, value) for name, value in configs.items()}
+    except InvalidRequest as error:
+        raise click.BadParameter(str(error)) from error
+
+
+def change_options(example: str) -> Callable[[_Command], _Command]:
+    """Return a decorator that adds `--config` and `--default`."""
+    config = click.option(
+        "--config",
+        "configs",
+        multiple=True,
+        metavar="NAME=VALUE",
+        callback=configs_with_units,
+        help=f"Set a config, such as {example}. Can be repeated.",
+    )
+    default = click.option(
+        "--default",
+        "defaults",
+        multiple=True,
+        metavar="NAME",
+        help="Reset a config to its default. Can be repeated.",
+    )
+    return lambda command: config(default(command))
+
+
+def changes_of(
+    configs: Mapping[str, str], defaults: Sequence[str], *, is_required: bool = True
+) -> dict[str, str | None]:
+    """Combine the values of `change_options`, or raise UsageError."""
+    changes: dict[str, str | None] = {**configs, **dict.fromkeys(defaults)}
+    if is_required and not changes:
+        raise click.UsageError("Specify --config or --default.")
+    if len(changes) < len(configs) + len(defaults):
+        raise click.UsageError("Each config may appear only once in --config and --default.")
+    return changes
+
+
+def say_configs(configs: Iterable[Config], *, as_json: bool) -> None:
+    """Print the effective configs, and mark those that a client has set."""
+    if as_json:
+        say_json([{"name": c.name, "value": c.value, "is_set": c.is_set} for c in configs])
+    else:
+        rows = ((c.name, c.value or "", "yes" if c.is_set else "") for c in configs)
+        say_table(("NAME", "VALUE", "SET"), rows)
