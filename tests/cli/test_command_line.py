@@ -353,8 +353,8 @@ def test_group_resumes_at_its_committed_offset(run: Run, kafka: RunningBroker) -
     assert next(iter(deletion.values())).result().low_watermark == 4
     assert table_rows(run("groups", "describe", "g"))[-1] == ["news", "0", "3", "4", "0"]
     assert table_rows(run("groups", "list")) == [
-        ["GROUP", "STATE", "MEMBERS", "TYPE"],
-        ["g", "Empty", "0", "classic"],
+        ["GROUP", "STATE", "MEMBERS", "TYPE", "LAG"],
+        ["g", "Empty", "0", "classic", "0"],
     ]
     run("groups", "delete", "g")
     assert json_lines(run("groups", "list", "--json")) == [[]]
@@ -447,8 +447,8 @@ def test_groups_of_every_type_are_shown(run: Run, kafka: RunningBroker) -> None:
     while len(queue := table_rows(run("groups", "describe", "queue"))) < 3:
         share_consumer.poll(0.1)
     assert queue[1:] == [
-        ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG"],
-        ["news", "0", "0", "0", "0"],
+        ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "OLDEST"],
+        ["news", "0", "0", "0", "0", "-"],
     ]
     share_consumer.close()
     consumer.close()

@@ -121,7 +121,14 @@ def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each 
             assert (ROOT / f"{module.replace('.', '/')}.py").exists()
         case ["python" | ".venv/bin/python", script, *_]:
             assert (ROOT / script).exists()
-        case ["echo" | "seq", _, "|", "tidings", *arguments]:
+        case ["echo" | "seq", _, "|", "tidings", *arguments] | [
+            "seq",
+            _,
+            _,
+            "|",
+            "tidings",
+            *arguments,
+        ]:
             check_arguments(arguments)
         case [assignment, "tidings", *arguments] if assignment.startswith("TIDINGS_"):
             check_variable(assignment.partition("=")[0])

@@ -282,7 +282,7 @@ def test_spellings_of_other_tools_keep_their_meaning(tidings, fresh_kafka):
     assert (last.key, last.headers) == (b"2", (("h", b"1"),))
     assert tidings("consume --topic news --from-beginning --max-messages 1").stdout == '{"id": 1}\n'
     assert json.loads(tidings("consume -C -t news -p 0 -o 1 -c 1 -e -J").stdout)["offset"] == 1
-    tidings("groups reset --group g --topic news --to-latest --execute")
+    tidings("groups reset --group g --topic news --to-latest --execute --create")
     assert fresh_kafka.committed("g", "news") == {0: 2}
 
 

@@ -29,6 +29,11 @@ REMOVED_NAMES = {
     "tidings trouble --any-sink",
     "tidings trouble --failed-deliveries",
     "tidings.embedded.EmbeddedLog(blobs)",
+    "tidings.embedded.Reading.spans",
+    "tidings.embedded.Reading.spans(self)",
+    "tidings.embedded.Reading.stop_at",
+    "tidings.embedded.Reading.stop_at(ends)",
+    "tidings.embedded.Reading.stop_at(self)",
     "tidings.engine.log.Log.follows_upload",
     "tidings.engine.log.Log.follows_upload(appends)",
     "tidings.engine.log.Log.follows_upload(self)",
@@ -40,7 +45,10 @@ REMOVED_NAMES = {
 }
 """The names that the next release removes on purpose. A documented one needs an upgrade step."""
 
-NEW_NAMES = {"tidings.trouble.history.Event.connection"}
+NEW_NAMES = {
+    "tidings.embedded.EmbeddedLog.read_past_transactions",
+    "tidings.trouble.history.Event.connection",
+}
 """The Python names that become public with the next release."""
 
 

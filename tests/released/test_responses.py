@@ -110,8 +110,9 @@ def test_recording_covers_every_json_command_and_registry_route():
         p for p in json_commands if any(name.startswith(f"tidings {p} ") for name in RECORDED)
     }
     # `produce --json` is an input format, and test_cluster_command.py covers `cluster --json`.
-    # No released version has `copy --json`.
-    assert json_commands - covered == {"produce", "cluster", "copy"}
+    # No released version has `copy --json`, or the commands for configs.
+    unreleased = {"copy", "brokers configs", "groups configs", "schemas compatibility"}
+    assert json_commands - covered == {"produce", "cluster", *unreleased}
     for route, methods in ROUTES.items():
         pattern = re.compile("/" + re.sub(r"\{\w+\}", "[^/]+", route) + r"(\?.*)?")
         requested = {method for method, path, *_ in REGISTRY if pattern.fullmatch(path)}

@@ -20,7 +20,7 @@ _QUOTED = r'"[^"]*+"'
 _START, _END = r"\s*/\*\+", r"\s*\*/"
 _CALL = (
     r"\s*(?P<name>types|allow_null|allow_incomplete)\s*\(\s*(?:'(?P<topic>[^']+)'\s*,)?"
-    rf'(?P<arguments>(?:{_QUOTED}|\([^()]*+\)|[^"()])++)\)'
+    rf'(?P<arguments>(?>(?:{_QUOTED}|\([^()]*+\)|[^"()])+))\)'
 )
 
 _SHOWN_CHARACTERS = 40

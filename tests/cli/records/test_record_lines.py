@@ -130,6 +130,10 @@ def test_several_topics_are_read_together(run: Run, kafka: RunningBroker, option
     assert kafka.committed("g", "orders") == {0: 2, 1: 1, 2: 1}
 
 
+CHEAP = "/*+ allow_null(value) */ value.total < 100"
+"""One value of the topic is not an object."""
+
+
 @pytest.mark.parametrize(
     ("options", "values"),
     [
@@ -137,8 +141,8 @@ def test_several_topics_are_read_together(run: Run, kafka: RunningBroker, option
         (["--grep", "köln"], ['{"total": 120, "city": "K\\u00f6ln"}']),
         (["--grep", 'bonn "total":80'], ['{"total": 80, "city": "Bonn"}']),
         (["--grep", "SOURCE: web"], ['{"total": 120, "city": "K\\u00f6ln"}']),
-        (["--where", "value.total < 100"], ['{"total": 80, "city": "Bonn"}']),
-        (["--where", "headers.source = web", "--where", "value.total < 100"], []),
+        (["--where", CHEAP], ['{"total": 80, "city": "Bonn"}']),
+        (["--where", "headers.source = web", "--where", CHEAP], []),
         (["--where", "value.total > 1", "--count", "1"], ['{"total": 120, "city": "K\\u00f6ln"}']),
     ],
 )

@@ -132,7 +132,7 @@ async def test_share_and_streams_defaults_fall_back_to_consumer_defaults() -> No
     }
     async with serving(**settings) as broker:
         group = broker.group_configs.of("g")
-        assert (group.share_heartbeat_interval_ms, group.sharing) == (800, (900, 3, 100))
+        assert (group.share_heartbeat_interval_ms, group.sharing[:3]) == (800, (900, 3, 100))
         assert (group.streams_heartbeat_interval_ms, group.streams_initial_delay_ms) == (700, 0)
         assert (await describe(broker))["streams.num.standby.replicas"] == ("1", 4)
 

@@ -44,6 +44,7 @@ async def lookup_by_time(broker, backlog):
 
 async def query(broker, backlog):
     source, positions = LogSource(broker.log, Lifetime()), dict.fromkeys(backlog.ends, 0)
+    assert (await source.spans(TOPIC)).keys() == positions.keys()
     assert await source.offsets_at(TOPIC, backlog.middle_ms) == backlog.middles
     while positions:
         for part in await source.read(TOPIC, positions, MIB):

@@ -10,6 +10,7 @@ import pytest
 
 from tests import ROOT
 from tests.programs.trouble import run, verdicts
+from tests.programs.trouble.applications import run_collection
 from tests.programs.trouble.bugs import run_bugs
 from tests.programs.trouble.first_verdicts import run_first_verdicts
 from tests.programs.trouble.frameworks.catalog import SERVICES
@@ -40,6 +41,7 @@ def test_known_alarm_excuses_only_its_symptoms():
 
 def test_every_exception_names_a_program():
     programs = {("bugs", series.name) for series in run_bugs.all_series()}
+    programs |= {("applications", series.name) for series in run_collection.all_series()}
     programs |= {("first-verdicts", f"{bug.service} faulty") for bug in run_first_verdicts.BUGS}
     programs |= {("frameworks", f"{service.name} sound") for service in SERVICES}
     for case in run_learned.cases():

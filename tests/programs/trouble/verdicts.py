@@ -48,6 +48,7 @@ NEED_SUGGESTED_OPTIONS = {
     ("learned", "heartbeats sound"),
     ("learned", "shared-stock sound"),
     ("learned", "quix sound"),
+    ("learned", "streams sound"),
     ("learned", "spring-retry sound"),
 }
 """Sound programs that are inconclusive, and pass with the options that their search prints."""

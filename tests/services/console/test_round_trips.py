@@ -164,7 +164,7 @@ def test_dead_letters_return_to_their_partitions_with_the_current_time(kafka, co
         console.resend(dead, origin, [counted["step"]])
     else:
         lines = run(kafka, "consume", dead, "--json").stdout
-        run(kafka, "produce", origin, "--json", "--resend", stdin=lines)
+        run(kafka, "produce", origin, "--json", "--resend", "--any-origin", stdin=lines)
     records = [json.loads(line) for line in download(console, origin).splitlines()]
     # Java's partitioner sends the key "a" to partition 0 of 4.
     expected = {"by key": 0, "0": 2, "1": 3, "2": 1, "3": 0, "4": 0}

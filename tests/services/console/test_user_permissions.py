@@ -81,6 +81,16 @@ TASKS = [
     Task("add partitions", ["topics", "alter", "{topic}", "--partitions", "7"]),
     Task("see or change configs", ["topics", "alter", "{topic}", "--config", "retention.ms=1h"]),
     Task("see or change configs", ["tables", "rebuild", "{topic}", "--no-wait"]),
+    Task("see or change configs", ["groups", "configs", "{group}"]),
+    Task(
+        "see or change configs",
+        ["groups", "alter", "{group}", "--default", "share.isolation.level"],
+    ),
+    Task("see or change configs", ["brokers", "configs"]),
+    Task("see or change configs", ["brokers", "alter", "--config", "num.partitions=2"]),
+    Task(
+        "consume", ["resend", "{topic}", "--group", "{group}", "--dry-run"], is_reader_allowed=True
+    ),
     Task("see a group and its offsets", ["groups", "describe", "{group}"], is_reader_allowed=True),
     Task(
         "see a group and its offsets",

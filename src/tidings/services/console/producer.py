@@ -12,6 +12,7 @@ from starlette.exceptions import HTTPException
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, consume
+from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.outgoing import Outgoing
 from tidings.client.producer import Producer, first_failure
 from tidings.client.topic_source import formats_of
@@ -21,7 +22,6 @@ from tidings.data.schemas.lookup import PARTS, Origin, origins_of
 from tidings.inputs.record_formats import Format
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import Headers, RecordFields, name_of
-from tidings.services.console.partitioning import Partitioning
 from tidings.services.console.schema_decoding import Schemas
 
 _NOTHING = RecordFields(0, None, None, ())

@@ -4,7 +4,7 @@ Y6  a record that was certainly accepted is not delivered to later requests;
 Y7  a record appears at most once in a response;
 Y8  in the end each record was accepted, rejected, or delivered as often as the group allows;
 Y9  a member cannot accept a record after its acquisition lock has expired;
-Y10 with a dead-letter topic, each record ends accepted or with exactly one letter.
+Y10  with a dead-letter topic, each record ends accepted or with exactly one letter.
 """
 
 from collections import Counter

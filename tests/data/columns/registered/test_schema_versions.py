@@ -244,7 +244,7 @@ def test_type_hint_converts_value_with_given_unit(
     assert (row["value"]["at"], row["raw"] is None) == (expected, is_exact)
 
 
-def test_rebuild_widens_scale_of_avro_decimal() -> None:
+def test_table_widens_scale_of_avro_decimal() -> None:
     decimals = [
         {"type": "bytes", "logicalType": "decimal", "precision": 8 + scale, "scale": scale}
         for scale in (1, 2)
@@ -253,7 +253,5 @@ def test_rebuild_widens_scale_of_avro_decimal() -> None:
     register(table, "AVRO", [record("Order", field("price", decimal)) for decimal in decimals])
     table.append([b"\0\0\0\0\1\2\x0f"])
     table.append([b"\0\0\0\0\2\2\x0f"])
-    assert table.column("value")[1] == {"price": None}
-    table.rebuild("")
     assert [str(value["price"]) for value in table.column("value")] == ["1.50", "0.15"]
     assert table.column("raw") == [None, None]
