@@ -270,7 +270,7 @@ def test_share_group_starts_at_the_first_input(kafka) -> None:
     with forced():
         start_run(kafka)
         Feeder(kafka.thread, [Input("orders", keyed([(b"key", b"first")]))])
-        kafka.thread.trouble.position_groups(["orders"], in_sources=True)
+        kafka.thread.trouble.position_groups(["orders"], in_sources=False)
         settings = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "workers"}
         with ShareConsumer(settings | {"log_level": 0}) as worker:
             worker.subscribe(["orders"])

@@ -324,13 +324,15 @@ class _Run:
             await log.commit_offsets(group_id, offsets)  # This moves no offset back.
 
     async def _position_share_group(self, request: ClientRequest) -> None:
-        """Start a share group at offset 0 in each requested partition that it has not read yet."""
-        log, is_positioned = self.cluster.broker.log, self.is_positioned
-        if request.body.group_id and is_positioned:
+        """Start a share group at offset 0 in each requested partition that it has not read yet.
+
+        That includes the sources, because a share consumer has no setting to start earlier.
+        """
+        log = self.cluster.broker.log
+        if request.body.group_id and self.is_positioned is not None:
             keys = [
                 ShareKey(request.body.group_id, log.state.topics[topic].topic_id, number)
                 for topic, number in fetches.partitions_read(log.state, request)
-                if is_positioned(topic)
             ]
             await start_at_zero(log, keys)
 
