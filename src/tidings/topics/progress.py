@@ -28,27 +28,29 @@ def progress_in(state: State, group_id: str, name: TopicPartition) -> Progress |
     if not state.has_partition(name):
         return None
     start, end = state.log_start_offset(name), state.end_offset(name)
-    key = ShareKey(group_id, state.topics[name.topic].topic_id, name.partition)
-    if (stored := state.shared.by_name.get(key.document)) is not None:
-        document = decode_share_partition(stored.content)
-        offset = Offset(document.start_offset)
-        return Progress(group_id, name, offset, document.lag(start, end), is_share=True)
     committed = state.committed_offset(group_id, name)
     # Negative offsets mean the beginning or the end.
-    if committed is None or committed < 0:
+    if committed is not None and committed >= 0:
+        lag = max(end - max(committed, start), 0)
+        return Progress(group_id, name, committed, lag, is_share=False)
+    key = ShareKey(group_id, state.topics[name.topic].topic_id, name.partition)
+    if (stored := state.shared.by_name.get(key.document)) is None:
         return None
-    return Progress(group_id, name, committed, max(end - max(committed, start), 0), is_share=False)
+    document = decode_share_partition(stored.content)
+    offset = Offset(document.start_offset)
+    return Progress(group_id, name, offset, document.lag(start, end), is_share=True)
 
 
 async def all_progress(log: Log, count_max: int) -> list[Progress]:
     """Return the progress of all groups, in up to `count_max` partitions."""
-    found: list[Progress] = []
+    # A deleted share group may have left its state to a consumer group of the same name.
+    found: dict[tuple[str, TopicPartition], Progress] = {}
     async for group_id, name in _places(log):
         if len(found) == count_max:
             break
         if progress := progress_in(log.state, group_id, name):
-            found.append(progress)
-    return found
+            found[group_id, name] = progress
+    return list(found.values())
 
 
 async def _places(log: Log) -> AsyncIterator[tuple[str, TopicPartition]]:
