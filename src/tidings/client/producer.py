@@ -320,6 +320,11 @@ def is_invalid(error: ProduceError | None) -> bool:
     return isinstance(error, BrokerRefused) and error.code in _INVALID
 
 
+def is_too_large(error: ProduceError) -> bool:
+    """Return whether the broker rejected a record for its size."""
+    return isinstance(error, BrokerRefused) and error.code in _TOO_LARGE
+
+
 def _in_doubt(cause: ProduceError) -> Indeterminate:
     error = Indeterminate(f"{cause}; the record may or may not be stored")
     error.__cause__ = cause

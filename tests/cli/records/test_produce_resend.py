@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 import time
-from random import Random
 
 import pytest
 from confluent_kafka import Producer
@@ -74,11 +73,12 @@ def test_resumed_pipe_sends_each_record_once_although_new_ones_have_arrived(run,
     kafka.create_topic("dead", partitions=2)
     kafka.create_topic("orders", partitions=3, configs={"max.message.bytes": "3000"})
     kafka.append("dead", numbered(range(100)), partition=0)
-    large = NewRecord(b"150", Random(1).randbytes(5000))
+    large = NewRecord(b" " * 5000 + b"150")
     kafka.append("dead", [*numbered(range(100, 150)), large, *numbered([151])], partition=1)
     command = ["produce", "orders", "--json", *mode]
     failed = run(*command, stdin=run("consume", "dead", "--json").stdout, status=1)
     assert "(partition 1, offset 50): " in failed.stderr
+    assert "It may fit with compression" in failed.stderr
     run("topics", "alter", "orders", "--config", "max.message.bytes=30000")
     kafka.append("dead", numbered(range(152, 170)), partition=0)
     lines = run("consume", "dead", "--json").stdout

@@ -140,20 +140,10 @@ def test_letter_of_a_share_group_is_completed_from_its_original(run, kafka):
     ]
 
 
-@pytest.mark.parametrize("is_pipe", [False, True])
-def test_letter_that_fits_only_with_compression_arrives(run, kafka, is_pipe):
+def test_letter_that_fits_only_with_compression_arrives(run, kafka):
     run("topics", "alter", "payments", "--config", "max.message.bytes=2000")
     kafka.append("dead", [letter(0), letter(b" " * 50_000 + b"1"), letter(2)], partition=0)
-    if is_pipe:
-        run(
-            "produce",
-            "payments",
-            "--json",
-            "--resend",
-            stdin=run("consume", "dead", "--json").stdout,
-        )
-    else:
-        run("resend", "dead", "--yes")
+    run("resend", "dead", "--yes")
     assert numbers(kafka) == [0, 1, 2]
 
 

@@ -404,7 +404,6 @@ def produce(  # noqa: PLR0913 -- one for each option
                     retries=Retries(retry_timeout_s, warn),
                     start=resume_at,
                     on_refusal=warn if skip_refused else None,
-                    compresses_to_fit=resend,
                 )
                 guard = LoadGuard(cluster, leaders, destination, loader, retention)
                 json_check = PlainJsonCheck(cluster, topic, is_allowed=plain_json)

@@ -20,7 +20,14 @@ from tidings.client.loading.advice import for_missing_records, for_other_input
 from tidings.client.loading.outgoing import Outgoing, Survey
 from tidings.client.loading.resume_point import Position, ResumePoint
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, SourceOffsets
-from tidings.client.producer import NotSent, Producer, Retries, SendOutcome, is_invalid
+from tidings.client.producer import (
+    NotSent,
+    Producer,
+    Retries,
+    SendOutcome,
+    is_invalid,
+    is_too_large,
+)
 from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.protocol.batches.partitioning import JAVA
@@ -310,7 +317,8 @@ class Loader:
                     "Check the topic, or continue to skip more."
                 ) from error
             if is_invalid(error):
-                raise RecordRefused(message) from error
+                may_fit = self._is_uncompressed and is_too_large(error)
+                raise RecordRefused(message + ". It may fit with compression" * may_fit) from error
             if isinstance(error, BrokerRefused) and not self.acknowledged and not index:
                 raise error
             kinds = (kind for kind in (Indeterminate, Unavailable) if isinstance(error, kind))
