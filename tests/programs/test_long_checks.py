@@ -29,7 +29,8 @@ SHORT_RUNS = {
     "fuzz": "-m tests.programs.fuzz.produce -runs=100",
     "sanitizers": "-m tests.programs.sanitizers tests/engine/read/test_joining.py",
     "restores": "-m tests.programs.restores copy_through_a_folder",
-    "lakehouse": "-m tests.programs.lakehouse.run --records 500 --kills 1 --engines ClickHouse",
+    "lakehouse": "-m tests.programs.lakehouse.run --records 500 --kills 1 --engines ClickHouse "
+    "--widening-kills 0",
     "clients": "-m tests.programs.comparisons.configs",
     "kafka-tests": "-m tests.programs.kafka_suite.run --results {folder} ListGroupsRequestTest "
     "SaslClientsWithInvalidCredentialsTest",

@@ -203,6 +203,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--records", type=int, default=10_000_000)
     parser.add_argument("--kills", type=int, default=30)
+    parser.add_argument(
+        "--widening-kills", type=int, default=1, help="fail if fewer kills hit a widening"
+    )
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--engines", nargs="+", choices=ENGINES, default=ENGINES)
     arguments = parser.parse_args()
@@ -248,7 +251,7 @@ def main() -> int:
                     results.append(False)
         finally:
             broker.terminate()
-    return 0 if results and all(results) and hits else 1
+    return 0 if results and all(results) and hits >= arguments.widening_kills else 1
 
 
 if __name__ == "__main__":

@@ -29,8 +29,10 @@ class GroupMetrics:
 
     async def families(self) -> list[Family]:
         """Return the metrics."""
-        broker, state = self._broker, self._broker.log.state
+        broker = self._broker
         progress = await all_progress(broker.log, SERIES_MAX)
+        ages = await self._ages([each for each in progress if each.is_share])
+        state = broker.log.state
         ends = ((each, state.end_offset(each.partition)) for each in progress)
         held = (
             _sample(live.partition.acquired_count, key.group_id, name)
@@ -68,7 +70,7 @@ class GroupMetrics:
             _gauge(
                 "tidings_share_oldest_unfinished_seconds",
                 "The time since a share group's oldest unfinished batch was appended, or 0.",
-                await self._ages([each for each in progress if each.is_share]),
+                ages,
             ),
             Family(
                 "tidings_share_exhausted_records_total",
