@@ -50,7 +50,8 @@ class FilterField:
         """The paths of `hints` begin inside the column."""
         self.text, self.column = reference.text, reference.column
         self._steps = reference.path
-        path, self._type = _hinted(hinted_type(hints), reference.path)
+        self._column_type = hinted_type(hints)
+        path, self._type = _hinted(self._column_type, reference.path)
         self._path: Path = (self.column, *path)
         self._fit = None
         if isinstance(self._type, Scalar):
@@ -68,7 +69,12 @@ class FilterField:
                 value = child_of(value, step, ignores_case=True)
             else:
                 container = List(None) if isinstance(step, int) else Struct({})
-                raise Unfit(unfit(value, container, self._path[:depth])._replace(remedy=""))
+                found = unfit(value, container, self._path[:depth])._replace(remedy="")
+                _, declared = _hinted(self._column_type, self._steps[: depth - 1])
+                if isinstance(value, str) and isinstance(step, int) and declared is None:
+                    # A query indexes the characters of a string, unless a hint declares a list.
+                    found = found._replace(usual_type="list")
+                raise Unfit(found)
         if value is None:
             return None
         if self._fit is None:

@@ -198,6 +198,16 @@ def test_query_and_filter_agree_or_fail(kafka, run, seed):
     assert any(answers) or "cannot be compared" in result.stderr or hints_in(result.stderr)
 
 
+def test_index_of_a_string_is_null_only_if_a_hint_declares_a_list(kafka, run):
+    fill(kafka, {"a": "12"}, {"a": "12"})
+    failed = run(
+        "consume", "orders", "--where", "/*+ allow_null(value.a) */ value.a[1] = 1", status=1
+    )
+    (hint,) = hints_in(failed.stderr)
+    assert run("consume", "orders", "--where", f"{hint} value.a[1] = 1").stdout == ""
+    assert kafka.sql(f"{hint} select offset from orders where value.a[1] = 1") == []
+
+
 def test_filter_follows_the_rule_and_the_hints_of_queries(orders, run):
     def consumed(condition, status=0):
         return run("consume", "orders", "--where", condition, "--format=%o ", status=status)

@@ -204,13 +204,20 @@ def test_repair_is_refused_if_it_would_change_a_stored_value(table):
 def test_no_number_becomes_null_in_any_order(table, seed):
     rng, expected = Random(seed), []
     for _ in range(4):
-        pool = rng.sample([0, -7, 2**53, BIG, -(10**20), 0.5, -12.25, None], 2)
+        pool = rng.sample([0, -7, 2**53, BIG, -(10**19), 0.5, -12.25, None], 2)
         numbers = [rng.choice(pool) for _ in range(3)]
         table.append_json(*({"n": number, "all": [number, 1]} for number in numbers))
         expected += numbers
     for cells in field(table), [cells[0] for cells in field(table, "all")]:
         # A double that exists before the first large integer rounds that integer.
         assert [cell and float(cell) for cell in cells] == [n and float(n) for n in expected]
+
+
+def test_integer_of_21_digits_stays_in_raw_once_a_decimal_has_all_its_scale(table):
+    for number in (BIG, 0.5, 10**20):
+        table.append_json({"n": number})
+    assert field(table) == [BIG, 0.5, None]
+    assert [row["raw"] is None for row in table.rows()] == [True, True, False]
 
 
 @pytest.mark.real
