@@ -20,6 +20,8 @@ from tidings.services.iceberg.worker.metadata import Metadata
 from tidings.services.iceberg.worker.snapshots import RAW_ROWS, raw_rows
 
 BIG = 2**60 + 1
+TOO_LONG = -(10**20)
+"""A decimal with all its scale has no room for these 21 digits."""
 
 
 @pytest.fixture
@@ -201,16 +203,20 @@ def test_repair_is_refused_if_it_would_change_a_stored_value(table):
 
 
 @pytest.mark.parametrize("seed", range(sample(5, sweep=200)))
-def test_no_number_becomes_null_in_any_order(table, seed):
+def test_no_number_of_20_digits_becomes_null_in_any_order(table, seed):
     rng, expected = Random(seed), []
     for _ in range(4):
-        pool = rng.sample([0, -7, 2**53, BIG, -(10**19), 0.5, -12.25, None], 2)
+        pool = rng.sample([0, -7, 2**53, BIG, -(10**19), TOO_LONG, 0.5, -12.25, None], 2)
         numbers = [rng.choice(pool) for _ in range(3)]
         table.append_json(*({"n": number, "all": [number, 1]} for number in numbers))
         expected += numbers
     for cells in field(table), [cells[0] for cells in field(table, "all")]:
-        # A double that exists before the first large integer rounds that integer.
-        assert [cell and float(cell) for cell in cells] == [n and float(n) for n in expected]
+        for cell, number, row in zip(cells, expected, table.rows(), strict=True):
+            if cell is None and number == TOO_LONG:
+                assert row["raw"] is not None
+            else:
+                # A double that exists before the first large integer rounds that integer.
+                assert (cell and float(cell)) == (number and float(number))
 
 
 def test_integer_of_21_digits_stays_in_raw_once_a_decimal_has_all_its_scale(table):
