@@ -28,7 +28,8 @@ install: $(if $(wildcard $(VENV)/.done),setup,$(VENV)/.installed)  ## Install Ti
 
 setup: $(VENV)/.done  ## Also install the development tools.
 
-COMPILED := hatch_build.py $(shell find src -name '*.c')
+DECLARATIONS := $(shell find src -name '*.pxd')
+COMPILED := hatch_build.py $(DECLARATIONS) $(DECLARATIONS:.pxd=.py) $(shell find src -name '*.c')
 
 RUN_LOCKS := requirements/tables.lock requirements/examples.lock
 

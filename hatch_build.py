@@ -1,6 +1,6 @@
 """Hatchling's hooks: one compiles the extension modules, and one adapts the README's links.
 
-Without a compiler, Python does the work of the extensions. `TIDINGS_EXTENSIONS=no` builds a
+Without a compiler, the same sources run as Python. `TIDINGS_EXTENSIONS=no` builds a
 pure-Python wheel, and `TIDINGS_EXTENSIONS=yes` makes a failed compilation an error.
 `TIDINGS_SOURCE_URL` is the URL below which the files of this version can be browsed.
 """
@@ -8,31 +8,41 @@ pure-Python wheel, and `TIDINGS_EXTENSIONS=yes` makes a failed compilation an er
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 import sysconfig
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 from packaging.tags import sys_tags
 
-SOURCES = [
-    Path("src/tidings/protocol/batches/_walk.c"),
-    Path("src/tidings/core/_fold.c"),
-    Path("src/tidings/engine/read/_joining.c"),
-    Path("src/tidings/stores/files/_ranges.c"),
-    Path("src/tidings/kafka/handlers/_produce.c"),
-    Path("src/tidings/data/columns/registered/_wire.c"),
-]
+BUILT = "compiled/built"
+"""The folder of the compiled modules in the package."""
 
-SUFFIX = ".abi3.so"
-"""The suffix of a module that is compiled for `LIMITED_API`."""
+SHARED = "tidings.compiled._cython"
+"""The module with the helpers of Cython, which the others would otherwise each contain."""
+
+DIRECTIVES = {
+    "annotation_typing": False,  # The annotations are for mypy, and the C types are in the .pxd.
+    "infer_types": True,
+    "overflowcheck": True,  # An integer that outgrows its C type raises an error.
+    "boundscheck": True,
+    "wraparound": False,
+    "initializedcheck": False,
+    "auto_pickle": False,
+    "binding": False,
+}
 
 LIMITED_API = "0x030B0000"
 """Python 3.11: one wheel serves it and all later versions."""
+
+REASON_LENGTH_MAX = 2000
 
 _RELATIVE_LINK = re.compile(r"(?P<image>!?)\[(?P<text>[^\]]*)\]\((?!\w+:|#)(?P<path>[^)\s]+)\)")
 
@@ -54,61 +64,104 @@ class ReadmeHook(MetadataHookInterface):
 
 
 class CompileHook(BuildHookInterface):
-    """Adds the compiled module to what is built."""
+    """Adds the compiled modules to what is built."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile; for an editable installation beside the source, where Python looks for it."""
-        self._mode = os.environ.get("TIDINGS_EXTENSIONS") or "auto"
-        if self._mode not in ("auto", "yes", "no"):
-            self.app.abort(f"TIDINGS_EXTENSIONS must be auto, yes or no, not {self._mode!r}")
-        if self._mode == "no":
+        """Compile; for an editable installation into the checkout."""
+        mode = os.environ.get("TIDINGS_EXTENSIONS") or "auto"
+        if mode not in ("auto", "yes", "no"):
+            self.app.abort(f"TIDINGS_EXTENSIONS must be auto, yes or no, not {mode!r}")
+        if mode == "no":
             return
+        package = Path(self.root, "src/tidings")
         self._folder = tempfile.TemporaryDirectory()
-        for path in SOURCES:
-            source = Path(self.root) / path
-            if version == "editable":
-                self._compile(source, source.with_suffix(SUFFIX))
-                continue
-            compiled = Path(self._folder.name) / path.with_suffix(SUFFIX).name
-            if self._compile(source, compiled):
-                inside = path.relative_to("src").with_suffix(SUFFIX)
-                build_data["force_include"][str(compiled)] = str(inside)
-                build_data["pure_python"] = False
-                build_data["tag"] = f"cp311-abi3-{next(sys_tags()).platform}"
-
-    def _compile(self, source: Path, compiled: Path) -> bool:
-        compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
-        shared = shlex.split(sysconfig.get_config_var("CCSHARED") or "-fPIC")
-        link = ["-bundle", "-undefined", "dynamic_lookup"] if _is_mac() else ["-shared"]
-        if sys.platform == "linux":
-            # auditwheel derives the platform tag from the C library that a module is linked to.
-            link += ["-Wl,--no-as-needed", "-lc"]
-        command = [
-            *compiler,
-            *("-O2", "-DNDEBUG", f"-DPy_LIMITED_API={LIMITED_API}"),
-            *(f"-I{sysconfig.get_path(name)}" for name in ("include", "platinclude")),
-            *(*shared, *link, str(source), "-o", str(compiled)),
-        ]
-        compiled.unlink(missing_ok=True)
+        built = (package if version == "editable" else Path(self._folder.name)) / BUILT
         try:
-            done = subprocess.run(command, capture_output=True, check=False)
-            reason = _failure(done, compiled)
-        except OSError as error:
-            reason = str(error)
-        if reason and self._mode == "yes":
-            self.app.abort(f"cannot compile {source.name}: {reason}")
-        if reason:
-            self.app.display_warning(f"installed without the compiled {source.stem}: {reason}")
-        return not reason
+            build(package, built, default_compiler())
+        except BuildFailed as error:
+            if mode == "yes":
+                self.app.abort(f"cannot compile {error}")
+            self.app.display_warning(f"installed without compiled code. Cannot compile {error}")
+            return
+        if version != "editable":
+            build_data["force_include"][str(built)] = f"tidings/{BUILT}"
+            build_data["pure_python"] = False
+            build_data["tag"] = f"cp311-abi3-{next(sys_tags()).platform}"
 
 
-def _failure(done: subprocess.CompletedProcess[bytes], compiled: Path) -> str:
-    """Return why a compiler did not produce a module; an empty string if it did."""
-    if done.returncode == 0 and compiled.exists():
-        return ""
-    compiled.unlink(missing_ok=True)
-    message = done.stderr.decode(errors="replace").strip().partition("\n")[0]
-    return message or f"{done.args[0]} exited with status {done.returncode}, and built nothing"
+class BuildFailed(Exception):
+    """A module could not be compiled. The message names it, and gives the reason."""
+
+
+def default_compiler() -> list[str]:
+    """Return the command that compiles an extension module for this Python."""
+    compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
+    shared = shlex.split(sysconfig.get_config_var("CCSHARED") or "-fPIC")
+    link = ["-bundle", "-undefined", "dynamic_lookup"] if _is_mac() else ["-shared"]
+    if sys.platform == "linux":
+        # auditwheel derives the platform tag from the C library that a module is linked to.
+        link += ["-Wl,--no-as-needed", "-lc"]
+    headers = [f"-I{sysconfig.get_path(name)}" for name in ("include", "platinclude")]
+    return [*compiler, "-O2", "-DNDEBUG", *headers, *shared, *link]
+
+
+def build(package: Path, built: Path, compiler: list[str]) -> None:
+    """Compile the modules of a package into a folder, and list their sources there.
+
+    `tidings.compiled` reads that list, and finds none after a failure. Raises BuildFailed.
+    """
+    declarations = sorted(package.rglob("*.pxd"))
+    modules = [path.with_suffix(".py") for path in declarations if path.stem != "memory"]
+    modules.sort(key=lambda path: -path.stat().st_size)
+    in_c = sorted(package.rglob("*.c"))
+    names = {
+        path: ".".join(path.relative_to(package.parent).with_suffix("").parts)
+        for path in (*in_c, *modules)
+    }
+    # The checksums are taken first, so that an edit during the build makes it outdated.
+    listing = [
+        f"{crc32(path.read_bytes())} {path.relative_to(package).as_posix()} {names.get(path, '')}"
+        for path in (*names, *declarations)
+    ]
+    shutil.rmtree(built, ignore_errors=True)
+    built.mkdir(parents=True)
+
+    def compile_c(source: Path, name: str) -> None:
+        target = built / f"{name}.abi3.so"
+        _run([*compiler, f"-DPy_LIMITED_API={LIMITED_API}", source, "-o", target], name, target)
+
+    def compile_python(name: str, source: Path | None) -> None:
+        with tempfile.TemporaryDirectory() as folder:
+            generated = Path(folder, f"{name.rpartition('.')[2]}.c")
+            options = [f"--directive={key}={value}" for key, value in DIRECTIVES.items()]
+            if source is None:
+                options += ["--generate-shared", generated]
+            else:
+                options += ["--shared", SHARED, "-I", package.parent, source, "-o", generated]
+            _run([sys.executable, "-P", "-m", "cython", "-3", *options], name, generated)
+            compile_c(generated, name)
+
+    # Without a compiler, this fails before Cython has taken any time.
+    for source in in_c:
+        compile_c(source, names[source])
+    with ThreadPoolExecutor(os.cpu_count()) as pool:
+        list(pool.map(compile_python, [SHARED, *map(names.get, modules)], [None, *modules]))
+    listing.append(
+        f"{crc32((package / 'compiled/memory.py').read_bytes())} compiled/memory.py {SHARED}"
+    )
+    (built / "sources.txt").write_text("\n".join(listing), "utf-8")
+
+
+def _run(command: list[Any], name: str, result: Path) -> None:
+    """Run a step that creates the file `result`."""
+    try:
+        done = subprocess.run(command, capture_output=True, check=False)
+    except OSError as error:
+        raise BuildFailed(f"{name}: {error}") from error
+    if done.returncode or not result.exists():
+        silence = f"{command[0]} exited with status {done.returncode}, and built nothing"
+        reason = done.stderr.decode(errors="replace").strip()[:REASON_LENGTH_MAX]
+        raise BuildFailed(f"{name}: {reason or silence}")
 
 
 def _is_mac() -> bool:

@@ -14,9 +14,11 @@ with `core` and reaches its `stores` through `ports`. `store_wrappers` wraps any
   stores.
 - `inputs` parses what users type, `web` serves HTTP, and `system` has helpers for the process.
 - `types`, `errors` and `crc` are used by every layer. `clock` is the system's wall clock.
-- `pacing` yields to the event loop during long work.
+- `pacing` yields to the event loop during long work, and `compiled` loads the compiled modules.
 - `image` has the container image's programs, and `kafka_config` reads Kafka's configuration.
 """
+
+from tidings import compiled as compiled  # It must come before the modules that it replaces.
 
 TYPE_CHECKING = False  # as typing has it, which need not be imported for it
 

@@ -23,8 +23,9 @@ class TimestampFilter:
     def __init__(self, *, only_even: bool) -> None:
         self._only_even = only_even
 
-    def may_keep(self, records: bytes | memoryview) -> bool:
-        return not self._only_even or b"even" in bytes(records)
+    def finder(self, *, is_exact):
+        assert not is_exact
+        return (lambda records: None if b"even" in records else []) if self._only_even else None
 
     def keep(self, record: ConsumedRecord) -> int | None:
         time = record.fields.timestamp_ms

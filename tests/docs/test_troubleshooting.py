@@ -541,6 +541,6 @@ def test_request_blocking_event_loop_is_reported(symptoms: Row) -> None:
 @pytest.mark.extended
 @row("Tidings was installed without a C compiler")
 def test_missing_c_extension_is_reported(symptoms: Row) -> None:
-    prelude = "import sys; sys.modules['tidings.protocol.batches._walk'] = None"
+    prelude = "import os; os.environ['TIDINGS_EXTENSIONS'] = 'no'"
     with observed_broker("--memory", prelude=prelude) as plain, expect_symptoms(symptoms, plain):
         assert send(plain, "news", b"x") is None

@@ -4,9 +4,10 @@ import json
 import sys
 import unicodedata
 
+import msgspec
 import pytest
 
-from tidings.inputs.escaping import visible, visible_json
+from tidings.inputs.escaping import visible, visible_json, visible_json_lines
 
 
 @pytest.mark.parametrize(
@@ -41,3 +42,10 @@ def test_all_control_and_bidi_characters_are_escaped() -> None:
 
 def test_keep_argument_exempts_characters_from_escaping() -> None:
     assert visible("a\n\tb\r", keep="\n\t") == "a\n\tb\\r"
+
+
+def test_lines_of_json_escape_the_same_characters_as_one_document():
+    characters = [chr(code) for code in range(0x3000)]
+    lines = [msgspec.json.encode(character) for character in characters]
+    expected = [visible_json(line.decode()).encode() for line in lines]
+    assert visible_json_lines(b"\n".join(lines)).split(b"\n") == expected

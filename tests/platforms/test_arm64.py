@@ -17,10 +17,10 @@ pytestmark = [pytest.mark.extended, pytest.mark.real]
 IMPORT_C_MODULES = """
 import importlib, pathlib, platform, tidings
 assert platform.machine() == "aarch64"
-root = pathlib.Path(tidings.__file__).parents[1]
-for source in root.rglob("*.c"):
-    module = importlib.import_module(".".join(source.relative_to(root).with_suffix("").parts))
-    print(pathlib.Path(module.__file__).name)
+for file in pathlib.Path(tidings.compiled.__path__[0], "built").glob("*.so"):
+    module = importlib.import_module(file.name.removesuffix(".abi3.so"))
+    assert module.__spec__.origin.endswith(".so")
+    print(module.__name__.rpartition(".")[2])
 """
 
 RELEASED_DATA = [
@@ -43,7 +43,7 @@ def run(*command):
 
 def test_broker_with_its_c_modules_serves_records_across_a_kill(python, tmp_path):
     modules = run(python, "-c", IMPORT_C_MODULES).split()
-    assert sorted(modules) == sorted(f"{name}.so" for name in TESTS_OF_C_MODULES)
+    assert sorted(modules) == sorted([*TESTS_OF_C_MODULES, "_cython"])
     values = [b"%d" % number * (number % 50) for number in range(2000)]
     command = [python, "-m", "tidings", "serve", "--port=0", "--no-console", f"--data={tmp_path}"]
     for step in (produce, consume):

@@ -1,4 +1,4 @@
-"""Run the property tests of the C modules under AddressSanitizer and UndefinedBehaviorSanitizer.
+"""Run the property tests of the compiled modules under ASan and UBSan.
 
 The modules are compiled into a copy of the package, so the checkout keeps its own. This needs GCC
 on Linux. Arguments replace the default tests.
@@ -8,21 +8,25 @@ import os
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tempfile
 from pathlib import Path
+
+from hatch_build import BUILT, SHARED, build, default_compiler
 
 ROOT = Path(__file__).parents[2]
 
 TESTS = {
-    "_walk": [
-        "tests/protocol/batches",
-        "tests/topics/test_compaction_keys.py",
-        "tests/data/columns/test_batches.py",
-    ],
-    "_fold": ["tests/core/test_append_fast_path.py"],
-    "_joining": ["tests/engine/read/test_joining.py"],
-    "_produce": ["tests/kafka/handlers/test_produce_codec.py"],
+    "output": ["tests/compiled"],
+    "walk": ["tests/protocol/batches/test_walk.py"],
+    "columns": ["tests/protocol/batches/test_records.py"],
+    "stamping": ["tests/protocol/batches/test_stamping.py"],
+    "partitioning": ["tests/protocol/batches/test_partitioning.py"],
+    "keys": ["tests/topics/test_compaction_keys.py"],
+    "arrow_buffers": ["tests/data/columns/test_batches.py"],
+    "line_splitting": ["tests/inputs/test_line_splitting.py"],
+    "joined_entries": ["tests/engine/read/test_joining.py"],
+    "produce_codec": ["tests/kafka/handlers/test_produce_codec.py"],
+    "produce_response": ["tests/protocol/wire/test_response_encoders.py"],
     "_ranges": ["tests/stores/files/test_ranges.py"],
     "_wire": ["tests/data/columns/registered/test_bulk.py"],
 }
@@ -34,7 +38,8 @@ FLAGS = ["-O1", "-g", "-fsanitize=address,undefined", "-fno-sanitize-recover=all
 IMPORT_CHECK = """
 import importlib, os, sys
 for name in sys.argv[1:]:
-    assert importlib.import_module(name).__file__.startswith(os.environ["PYTHONPATH"]), name
+    file = importlib.import_module(name).__spec__.origin
+    assert file.startswith(os.environ["PYTHONPATH"]) and file.endswith(".so"), file
 """
 
 
@@ -42,19 +47,19 @@ def library(name: str) -> str:
     return subprocess.check_output(["gcc", f"-print-file-name={name}"], text=True).strip()
 
 
+def compiled_copy(folder: Path, compiler: list[str]) -> list[str]:
+    """Copy the source into a folder and compile it there. Return the names of the modules."""
+    ignored = shutil.ignore_patterns(Path(BUILT).name)
+    shutil.copytree(ROOT / "src", folder, ignore=ignored, dirs_exist_ok=True)
+    built = folder / "tidings" / BUILT
+    build(folder / "tidings", built, compiler)
+    return sorted({file.name.removesuffix(".abi3.so") for file in built.glob("*.so")} - {SHARED})
+
+
 def main() -> int:
     with tempfile.TemporaryDirectory(prefix="tidings-sanitizers-") as folder:
-        shutil.copytree(
-            ROOT / "src", folder, ignore=shutil.ignore_patterns("*.so"), dirs_exist_ok=True
-        )
-        sources = sorted(Path(folder).rglob("*.c"))
-        tests = [test for source in sources for test in TESTS[source.stem]]
-        for source in sources:
-            include, module = f"-I{sysconfig.get_path('include')}", source.with_suffix(".so")
-            subprocess.run(
-                ["gcc", *FLAGS, include, "-fPIC", "-shared", source, "-o", module], check=True
-            )
-        names = [".".join(source.relative_to(folder).with_suffix("").parts) for source in sources]
+        names = compiled_copy(Path(folder), [*default_compiler(), *FLAGS])
+        tests = [test for name in names for test in TESTS[name.rpartition(".")[2]]]
         environment = os.environ | {
             "PYTHONPATH": folder,
             # AddressSanitizer must find the C++ library at once, to pass on Arrow's exceptions.

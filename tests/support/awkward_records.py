@@ -1,7 +1,7 @@
 """Records whose bytes are easily changed on their way through text."""
 
 from tidings.embedded import NewRecord
-from tidings.protocol.batches.records import name_bytes, name_of
+from tidings.protocol.batches.headers import name_bytes, name_of
 
 CONTENTS = [
     None,

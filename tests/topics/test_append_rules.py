@@ -21,6 +21,7 @@ from tests.support.batch_builders import (
     record_bytes,
     xerial,
 )
+from tests.support.kafka.produce_requests import usual_append
 from tidings.crc import crc32c
 from tidings.inputs.topic_configs import TopicDefaults
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX, decompress
@@ -32,7 +33,6 @@ from tidings.topics.append_rules import (
     DecompressionBudget,
     TooSlowForLoop,
     accept,
-    accept_plain,
     rules_of,
 )
 from tidings.types import TopicPartition
@@ -62,10 +62,11 @@ def validate(data: bytes, **configs: Any) -> Accepted | Refusal:
     overrides = {name.replace("_", "."): value for name, value in configs.items()}
     rules = rules_of(TopicDefaults().resolve(overrides))
     outcome = accept(data, rules, produce_version=9, now_ms=NOW_MS)
-    plain = accept_plain(NAME, data, rules, NOW_MS)
+    plain = usual_append(data, rules, NOW_MS)
     if plain is not None:
         assert isinstance(outcome, Accepted)
-        assert outcome.data is plain.data is data
+        assert outcome.data is data
+        assert plain.payload.data == data
         assert outcome.max_timestamp_ms == plain.max_timestamp_ms
         assert outcome.header.record_count == plain.record_count
     return outcome
@@ -270,7 +271,7 @@ def test_valid_batch_is_stored_unchanged(records: list[SampleRecord], code: Comp
     outcome = accept(data, rules, produce_version=9, now_ms=NOW_MS)
     assert isinstance(outcome, Accepted)
     assert outcome.data is data
-    assert accept_plain(NAME, data, rules, NOW_MS) is not None
+    assert usual_append(data, rules, NOW_MS) is not None
 
 
 @pytest.mark.parametrize("compression", [Compression.NONE, Compression.GZIP, Compression.ZSTD])

@@ -1,10 +1,13 @@
-"""Batch compaction, in Python and in C."""
+"""Batch compaction, in its compiled and its interpreted form."""
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.forms import forms_of
 from tidings.engine.upkeep.compaction import Expiry
+from tidings.protocol.batches import keys
+from tidings.protocol.batches.keys import KEY_BYTES_MAX, digest_of
 from tidings.protocol.batches.record_batch import (
     CONTROL,
     HEADER_BYTES,
@@ -15,24 +18,8 @@ from tidings.protocol.batches.record_batch import (
 )
 from tidings.protocol.batches.record_times import record_times
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
-from tidings.topics import compaction_keys as keys
 from tidings.topics.append_rules import find_malformed
-from tidings.topics.compaction_keys import (
-    DELETE_HORIZON,
-    KEY_BYTES_MAX,
-    KeyedBatches,
-    digest_of,
-    newest_records_in_python,
-    note_keys_in_python,
-)
-
-try:
-    from tidings.protocol.batches import _walk
-except ImportError:
-    IS_COMPILED = False
-else:
-    # An outdated build of the extension lacks this function.
-    IS_COMPILED = hasattr(_walk, "note_keys")
+from tidings.topics.compaction_keys import DELETE_HORIZON, KeyedBatches
 
 FORMAT = KeyedBatches()
 EXPIRY = Expiry(now_ms=5_000, retention_ms=1_000)
@@ -70,32 +57,24 @@ def contents(data: bytes) -> list[tuple[int, int, bytes | None, bytes | None]]:
     ]
 
 
-@pytest.mark.extended
-@pytest.mark.skipif(not IS_COMPILED, reason="the C extension is not built")
 @given(records=some_records, older=some_records, cut=st.integers(0, 3))
-def test_c_and_python_implementations_agree(records, older, cut) -> None:
+def test_both_forms_agree(records, older, cut) -> None:
     plain = encode_batch(records, Compression.NONE)[HEADER_BYTES:]
     plain = plain[: len(plain) - cut]
     earlier = encode_batch(older, Compression.NONE)[HEADER_BYTES:]
     results = []
-    for note_keys, newest_records in (
-        (note_keys_in_python, newest_records_in_python),
-        (_walk.note_keys, _walk.newest_records),
-    ):
+    for form in forms_of(keys).values():
+        note_keys, newest_records = form.note_keys, form.newest_records
         newest: dict[bytes, int] = {}
         outcomes = [
-            note_keys(earlier, len(older), 3, newest, digest_of),
-            note_keys(memoryview(plain), len(records), 10, newest, digest_of),
-            newest_records(earlier, len(older), 3, newest, digest_of),
-            newest_records(plain, len(records), 10, newest, digest_of),
+            note_keys(earlier, len(older), 3, newest),
+            note_keys(memoryview(plain), len(records), 10, newest),
+            newest_records(earlier, len(older), 3, newest),
+            newest_records(plain, len(records), 10, newest),
         ]
         results.append((outcomes, newest))
-    assert results[0] == results[1]
+    assert results[0] == results[-1]
     assert results[0][0][1] is (cut == 0)
-
-
-def test_c_implementation_is_used_when_available() -> None:
-    assert (keys.note_keys is not note_keys_in_python) is IS_COMPILED
 
 
 def test_note_keys_records_latest_offset_and_skips_control_batches() -> None:

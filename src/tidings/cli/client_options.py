@@ -19,6 +19,7 @@ from tidings.client.cluster import Cluster, join
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 from tidings.inputs.addresses import Address
+from tidings.system.memory_limit import reuse_freed_buffers
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -82,6 +83,7 @@ def run_with_cluster(brokers: Brokers, act: Callable[[Cluster], Awaitable[None]]
     """Connect to a cluster and run `act`. On failure, exit with status 1 and a message."""
     security = security_settings()
     addresses = bootstrap_addresses(brokers)
+    reuse_freed_buffers()
 
     async def main() -> None:
         async with join(*addresses, security=security) as cluster:

@@ -7,22 +7,27 @@ offsets therefore passes `must_advance`, and gets either records or an error.
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from itertools import repeat
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster
 from tidings.client.errors import BrokerRefused, check
-from tidings.errors import Unavailable
-from tidings.protocol.batches.fetched import batches_of, end_of, naming_partition
+from tidings.errors import InvalidRequest, Unavailable
+from tidings.protocol.batches.columns import Finder, RecordColumns, add_batch
+from tidings.protocol.batches.fetched import OldFormat, batches_of, end_of, naming_partition
 from tidings.protocol.batches.record_batch import read_header
-from tidings.protocol.batches.records import RecordFields, decode_batch
+from tidings.protocol.batches.records import RecordFields, columns_of, decode_batch, fields_of
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
 
 MAX_WAIT_MS = 500
 FETCH_BYTES_MAX = 8 * 1024 * 1024
 PARTITION_BYTES_MAX = 1024 * 1024
+
+RUN_BYTES = 128 * 1024
+"""A run of decoded records ends with the batch that reaches this size."""
 
 EMPTY_FETCHES_MAX = 50
 """How many consecutive fetches may return none of the records that must exist.
@@ -323,3 +328,39 @@ def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterato
         has_log_append_time = header.has_log_append_time
         for delta, fields in decode_batch(batch):
             yield ConsumedRecord(number, base_offset + delta, fields, "", has_log_append_time)
+
+
+def decoded_runs(
+    fetched: Fetched, span: range, find: Finder | None = None
+) -> Iterator[RecordColumns]:
+    """Like `records_of`, but yield the records in `span` as columns. For `find`, see `add_batch`.
+
+    Raises:
+        InvalidRequest: A batch is malformed. The records before the fault have been yielded.
+    """
+    columns, size_bytes, aborted = RecordColumns(), 0, set(fetched.aborted)
+    try:
+        for base_offset, batch in batches_of(fetched.data):
+            if base_offset not in aborted and base_offset < span.stop:
+                size_bytes += add_batch(columns, batch, base_offset, span, find)
+            if size_bytes >= RUN_BYTES and columns.offsets:
+                yield columns
+                columns, size_bytes = RecordColumns(), 0
+    except (InvalidRequest, OldFormat):
+        if columns.offsets:
+            yield columns
+        raise
+    if columns.offsets:
+        yield columns
+
+
+def records_in(partition: int, columns: RecordColumns) -> Iterator[ConsumedRecord]:
+    """Yield the records of some columns."""
+    return map(ConsumedRecord, repeat(partition), columns.offsets, fields_of(columns))
+
+
+def columns_with(records: Sequence[ConsumedRecord]) -> RecordColumns:
+    """Return the columns of some records, with their offsets."""
+    columns = columns_of([record.fields for record in records])
+    columns.offsets = [record.offset for record in records]
+    return columns

@@ -4,7 +4,6 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from itertools import zip_longest
 from random import Random
 from typing import NamedTuple, Protocol
 
@@ -15,24 +14,30 @@ from tidings.client.cluster import RETRY_PAUSE_S, Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences
 from tidings.client.topics import all_configs
+from tidings.compiled import IS_COMPILED
 from tidings.errors import Indeterminate, TidingsError, Unavailable, UnknownTopicOrPartition
-from tidings.protocol.batches.partitioning import JAVA, partition_by
+from tidings.protocol.batches.columns import RecordColumns, content_bytes, cut, sizes_of
+from tidings.protocol.batches.headers import Headers
+from tidings.protocol.batches.partitioning import JAVA, group_by_partition, partition_by
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import NO_PRODUCER, Headers, RecordFields, encode_batch
+from tidings.protocol.batches.records import NO_PRODUCER, encode_columns
 from tidings.protocol.wire.schema import Entity
 
 TIMEOUT_MS = 30_000
 
-BATCH_BYTES = 256 * 1024
-BATCH_RECORDS = 2000
-"""The size limits of a batch. An oversized record is sent in a batch of its own."""
+BATCH_BYTES = 1_000_000
+BATCH_RECORDS = 10_000 if IS_COMPILED else 2000
+"""The size limits of a batch, as in librdkafka. An oversized record gets a batch of its own.
+
+Each request waits for the one before it, so larger batches save time.
+"""
 
 CHECKED_FROM_BYTES = 2 * 1024 * 1024
 """A larger record is compared with the topic's limit first, because encoding it holds the loop."""
 
 _ALL_REPLICAS = -1
 _OVERHEAD_BYTES = 16
-_RECORDS_PER_TURN = 500
+_RECORDS_PER_TURN = 10_000 if IS_COMPILED else 500
 """Other tasks run in between: the REST proxy and the console share the broker's event loop."""
 _TOO_LARGE = (ErrorCode.message_too_large, ErrorCode.record_list_too_large)
 _MAY_BE_STORED = (
@@ -60,6 +65,31 @@ class SendOutcome(msgspec.Struct, frozen=True):
     """
     is_skipped: bool = False
     """Whether the record was rejected, and sending went on without it."""
+
+
+class SendResults(msgspec.Struct):
+    """The results of sending some records. Each batch is a list of record indexes."""
+
+    stored: list[tuple[list[int], SendOutcome]] = []
+    """Each outcome has the offset of the batch's first record."""
+    failed: deque[tuple[list[int], SendOutcome]] = msgspec.field(default_factory=deque)
+    """A later entry for a record replaces an earlier one, and so does an entry in `stored`."""
+
+    def failures(self) -> dict[int, SendOutcome]:
+        """Return the outcomes of the records that are not known to be stored, in their order."""
+        failures = {index: outcome for batch, outcome in self.failed for index in batch}
+        for batch, _ in self.stored if failures else ():
+            for index in batch:
+                failures.pop(index, None)
+        return {index: failures[index] for index in sorted(failures)}
+
+    def outcomes(self) -> list[SendOutcome]:
+        """Return the outcome of each record."""
+        outcomes = self.failures()
+        for batch, first in self.stored:
+            for offset, index in enumerate(batch, first.offset or 0):
+                outcomes[index] = SendOutcome(first.partition, offset)
+        return [outcomes[index] for index in range(len(outcomes))]
 
 
 class Retries(NamedTuple):
@@ -115,16 +145,16 @@ class Producer:
 
     async def send(
         self,
-        records: Sequence[RecordFields],
-        partitions: Sequence[int | None] = (),
+        records: RecordColumns,
+        partitions: list[int | None] | None = None,
         *,
         skipped_max: int = 0,
         isolates_invalid: bool = False,
-    ) -> list[SendOutcome]:
-        """Send records in as many batches as needed, and return the outcome of each record.
+    ) -> SendResults:
+        """Send records in as many batches as needed.
 
-        A record without an entry in `partitions` is partitioned by key. Records without a key share
-        a partition, which changes with each call.
+        A record whose entry in `partitions` is None is partitioned by key. Records without a key
+        share a partition, which changes with each call.
 
         After a failure, the later records of that partition are not sent. But sending continues
         after up to `skipped_max` records whose batch the broker rejected for its content. With
@@ -133,28 +163,56 @@ class Producer:
         Raises:
             UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was sent.
         """
-        chosen = await self._choose_partitions(records, partitions)
-        held_back = NotSent("not sent, because an earlier record failed")
-        placeholders = {number: SendOutcome(number, error=held_back) for number in self._leaders}
-        outcomes = [placeholders[number] for number in chosen]
-        delivery = _Delivery(records, outcomes, skipped_max, isolates_invalid)
-        queues: dict[int, _Queue] = {}
-        for index, number in enumerate(chosen):
-            size = record_bytes(records[index])
-            if (
-                delivery.skips_left
-                and size > CHECKED_FROM_BYTES
-                and (error := await self._refusal(number, size))
-            ):
-                delivery.fail(number, [index], error)
-                continue
-            if number not in queues:
-                queues[number] = _Queue()
-            queues[number].add(index, size)
-            if not (index + 1) % _RECORDS_PER_TURN:
-                await asyncio.sleep(0)
+        groups, sizes = await self._group(records, partitions)
+        delivery = _Delivery(records, skipped_max, isolates_invalid)
+        if skipped_max and max(sizes, default=0) > CHECKED_FROM_BYTES:
+            await self._skip_oversized(groups, sizes, delivery)
+        queues = {
+            number: _Queue(cut(indexes, sizes, BATCH_BYTES, BATCH_RECORDS))
+            for number, indexes in groups.items()
+        }
         await self._deliver(queues, delivery)
-        return delivery.outcomes
+        for number, queue in queues.items():
+            delivery.hold_back(number, queue)
+        return delivery.results
+
+    async def _group(
+        self, records: RecordColumns, requested: list[int | None] | None
+    ) -> tuple[dict[int, list[int]], list[int]]:
+        """Return the indexes of the records by partition, and the size of each record."""
+        keyless = self._partitions[self._calls % len(self._partitions)]
+        self._calls += 1
+        groups: dict[int, list[int]] = {}
+        sizes: list[int] = []
+        keys, count = records.keys, len(records.keys)
+        for start in range(0, count, _RECORDS_PER_TURN):
+            if start:
+                await asyncio.sleep(0)
+            end = min(start + _RECORDS_PER_TURN, count)
+            sizes += record_sizes(
+                keys[start:end], records.values[start:end], records.headers[start:end]
+            )
+            for number, indexes in group_by_partition(
+                keys, range(start, end), self.partitioner, self._partitions, keyless, requested
+            ).items():
+                if number not in self._leaders:
+                    raise UnknownTopicOrPartition(f"{self._topic} has no partition {number}")
+                groups.setdefault(number, []).extend(indexes)
+        return groups, sizes
+
+    async def _skip_oversized(
+        self, groups: Mapping[int, list[int]], sizes: Sequence[int], delivery: "_Delivery"
+    ) -> None:
+        large = [
+            (index, number)
+            for number, indexes in groups.items()
+            for index in indexes
+            if sizes[index] > CHECKED_FROM_BYTES
+        ]
+        for index, number in sorted(large):
+            if delivery.skips_left and (error := await self._refusal(number, sizes[index])):
+                delivery.fail(number, [index], error)
+                groups[number].remove(index)
 
     async def _refusal(self, partition: int, size: int) -> BrokerRefused | None:
         """Return the error for an uncompressed record that is surely over the topic's limit."""
@@ -167,21 +225,6 @@ class Producer:
                     place = f"partition {partition} of {self._topic}"
                     return BrokerRefused(place, ErrorCode.message_too_large, text)
         return None
-
-    async def _choose_partitions(
-        self, records: Sequence[RecordFields], partitions: Sequence[int | None]
-    ) -> list[int]:
-        keyless = self._partitions[self._calls % len(self._partitions)]
-        self._calls += 1
-        chosen: list[int] = []
-        for record, requested in zip_longest(records, partitions):
-            if requested is not None and requested not in self._leaders:
-                raise UnknownTopicOrPartition(f"{self._topic} has no partition {requested}")
-            number = self.partition_of(record.key) if requested is None else requested
-            chosen.append(keyless if number is None else number)
-            if not len(chosen) % _RECORDS_PER_TURN:
-                await asyncio.sleep(0)
-        return chosen
 
     async def _deliver(self, queues: Mapping[int, "_Queue"], delivery: "_Delivery") -> None:
         """Send the queues, and retry the ones that a temporary error interrupted."""
@@ -233,19 +276,23 @@ class Producer:
                 self._settle(response, batches[response.index], queues[response.index], delivery)
 
     async def _produce(
-        self, leader: int, batches: Mapping[int, Sequence[int]], delivery: "_Delivery"
+        self, leader: int, batches: Mapping[int, list[int]], delivery: "_Delivery"
     ) -> Sequence[Entity]:
         connection = await self._cluster.broker(leader)
         if not connection.is_open:
             raise Unavailable(f"the connection to {connection.address} was lost")
-        partition_data = []
+        partition_data, work = [], 0
         for number, batch in batches.items():
             sequences = self._sequences
             stamp = await sequences.stamp(connection, number) if sequences else NO_PRODUCER
             codec = self._codecs[delivery.too_large.get(batch[0], 0)]
-            encoded = encode_batch([delivery.records[index] for index in batch], codec, stamp)
+            encoded = encode_columns(delivery.records, batch, codec, stamp)
             partition_data.append({"index": number, "records": encoded})
-            await asyncio.sleep(0)
+            # Without compression, a batch takes about as long as ten records.
+            work += _RECORDS_PER_TURN if codec else len(batch) + 10
+            if work >= _RECORDS_PER_TURN:
+                work = 0
+                await asyncio.sleep(0)
         try:
             response = await connection.ask(
                 "produce",
@@ -263,8 +310,7 @@ class Producer:
     ) -> None:
         number, code = response.index, response.error_code
         if code == ErrorCode.none:
-            for offset, index in enumerate(batch, response.base_offset):
-                delivery.outcomes[index] = SendOutcome(number, offset)
+            delivery.results.stored.append((batch, SendOutcome(number, response.base_offset)))
             queue.is_in_doubt = False
             if self._sequences:
                 self._sequences.advance(number, len(batch))
@@ -312,7 +358,7 @@ class Producer:
             queue.batches.appendleft(batch)
             queue.interruption = error.__cause__ or error
         elif not is_skipped:
-            queue.batches.clear()
+            delivery.hold_back(number, queue)
 
 
 def is_invalid(error: ProduceError | None) -> bool:
@@ -334,40 +380,39 @@ def _in_doubt(cause: ProduceError) -> Indeterminate:
 class _Queue:
     """The unsent batches for a partition. Each batch is a list of record indexes."""
 
-    def __init__(self) -> None:
-        self.batches: deque[list[int]] = deque([[]])
+    def __init__(self, batches: list[list[int]]) -> None:
+        self.batches = deque(batches)
         self.interruption: BaseException | None = None
         """The temporary error after which the first batch waits for a retry."""
         self.is_in_doubt = False
         """Whether an earlier attempt may have stored the first batch."""
-        self._last_bytes = 0
-
-    def add(self, index: int, size: int) -> None:
-        last = self.batches[-1]
-        if last and (self._last_bytes + size > BATCH_BYTES or len(last) == BATCH_RECORDS):
-            self.batches.append([])
-            self._last_bytes = 0
-        self.batches[-1].append(index)
-        self._last_bytes += size
 
 
 class _Delivery(msgspec.Struct):
     """The state of one call of `Producer.send`."""
 
-    records: Sequence[RecordFields]
-    outcomes: list[SendOutcome]
+    records: RecordColumns
     skips_left: int
     isolates_invalid: bool
+    results: SendResults = msgspec.field(default_factory=SendResults)
     too_large: dict[int, int] = {}
     """How often a record was refused for its size, by index."""
 
-    def fail(self, partition: int, batch: Sequence[int], error: ProduceError) -> bool:
+    def hold_back(self, partition: int, queue: _Queue) -> None:
+        """Give up on the batches that are left in a queue. They keep any earlier error."""
+        while queue.batches:
+            outcome = SendOutcome(
+                partition, error=NotSent("not sent, because an earlier record failed")
+            )
+            self.results.failed.appendleft((queue.batches.popleft(), outcome))
+
+    def fail(self, partition: int, batch: list[int], error: ProduceError) -> bool:
         """Record the error of a batch, and return whether the batch is skipped."""
         is_skipped = is_invalid(error) and len(batch) <= self.skips_left
         if is_skipped:
             self.skips_left -= len(batch)
-        for index in batch:
-            self.outcomes[index] = SendOutcome(partition, error=error, is_skipped=is_skipped)
+        outcome = SendOutcome(partition, error=error, is_skipped=is_skipped)
+        self.results.failed.append((batch, outcome))
         return is_skipped
 
 
@@ -382,10 +427,14 @@ class _Contents(Protocol):
 
 def record_bytes(record: _Contents) -> int:
     """Return the approximate size of a record in an uncompressed batch."""
-    size = _OVERHEAD_BYTES + len(record.key or b"") + len(record.value or b"")
-    for name, value in record.headers:
-        size += len(name) + len(value or b"")
-    return size
+    return _OVERHEAD_BYTES + content_bytes(record.key, record.value, record.headers)
+
+
+def record_sizes(
+    keys: list[bytes | None], values: list[bytes | None], headers: list[Headers]
+) -> list[int]:
+    """Return the `record_bytes` of many records."""
+    return sizes_of(keys, values, headers, _OVERHEAD_BYTES)
 
 
 def first_failure(outcomes: Sequence[SendOutcome]) -> tuple[int, ProduceError] | None:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from operator import attrgetter
 
 import msgspec
@@ -10,10 +11,17 @@ import msgspec
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.filter_fields import FilterField, Unfit
 from tidings.client.schemas import RegisteredSchemas
-from tidings.client.search import Search, fold, literal_parts, searchable_text, unescape
+from tidings.client.search import (
+    Search,
+    fold,
+    literal_parts,
+    possible_matches,
+    searchable_text,
+    unescape,
+)
 from tidings.data.columns.lost_values import unknown_time
 from tidings.data.columns.types import BINARY, TEXT, hinted_type, hints_for
-from tidings.data.schemas.decoding import schema_header
+from tidings.data.schemas.decoding import header_name, schema_header
 from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
@@ -26,7 +34,8 @@ from tidings.inputs.float32 import encodable
 from tidings.inputs.query_hints import QueryHints, UnfitValue
 from tidings.inputs.record_formats import RecordFormats, parse_formats
 from tidings.inputs.times import EPOCH, NO_TIME_MS, TimeRange
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.columns import Finder
+from tidings.protocol.batches.headers import Headers
 from tidings.system import extras
 
 SCOPES = ("anywhere", "key", "value", "headers")
@@ -74,7 +83,7 @@ class RecordFilter:
         self._search = Search(search)
         self._scope = scope
         self.only_committed = only_committed
-        self._required = self._search.literal_parts + [
+        self._required_strings = [
             part
             for condition in conditions
             for text in condition.required_strings()
@@ -101,13 +110,18 @@ class RecordFilter:
         """Whether the filter inspects keys, values or headers."""
         return bool(self._keys or self._search.terms or self._conditions)
 
-    def may_keep(self, records: bytes | memoryview) -> bool:
-        """Return whether a batch may contain a match. This is much faster than decoding it."""
-        if not self._required or any(self.formats) or self._has_hints:
-            return True
-        data = bytes(records)
-        lowered = data.lower()
-        return all(part in lowered for part in self._required) or self._schemas.may_occur_in(data)
+    def finder(self, *, is_exact: bool) -> Finder | None:
+        """Return what finds the possible matches in a batch, which is much faster than `keep`.
+
+        Unless it `is_exact`, it may skip records for which a condition would raise an error.
+        """
+        terms, strings = self._search.literal_parts, [] if is_exact else self._required_strings
+        if any(self.formats) or not (terms or (strings and not self._has_hints)):
+            return None
+        marks = [header_name(part).encode() for part in self.origins]
+        if terms:
+            return partial(possible_matches, parts=terms, marks=marks)
+        return lambda records: [] if possible_matches(records, strings, marks) == [] else None
 
     def keep(self, record: ConsumedRecord) -> ConsumedRecord | None:
         """Return the record if it matches.
@@ -245,8 +259,13 @@ def with_text_headers(record: ConsumedRecord, formats: RecordFormats) -> Consume
     """Return a record in which the headers that have a format are text."""
     if not formats.headers:
         return record
-    headers = [(n, header_text(formats.headers, n, data)) for n, data in record.fields.headers]
+    headers = text_headers(record.fields.headers, formats)
     return record._replace(fields=record.fields._replace(headers=headers))
+
+
+def text_headers(headers: Headers, formats: RecordFormats) -> Headers:
+    """Return headers in which those that have a format are text."""
+    return [(name, header_text(formats.headers, name, data)) for name, data in headers]
 
 
 def parse_value(data: bytes | None) -> object:

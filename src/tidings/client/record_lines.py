@@ -5,18 +5,20 @@ The lines of `kcat -J` and `rpk topic consume` are accepted as input too.
 
 import base64
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import repeat
 from typing import Annotated, Literal
 
 import msgspec
 
-from tidings.client.consumer import ConsumedRecord
+from tidings.client.consumer import ConsumedRecord, columns_with
 from tidings.client.kcat_lines import with_base64
 from tidings.client.loading.source_offsets import Source
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX
 from tidings.inputs.text import decode_line
-from tidings.protocol.batches.records import Headers, name_bytes, name_of
+from tidings.protocol.batches.columns import RecordColumns
+from tidings.protocol.batches.headers import Headers, name_bytes, name_of
 from tidings.types import Json
 
 NULL = b"null"
@@ -107,19 +109,48 @@ def _is_document(part: bytes) -> bool:
     return not (part[0] == _QUOTE or part == NULL or _base64_of(part))
 
 
-def json_of(record: ConsumedRecord, key: Json, value: Json) -> dict[str, Json]:
-    """Return a record's JSON line. `key` and `value` are raw bytes or their decoded form."""
-    fields = record.fields
-    return {
-        "partition": record.partition,
-        "offset": record.offset,
-        "timestamp": fields.timestamp_ms,
-        "key": content(key),
-        "value": content(value),
-        "headers": [
-            [content(name_bytes(name)), content(header)] for name, header in fields.headers
-        ],
-    }
+class PrintedLine(msgspec.Struct, gc=False):
+    """A record's JSON line."""
+
+    topic: str | msgspec.UnsetType
+    partition: int
+    offset: int
+    timestamp: int
+    key: Json
+    value: Json
+    headers: Sequence[Json]
+    decoded: list[str] | msgspec.UnsetType = msgspec.UNSET
+    transaction: str | msgspec.UnsetType = msgspec.UNSET
+
+
+def printed_lines(
+    partitions: Sequence[int],
+    records: RecordColumns,
+    keys: Sequence[Json],
+    values: Sequence[Json],
+    topic: str | msgspec.UnsetType = msgspec.UNSET,
+) -> list[PrintedLine]:
+    """Return the lines of stored records. Keys and values are bytes, or their decoded form."""
+    headers: Sequence[Sequence[Json]] = records.headers
+    if any(headers):
+        headers = [
+            [(content(name_bytes(name)), content(value)) for name, value in of_record]
+            for of_record in records.headers
+        ]
+    columns = records.offsets, records.timestamps_ms, _contents(keys), _contents(values), headers
+    return [*map(PrintedLine, repeat(topic), partitions, *columns)]
+
+
+def printed_line(record: ConsumedRecord, key: Json, value: Json) -> PrintedLine:
+    """Like `printed_lines`, for one record."""
+    return printed_lines([record.partition], columns_with([record]), [key], [value])[0]
+
+
+def _contents(column: Sequence[Json]) -> list[Json]:
+    try:
+        return [*map(bytes.decode, column)]
+    except (TypeError, UnicodeDecodeError):
+        return [None if data is None else content(data) for data in column]
 
 
 def content(data: Json) -> Json:

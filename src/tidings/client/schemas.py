@@ -1,16 +1,15 @@
 """Encodes and decodes records with the schemas in a cluster's registry topic."""
 
 import asyncio
-import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from difflib import get_close_matches
 from functools import partial
 from typing import TYPE_CHECKING
 
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
 from tidings.inputs.record_formats import SCALARS, SCHEMA
+from tidings.protocol.batches.columns import RecordColumns
 
 if TYPE_CHECKING:
     from tidings.data.schemas.encoding import SchemaEncoder
@@ -21,13 +20,7 @@ if TYPE_CHECKING:
 PREPARED_MAX = 100_000
 """The maximum number of schema lookups that `prepare` remembers."""
 
-CANDIDATES_MAX = 1000
-"""The maximum number of zero bytes per batch that are tested as possible schema id prefixes."""
-
 _PREFIX_BYTES = 5
-
-_PREFIX = re.compile(rb"\x00(?=(\x00...))", re.DOTALL)
-"""Matches the magic byte followed by a schema id below 2²⁴. Registries assign ids starting at 1."""
 
 
 class RegisteredSchemas:
@@ -103,20 +96,18 @@ class RegisteredSchemas:
         return schema
 
     async def prepare_all(
-        self, cluster: Cluster, origins: Iterable["Origin"], records: Sequence[ConsumedRecord]
+        self, cluster: Cluster, origins: Iterable["Origin"], records: RecordColumns
     ) -> None:
         """Call `prepare` once for each schema that the keys and values of some records may have."""
         from tidings.data.schemas.decoding import schema_header  # noqa: PLC0415 -- slow to import
 
         for origin in origins:
             part = origin.part
+            contents = records.keys if part == "key" else records.values
             starts = {
-                (
-                    data[:_PREFIX_BYTES],
-                    schema_header(fields.headers, part) if fields.headers else None,
-                )
-                for _, _, fields, _, _ in records
-                if (data := fields.key if part == "key" else fields.value) is not None
+                (data[:_PREFIX_BYTES], schema_header(headers, part) if headers else None)
+                for data, headers in zip(contents, records.headers, strict=True)
+                if data is not None and (headers or origin.format or data[:1] == b"\0")
             }
             for data, header in starts:
                 await self.prepare(cluster, origin, data, header)
@@ -167,14 +158,3 @@ class RegisteredSchemas:
             return SchemaEncoder(schema, self.parsed(schema), message)
         except ValueError as error:
             raise InvalidRequest(f"{subject}: {error}") from error
-
-    def may_occur_in(self, records: bytes) -> bool:
-        """Return whether a batch's raw record bytes may contain a record with a known schema."""
-        from tidings.data.schemas.decoding import header_name  # noqa: PLC0415 -- slow to import
-
-        if any(header_name(part).encode() in records for part in ("key", "value")):
-            return True
-        return any(
-            count == CANDIDATES_MAX or self.decoder.knows(int.from_bytes(match[1]))
-            for count, match in enumerate(_PREFIX.finditer(records))
-        )

@@ -2,12 +2,16 @@
 
 import re
 import unicodedata
+from collections.abc import Sequence
+from itertools import islice
 
 import msgspec
 
 from tidings.errors import InvalidRequest
 
 TERMS_MAX = 100
+
+_BYTES_PER_POSITION_MIN = 16
 
 _ESCAPE = re.compile(r"\\(?:u([dD][89abAB]..)\\u([dD][c-fC-F]..)|u([0-9a-fA-F]{4})|(.))", re.DOTALL)
 
@@ -19,6 +23,12 @@ _PUNCTUATION = re.compile(r"\s*([:,{}\[\]])\s*")
 
 _LITERAL = re.compile(rb"[a-z0-9 _.;!?#$%()|~^-]+")
 """Characters that every JSON serializer writes unescaped and without added spaces."""
+
+_DISGUISES = [character.encode() for character in "\u212a\u0130\u037e"]
+"""The other characters that `fold` turns into one of those: k, i and the semicolon."""
+
+_DISGUISING_ESCAPE = re.compile(rb"\\u(?:00[2-7]|212[aA]|0130|037[eE])")
+"""The JSON escapes of all these characters."""
 
 _TERM = re.compile(r'(?:"[^"]*"?|[^\s"])+')
 """Matches a search term, which may contain whitespace only inside quotes."""
@@ -91,6 +101,37 @@ def fold(text: str) -> str:
     if text.isascii():
         return text.lower()
     return unicodedata.normalize("NFC", text).lower().replace("ς", "σ")  # noqa: RUF001 -- the two forms of sigma
+
+
+def possible_matches(
+    records: bytes, parts: Sequence[bytes], marks: Sequence[bytes]
+) -> list[int] | None:
+    """Return ascending positions, of which each record with all `literal_parts` contains one.
+
+    So does each record with one of the `marks`. If the positions are too many to save time, the
+    result is None.
+    """
+    lowered = records.lower() if any(map(bytes.islower, parts)) else records
+    longest, *others = sorted(parts, key=len, reverse=True)
+    count_max = len(records) // _BYTES_PER_POSITION_MIN + 1
+    positions = _positions(lowered, longest, count_max)
+    if positions and not all(part in lowered for part in others):
+        positions.clear()
+    for mark in (*marks, *_DISGUISES):
+        if mark[0] in records:  # This is ten times as fast as the search.
+            positions += _positions(records, mark, count_max)
+    if b"\\" in records:
+        escapes = islice(_DISGUISING_ESCAPE.finditer(records), count_max)
+        positions += [escape.start() for escape in escapes]
+    return sorted(positions) if len(positions) < count_max else None
+
+
+def _positions(data: bytes, wanted: bytes, count_max: int) -> list[int]:
+    positions: list[int] = []
+    position = -1
+    while len(positions) < count_max and (position := data.find(wanted, position + 1)) >= 0:
+        positions.append(position)
+    return positions
 
 
 def literal_parts(folded: str) -> list[bytes]:

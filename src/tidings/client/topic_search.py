@@ -17,10 +17,10 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import MAX_WAIT_MS, PARTITION_BYTES_MAX, ConsumedRecord
 from tidings.client.marked_reader import Marked, MarkedReader
-from tidings.protocol.batches.compression import decompress
+from tidings.protocol.batches.columns import Finder, RecordColumns, add_batch
 from tidings.protocol.batches.fetched import batches_of, end_of
-from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
-from tidings.protocol.batches.records import decode_batch
+from tidings.protocol.batches.record_batch import read_header
+from tidings.protocol.batches.records import fields_of
 
 WINDOW_OFFSETS_MAX = 200_000
 """The maximum number of offsets per partition in one step."""
@@ -45,11 +45,8 @@ KeptT_co = TypeVar("KeptT_co", covariant=True)
 class Filter(Protocol[KeptT_co]):
     """A record filter. Its methods are called from worker threads."""
 
-    def may_keep(self, records: bytes | memoryview) -> bool:
-        """Whether a batch's raw record bytes may contain a match.
-
-        This check is much faster than decoding the records.
-        """
+    def finder(self, *, is_exact: bool) -> Finder | None:
+        """See `RecordFilter.finder`."""
 
     def keep(self, record: ConsumedRecord) -> KeptT_co | None:
         """Return the selected part of a record, or None if it does not match."""
@@ -332,8 +329,8 @@ class _AtOffsets(NamedTuple):
 
     offsets: Mapping[int, Collection[int]]
 
-    def may_keep(self, records: bytes | memoryview) -> bool:
-        return bool(records)
+    def finder(self, *, is_exact: bool) -> None:
+        del is_exact
 
     def keep(self, record: ConsumedRecord) -> ConsumedRecord | None:
         return record if record.offset in self.offsets[record.partition] else None
@@ -345,6 +342,7 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     matches: list[Match[T]] = []
     looked_at = 0
     times: list[int] = []
+    find = filter_.finder(is_exact=False)
     for base_offset, batch in batches_of(data):
         header = read_header(batch)
         span = range(base_offset, base_offset + header.last_offset_delta + 1)
@@ -352,19 +350,20 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
         if header.is_control or not overlap:
             continue
         looked_at += min(header.record_count, len(overlap))
-        records = decompress(header.compression_code, memoryview(batch)[HEADER_BYTES:])
-        if not filter_.may_keep(records):
-            # This holds for the whole batch, even if only a part of it is in the window.
-            times += [header.base_timestamp_ms, header.max_timestamp_ms]
-            continue
+        columns = complete = RecordColumns()
+        add_batch(columns, batch, base_offset, overlap, find)
+        if find is not None:
+            if not columns.offsets:
+                # This holds for the whole batch, even if only a part of it is in the window.
+                times += [header.base_timestamp_ms, header.max_timestamp_ms]
+                continue
+            add_batch(complete := RecordColumns(), batch, base_offset, overlap)
+        times += complete.timestamps_ms
         transaction = fetched.states.get(base_offset, "")
-        for delta, fields in decode_batch(batch, overlap.start - base_offset):
-            offset = base_offset + delta
-            if offset in overlap:
-                times.append(fields.timestamp_ms)
-                selected = filter_.keep(ConsumedRecord(number, offset, fields, transaction))
-                if selected is not None:
-                    matches.append(Match(number, offset, fields.timestamp_ms, selected))
+        for offset, fields in zip(columns.offsets, fields_of(columns), strict=True):
+            selected = filter_.keep(ConsumedRecord(number, offset, fields, transaction))
+            if selected is not None:
+                matches.append(Match(number, offset, fields.timestamp_ms, selected))
     return _Filtered(matches, looked_at, times, end_of(data))
 
 

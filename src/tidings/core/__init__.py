@@ -4,8 +4,8 @@ Nothing here awaits, logs, reads a clock, draws a random number or does I/O.
 
 `state` folds one `entry` at a time, and `fold` has the effect of each operation. For an append,
 `limits` validates the operation, `producers` drops duplicates, and `partition` assigns offsets and
-indexes the batch. `results` defines the outcomes. `append_fast_path` does the same for most batches
-in compiled code, `_fold.c`. `idle_producers` finds the producers that can be forgotten.
+indexes the batch. `results` defines the outcomes. `idle_producers` finds the producers that can be
+forgotten.
 
 - `transactions` holds transactional ids and their open transactions; `isolation` tracks which
   records are committed.

@@ -32,7 +32,6 @@ from tidings.core.entry import (
     Inline,
     MarkPagesDurable,
     Operation,
-    ProducerStamp,
     RegisterProducer,
     ReleaseSections,
     ReserveBlobs,
@@ -165,8 +164,15 @@ def is_append_within_limits(append: Append) -> bool:
         1 <= append.record_count <= RECORD_COUNT_MAX
         and (type(payload) is Inline or _is_place(payload))
         and -1 <= append.max_timestamp_ms <= TIMESTAMP_MS_MAX
-        and (producer is None or _is_stamp(producer))
-        and ANY_OFFSET <= append.expected_offset <= OFFSET_MAX
+        and (append.expected_offset == ANY_OFFSET or 0 <= append.expected_offset <= OFFSET_MAX)
+        and (
+            producer is None
+            or (
+                0 <= producer.producer_id <= PRODUCER_ID_MAX
+                and 0 <= producer.epoch <= PRODUCER_EPOCH_MAX
+                and 0 <= producer.base_sequence <= SEQUENCE_MAX
+            )
+        )
     )
 
 
@@ -210,12 +216,4 @@ def _is_document(blob: Inline | InBlob, position: int) -> bool:
         and _is_place(blob)
         and blob.position == 0
         and 0 <= position < blob.size_bytes
-    )
-
-
-def _is_stamp(stamp: ProducerStamp) -> bool:
-    return (
-        0 <= stamp.producer_id <= PRODUCER_ID_MAX
-        and 0 <= stamp.epoch <= PRODUCER_EPOCH_MAX
-        and 0 <= stamp.base_sequence <= SEQUENCE_MAX
     )

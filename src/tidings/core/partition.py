@@ -30,6 +30,7 @@ import sys
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
+from typing import Any
 
 from tidings.core.entry import InBlob
 from tidings.core.extents import Extent, end_of
@@ -55,7 +56,7 @@ START = Offset(0)
 class Partition:
     """The state of one partition."""
 
-    # There may be 100,000 partitions, and `_fold.c` accesses the fields through their slots.
+    # There may be 100,000 partitions.
     __slots__ = (
         "_sealed",
         "_sealed_offset",
@@ -164,18 +165,12 @@ class Partition:
         if timestamp_ms > self.highest_ms:  # noqa: PLR1730 -- `max` takes much longer
             self.highest_ms = timestamp_ms
         self.encoded = None
-        self.end_offset = end = Offset(base + record_count)
+        # Every batch passes here, and a call of `Offset` takes as long as ten other steps.
+        end: Any = base + record_count
+        self.end_offset = end
         self.end_bytes = end_bytes = self.end_bytes + where.size_bytes
         entries.append(
-            IndexEntry(
-                base,
-                Offset(end - 1),
-                appended_ms,
-                where,
-                timestamp_ms,
-                self.highest_ms,
-                end_bytes,
-            )
+            IndexEntry(base, end - 1, appended_ms, where, timestamp_ms, self.highest_ms, end_bytes)
         )
         return base
 

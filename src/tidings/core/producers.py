@@ -80,7 +80,10 @@ class Producers:
             self._note_change(producer_id, producer.placed_ms)
 
     def check(
-        self, stamp: ProducerStamp, record_count: int, *, is_new: bool = False
+        self,
+        stamp: ProducerStamp,
+        record_count: int,
+        is_new: bool = False,  # noqa: FBT001, FBT002 -- a call with a keyword takes twice as long
     ) -> PlacedBatch | SequenceVerdict | None:
         """Return None if the batch may be appended, the original if it is a duplicate, or an error.
 
@@ -123,7 +126,9 @@ class Producers:
             assert producer is None or producer.epoch < stamp.epoch, f"R3: {producer} {stamp}"
             producer = self._begin_epoch(stamp.producer_id, stamp.epoch, placed_ms)
         sequence, recent = stamp.base_sequence, producer.recent
-        last_sequence = (sequence + record_count - 1) % SEQUENCE_MODULUS
+        last_sequence = sequence + record_count - 1
+        if last_sequence >= SEQUENCE_MODULUS:
+            last_sequence %= SEQUENCE_MODULUS
         if len(recent) >= REMEMBERED_BATCHES:
             del recent[0]
         recent.append(PlacedBatch(sequence, last_sequence, base_offset))

@@ -30,7 +30,6 @@ The in-memory part of the index may differ between nodes: `prune` drops entries 
 at any time, without changing any result.
 """
 
-from tidings.core.append_fast_path import FoldAppends, fold_usual
 from tidings.core.blob_names import extend_history
 from tidings.core.blob_numbers import data_blob
 from tidings.core.entry import (
@@ -84,7 +83,6 @@ from tidings.core.levels import (
 from tidings.core.limits import SUBMISSION_SLOTS_MAX, has_negative_offsets, is_within_limits
 from tidings.core.results import ProducerIdAllocated, Reason, Refused, Result
 from tidings.core.steps import Steps, run_steps
-from tidings.crc import crc32c
 from tidings.types import Slot, TopicPartition
 
 Applied = tuple[Submission, list[Result] | None]
@@ -98,9 +96,6 @@ _DOOMED = Refused(Reason.BLOB_DOOMED)
 
 class State(Contents):
     """The state after folding the slots below `next_slot`."""
-
-    fold_usual: FoldAppends | None = fold_usual
-    """The compiled fast path of `apply`, or None."""
 
     def apply(self, slot: Slot, entry: Entry) -> list[Applied]:
         """Fold the entry of the next slot; return the results of its submissions."""
@@ -126,32 +121,14 @@ class State(Contents):
 
     def _apply_submission(self, submission: Submission, slot: Slot, position: int) -> list[Result]:
         """Apply all operations of a submission; return the result of each."""
-        operations, now_ms = submission.operations, self.now_ms
         results: list[Result] = []
-        # The number of operations to apply in Python before trying the compiled code again. Unusual
-        # operations, such as those of transactions, come in runs.
-        here = 1 if self.fold_usual else len(operations)
-        while len(results) < len(operations):
-            if self.fold_usual is not None and type(operations[len(results)]) is Append:
-                known = (self.partitions, self.topic_table.by_name, self.touched)
-                checksum = crc32c if self.history else None
-                blob = self.current_blob if self.level >= VERIFIED_LEVEL else None
-                count, size_bytes, inline_bytes = self.fold_usual(
-                    operations, results, (slot, position, now_ms), known, checksum, blob
-                )
-                self.count_batches(count, size_bytes, inline_bytes)
-                if len(results) == len(operations):
-                    break
-                here = 1 if count else here
-            place = len(results)
+        for number, operation in enumerate(submission.operations):
             # Nearly all operations are appends, and a `match` takes longer than this.
-            results += [
-                append(self, operation, slot, position, number)
-                if type(operation) is Append
-                else self._apply_operation(operation, (slot, position, number), now_ms)
-                for number, operation in enumerate(operations[place : place + here], place)
-            ]
-            here *= 2
+            if type(operation) is Append:
+                results.append(append(self, operation, slot, position, number))
+            else:
+                place = slot, position, number
+                results.append(self._apply_operation(operation, place, self.now_ms))
         return results
 
     def _raise_level(self, level: int) -> None:

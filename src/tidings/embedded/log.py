@@ -4,8 +4,6 @@ import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from itertools import count
-from operator import itemgetter
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from msgspec.structs import replace
@@ -14,7 +12,7 @@ from tidings.core.entry import CommitOffsets
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
 from tidings.data.sql.async_session import open_session
 from tidings.embedded.arguments import mapping, milliseconds, text, texts, whole
-from tidings.embedded.batches import PlacedRecord, PlannedBatch, fields_of, plan_batches
+from tidings.embedded.batches import PlannedBatch, add_new, plan_batches, size_bounds
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reader import Reading
 from tidings.embedded.records import Headers, NewRecord, Record, TopicInfo
@@ -31,7 +29,8 @@ from tidings.errors import (
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.times import TimeRange
 from tidings.ports import Clock
-from tidings.protocol.batches.partitioning import partition_of
+from tidings.protocol.batches.columns import RecordColumns
+from tidings.protocol.batches.partitioning import JAVA, group_by_partition
 from tidings.protocol.batches.record_batch import Compression
 from tidings.system import extras
 from tidings.topics.aborted import CommittedSnapshot
@@ -243,12 +242,12 @@ class EmbeddedLog:
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=[committing] if committing else []
             )
-        appended: list[tuple[int, Record]] = []
+        appended: dict[int, Record] = {}
         for batch, outcome in zip(batches, outcomes, strict=True):
             if isinstance(outcome, TidingsError):
                 raise outcome
-            appended += batch.appended(outcome)
-        return [record for _, record in sorted(appended, key=itemgetter(0))]
+            appended.update(batch.appended(outcome))
+        return [appended[index] for index in sorted(appended)]
 
     async def _check_schemas(self, batches: Sequence[PlannedBatch]) -> None:
         """Raise InvalidRequest if a batch lacks a schema that its topic requires."""
@@ -269,30 +268,34 @@ class EmbeddedLog:
 
     def _plan(self, changes: Iterable[NewRecords], now_ms: int) -> list[PlannedBatch]:
         """Choose a partition for each record, and build as few batches as possible."""
-        planned: list[tuple[TopicPartition, CompressionName, list[PlacedRecord]]] = []
+        planned: list[tuple[TopicPartition, CompressionName, list[int]]] = []
         # The latest batch of each partition.
-        last: dict[TopicPartition, tuple[CompressionName, list[PlacedRecord]]] = {}
-        indexes = count()
+        last: dict[TopicPartition, tuple[CompressionName, list[int]]] = {}
+        columns = RecordColumns()
         for topic, records, partition, compression in changes:
-            names = self._names(topic, partition)
-            without_key = names[self._turns[topic] % len(names)]
+            numbers = self._numbers(topic, partition)
+            without_key = numbers[self._turns[topic] % len(numbers)]
             self._turns[topic] += 1
-            for record in records:
-                fields = fields_of(record, now_ms)
-                name = without_key
-                if fields.key is not None:
-                    name = names[partition_of(fields.key, len(names))]
+            start = len(columns.keys)
+            add_new(columns, records, now_ms)
+            added = range(start, len(columns.keys))
+            groups = group_by_partition(columns.keys, added, JAVA, numbers, without_key)
+            for number, indexes in groups.items():
+                name = TopicPartition(topic, number)
                 if name not in last or last[name][0] != compression:
                     last[name] = compression, []
                     planned.append((name, *last[name]))
-                last[name][1].append(PlacedRecord(next(indexes), fields))
+                last[name][1].extend(indexes)
+        sizes = size_bounds(columns)
         return [
             batch
-            for name, compression, placed in planned
+            for name, compression, indexes in planned
             for stored in [self._log.state.topics[name.topic]]
             for batch in plan_batches(
                 name,
-                placed,
+                columns,
+                indexes,
+                sizes,
                 _compression(compression),
                 rules_of(self._log.config_of(stored)),
                 now_ms,
@@ -328,14 +331,12 @@ class EmbeddedLog:
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=committing
             )
-        appended = [
-            placed
-            for batch, outcome in zip(batches, outcomes, strict=True)
+        appended: dict[int, Record] = {}
+        for batch, outcome in zip(batches, outcomes, strict=True):
             # Skip a topic that was deleted concurrently: its records are gone.
-            if not isinstance(outcome, TidingsError)
-            for placed in batch.appended(outcome)
-        ]
-        return [record for _, record in sorted(appended, key=itemgetter(0))]
+            if not isinstance(outcome, TidingsError):
+                appended.update(batch.appended(outcome))
+        return [appended[index] for index in sorted(appended)]
 
     # Reading ------------------------------------------------------------------------------------
 
@@ -607,6 +608,9 @@ class EmbeddedLog:
     # Names --------------------------------------------------------------------------------------
 
     def _names(self, topic: str, partition: int | None) -> list[TopicPartition]:
+        return [TopicPartition(topic, number) for number in self._numbers(topic, partition)]
+
+    def _numbers(self, topic: str, partition: int | None) -> Sequence[int]:
         """Return the given partition, or all partitions of the topic if `partition` is None.
 
         Raises:
@@ -618,10 +622,9 @@ class EmbeddedLog:
                 f"topic {topic} does not exist: create it with create_topic({topic!r})"
             )
         if partition is None:
-            return [TopicPartition(topic, number) for number in range(stored.partition_count)]
-        name = TopicPartition(topic, partition)
-        self._check_known([name])
-        return [name]
+            return range(stored.partition_count)
+        self._check_known([TopicPartition(topic, partition)])
+        return [partition]
 
     def _check_known(self, names: Iterable[TopicPartition]) -> None:
         for name in names:

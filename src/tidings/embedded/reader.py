@@ -3,7 +3,9 @@
 from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import chain
 
+from tidings.embedded.batches import records_of
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
 from tidings.engine.calls.base import reader_of
@@ -11,8 +13,8 @@ from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.shared_walks import Upcoming
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
-from tidings.protocol.batches.record_batch import read_header
-from tidings.protocol.batches.records import decode_batch
+from tidings.protocol.batches.columns import RecordColumns, add_batch
+from tidings.protocol.batches.records import ALL_OFFSETS
 from tidings.topics.aborted import CommittedSnapshot, committed_of
 from tidings.topics.offsets_by_time import NOTHING, first_at_each
 from tidings.types import Offset, TopicPartition
@@ -104,7 +106,7 @@ class Reading(AsyncIterator[Record]):
             batches = self._committed_of(fetch.name, batches)
         self._turns_until_check -= 1
         self._served = self._queue.popleft()
-        self._ready = self._records(self._served, batches)
+        self._ready = chain.from_iterable(self._records(self._served, batches))
         return True
 
     def _upcoming(self, partition: int) -> Upcoming:
@@ -154,37 +156,28 @@ class Reading(AsyncIterator[Record]):
         if topic is None or topic.topic_id != self._topic_id:
             raise UnknownTopicOrPartition(f"the topic {self._topic} was deleted")
 
-    def _records(self, partition: int, batches: Sequence[RecordBatch]) -> Iterator[Record]:
-        end = None if self._ends is None else self._ends[partition]
+    def _records(
+        self, partition: int, batches: Sequence[RecordBatch]
+    ) -> Iterator[Iterator[Record]]:
+        """Yield the records of each batch, which is decoded when its turn comes."""
+        end = ALL_OFFSETS.stop if self._ends is None else self._ends[partition]
         for batch in batches:
             # Compaction may have removed all records before the end.
-            if end is not None and batch.base_offset >= end:
+            if batch.base_offset >= end:
                 self._next[partition] = end
                 return
-            for record in _records_of(self._topic, self._topic_id, partition, batch):
-                # The end offset falls inside a batch only if the caller specified it.
-                if end is not None and record.offset >= end:
-                    break
-                if record.offset >= self._next[partition]:
-                    self._next[partition] = record.offset + 1
-                    yield record
+            # The end offset falls inside a batch only if the caller specified it.
+            span = range(self._next[partition], min(end, batch.last_offset + 1))
+            columns = RecordColumns()
+            try:
+                if batch.data:
+                    add_batch(columns, batch.data, batch.base_offset, span)
+            except InvalidRequest as error:
+                self._next[partition] = max(columns.offsets, default=span.start - 1) + 1
+                yield records_of(self._topic, self._topic_id, partition, columns)
+                raise Corrupt(
+                    f"cannot decode the batch at offset {batch.base_offset} of {self._topic}, "
+                    f"partition {partition}, which is stored as its producer sent it: {error}"
+                ) from error
             self._next[partition] = batch.last_offset + 1
-
-
-def _records_of(
-    topic: str, topic_id: bytes, partition: int, batch: RecordBatch
-) -> Iterator[Record]:
-    if not batch.data or read_header(batch.data).is_control:
-        return
-    try:
-        for delta, (timestamp_ms, key, value, headers) in decode_batch(batch.data):
-            offset = batch.base_offset + delta
-            if offset <= batch.last_offset:
-                yield Record(
-                    topic, partition, offset, timestamp_ms, key, value, tuple(headers), topic_id
-                )
-    except InvalidRequest as error:
-        raise Corrupt(
-            f"cannot decode the batch at offset {batch.base_offset} of {topic}, partition "
-            f"{partition}, which is stored as its producer sent it: {error}"
-        ) from error
+            yield records_of(self._topic, self._topic_id, partition, columns)

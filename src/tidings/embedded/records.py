@@ -1,7 +1,9 @@
 """The record types of the embedded log."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+
+import msgspec
 
 Header = tuple[str, bytes | None]
 """A header's key and value. Keys may repeat; their order is kept."""
@@ -23,9 +25,8 @@ class NewRecord:
     """Milliseconds since the Unix epoch. Defaults to the time of the append."""
 
 
-@dataclass(frozen=True, slots=True)
-class Record:
-    """A stored record."""
+class Record(msgspec.Struct, frozen=True, eq=False, gc=False):
+    """A stored record. Comparisons ignore its `topic_id`."""
 
     topic: str
     partition: int
@@ -36,8 +37,21 @@ class Record:
     key: bytes | None
     value: bytes | None
     headers: tuple[Header, ...] = ()
-    topic_id: bytes = field(default=b"", compare=False, repr=False)
+    topic_id: bytes = b""
     """The topic id, which changes if the topic is deleted and recreated."""
+
+    def __eq__(self, other: object) -> bool:
+        return self._contents() == other._contents() if type(other) is Record else NotImplemented
+
+    def __hash__(self) -> int:
+        return hash(self._contents())
+
+    def __repr__(self) -> str:
+        pairs = zip(self.__struct_fields__, self._contents(), strict=False)
+        return f"Record({', '.join(f'{name}={value!r}' for name, value in pairs)})"
+
+    def _contents(self) -> tuple[object, ...]:
+        return msgspec.structs.astuple(self)[:-1]
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,14 @@ _COMMANDS = re.compile(
 )
 """Control characters, line breaks, bidirectional marks and surrogates."""
 
+_UNESCAPED_COMMANDS = {
+    0x7F: re.compile(rb"\x7f"),
+    0xC2: re.compile(rb"\xc2[\x80-\x9f]"),
+    0xD8: re.compile(rb"\xd8\x9c"),
+    0xE2: re.compile(rb"\xe2(?:\x80[\x8e\x8f\xa8-\xae]|\x81[\xa6-\xaf])"),
+}
+"""Those that JSON need not escape, by their first byte in UTF-8, which is fast to search for."""
+
 _SHORT = {"\n": r"\n", "\r": r"\r", "\t": r"\t"}
 
 
@@ -31,3 +39,11 @@ def visible(text: str, keep: str = "") -> str:
 def visible_json(text: str) -> str:
     """Return equivalent JSON in which all control characters are escaped."""
     return _COMMANDS.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
+
+
+def visible_json_lines(lines: bytes) -> bytes:
+    """Apply `visible_json` to each line of compact JSON in UTF-8."""
+    for first_byte, pattern in _UNESCAPED_COMMANDS.items():
+        if first_byte in lines:
+            lines = pattern.sub(lambda match: visible_json(match[0].decode()).encode(), lines)
+    return lines

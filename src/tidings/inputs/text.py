@@ -81,8 +81,7 @@ def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
     Raises:
         InvalidRequest: Raised by the stream if the bytes are invalid in the chosen encoding.
     """
-    chunks = iter(partial(cast("io.BufferedIOBase", file).read1, CHUNK_BYTES), b"")
-    return io.BufferedReader(_ChunkStream(_utf8_chunks(chunks, encoding)), CHUNK_BYTES)
+    return io.BufferedReader(_ChunkStream(utf8_chunks(file, encoding, CHUNK_BYTES)), CHUNK_BYTES)
 
 
 def _marked_encoding(start: bytes) -> str | None:
@@ -91,7 +90,9 @@ def _marked_encoding(start: bytes) -> str | None:
     return _CODECS.get(identify_sig_or_bom(start)[0] or "")
 
 
-def _utf8_chunks(chunks: Iterator[bytes], encoding: str | None) -> Iterator[bytes]:
+def utf8_chunks(file: BinaryIO, encoding: str | None, read_bytes: int) -> Iterator[bytes]:
+    """Like `as_utf8`, but yield the result of each read, which saves copies."""
+    chunks = iter(partial(cast("io.BufferedIOBase", file).read1, read_bytes), b"")
     start = b""
     for chunk in chunks:  # A pipe may deliver the mark in pieces.
         start += chunk

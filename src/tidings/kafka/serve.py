@@ -16,6 +16,7 @@ import msgspec
 
 import tidings
 from tidings.clock import SystemClock
+from tidings.compiled import IS_COMPILED
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.memory_budget import scaled_engine
 from tidings.deployment.standalone import (
@@ -47,7 +48,6 @@ from tidings.kafka.table_retention import TableRetention
 from tidings.kafka.web.exposure import warn_of_open_listeners
 from tidings.kafka.web.guard import WebAddress
 from tidings.kafka.web.parts import ListeningPart, WebPart, listen_for, serving_parts
-from tidings.protocol.batches.walk import walk_in_python, walk_records
 from tidings.stores.folder_lock import is_wanted
 from tidings.system.event_loop import loop_factory
 from tidings.system.memory_limit import reuse_freed_buffers
@@ -153,7 +153,7 @@ def tune_process(settings: BrokerSettings) -> None:
 
 
 def _log_limitations(settings: BrokerSettings) -> None:
-    if walk_records is walk_in_python:
+    if not IS_COMPILED:
         logger.info("this installation has no compiled code, and validates records in Python")
     limit = open_files_max()
     is_chosen = "connections_max" in settings.explicit_fields

@@ -11,8 +11,6 @@ from typing import NamedTuple
 import msgspec
 from kio.schema.errors import ErrorCode
 
-from tidings.core.entry import InTransaction
-from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
 from tidings.inputs.topic_configs import KAFKA_DEFAULTS, SchemaRule, TopicConfig
 from tidings.protocol.batches.compression import (
@@ -31,23 +29,20 @@ from tidings.protocol.batches.record_batch import (
     Refusal,
     check,
     read_header,
-    read_plain,
     rewritten,
 )
 from tidings.protocol.batches.record_times import record_times
-from tidings.protocol.batches.varints import read_varint, varint
 from tidings.protocol.batches.walk import (
     NO_LIMITS,
     NO_TIMESTAMP_MS,
     RECORDS_ON_LOOP_MAX,
     TIMESTAMP_MS_MAX,
     TIMESTAMP_MS_MIN,
+    RecordCursor,
     WalkError,
     WalkLimits,
-    read_record,
     walk_records,
 )
-from tidings.types import TopicPartition
 
 _COMPRESSIONS = {
     "uncompressed": Compression.NONE,
@@ -239,57 +234,6 @@ def accept(
     return Accepted(stored, header, max_ms, log_append_ms)
 
 
-def accept_plain(
-    name: TopicPartition,
-    data: bytes,
-    rules: AppendRules,
-    now_ms: int,
-    transactional_id: str | None = None,
-    *,
-    joins: bool = False,
-    budget: DecompressionBudget | None = None,
-) -> NewBatch | None:
-    """Fast path: return the batch if `accept` would store it unchanged, or None if unsure.
-
-    With a transactional id, only transactional batches are accepted. For `joins`, see
-    `InTransaction`.
-
-    Raises:
-        TooSlowForLoop: See `accept`.
-    """
-    if rules.log_append_time or len(data) > rules.max_message_bytes:
-        return None
-    plain = read_plain(data)
-    if plain is None:
-        return None
-    attributes, record_count, base_ms, max_timestamp_ms, producer = plain
-    code = attributes & COMPRESSION_MASK
-    transaction = None
-    if transactional_id is None:
-        if code != attributes:
-            return None
-    elif producer is None or code == attributes:
-        return None
-    else:
-        transaction = InTransaction(transactional_id, producer.producer_id, producer.epoch, joins)
-    if rules.compression is not None and rules.compression != code:
-        return None
-    records: bytes | memoryview = data
-    start = HEADER_BYTES
-    if code:
-        try:
-            budget = budget or DecompressionBudget()
-            records, start = budget.decompress(code, data, record_count), 0
-        except InvalidRequest:
-            return None
-        if len(records) > rules.decompressed_record_bytes_max:
-            return None
-    walked = walk_records(records, start, record_count, base_ms, rules.limits(now_ms))
-    if walked != (max_timestamp_ms, True, None):
-        return None
-    return NewBatch(name, data, record_count, producer, max_timestamp_ms, transaction)
-
-
 def find_malformed(data: bytes) -> str:
     """Return why the records of a stored batch are malformed, or "" if they are not.
 
@@ -319,16 +263,15 @@ def find_malformed(data: bytes) -> str:
 def _find_oversized(records: memoryview, rules: AppendRules) -> Refusal | None:
     """Return the refusal for the first oversized record. The records must be well-formed."""
     limit = rules.decompressed_record_bytes_max
-    position = 0
-    while len(records) - position > limit:
-        length, start = read_varint(records, position)
-        if length > limit:
+    cursor = RecordCursor(records)
+    while len(records) - cursor.end > limit:
+        cursor.advance()
+        if (length := cursor.end - cursor.body_start) > limit:
             return Refusal(
                 ErrorCode.invalid_record,
                 f"a record has {length} bytes after decompression; "
                 f"max.decompressed.message.bytes is {limit}",
             )
-        position = start + length
     return None
 
 
@@ -343,12 +286,14 @@ def _refuse(
         if index == header.record_count:
             text = f"{len(records) - position} bytes follow the last of {index} records"
             return Refusal(code, text)
+        cursor = RecordCursor(records, position, header.base_timestamp_ms)
         try:
-            time_ms, _, has_key, _ = read_record(records, position, header.base_timestamp_ms)
+            cursor.advance()
         except InvalidRequest as error:
             text = f"it is malformed: {error}"
         else:
-            if needs_key and not has_key:
+            time_ms = cursor.timestamp_ms
+            if needs_key and cursor.key_bytes < 0:
                 text = "it has no key, which a compacted topic requires"
             else:
                 code = ErrorCode.invalid_timestamp
@@ -396,13 +341,8 @@ def _numbered(records: memoryview, count: int) -> bytes:
 
     Some clients send wrong deltas, and consumers would assign wrong offsets.
     """
-    out: list[bytes] = []
-    position = 0
+    cursor, out = RecordCursor(records), []
     for index in range(count):
-        length, start = read_varint(records, position)
-        position = start + length
-        _, number = read_varint(records, start + 1)
-        _, rest = read_varint(records, number)
-        record = b"".join((records[start:number], varint(index), records[rest:position]))
-        out += (varint(len(record)), record)
+        cursor.advance()
+        out.append(cursor.rewritten(cursor.timestamp_ms, index))
     return b"".join(out)

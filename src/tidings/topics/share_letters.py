@@ -6,8 +6,9 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.sharing import Cause, Failure
 from tidings.engine.read.batches import RecordBatch
+from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.record_batch import Compression, Refusal, read_header
-from tidings.protocol.batches.records import Headers, RecordFields, decode_batch, encode_batch
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.topics.append_rules import Accepted, AppendRules, accept
 from tidings.types import TopicPartition
 

@@ -3,13 +3,13 @@
 import pyarrow as pa
 import pytest
 
+from tests.support.forms import interpreted
 from tidings.data.columns import batches
 from tidings.data.columns.batches import RAW, Stored, record_batches
 from tidings.errors import InvalidRequest
+from tidings.protocol.batches import arrow_buffers, walk
 from tidings.protocol.batches.record_batch import CONTROL, LOG_APPEND_TIME_BIT, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
-
-IMPLEMENTATIONS = [None] if batches.fill_columns is None else [batches.fill_columns, None]
 
 RECORDS = [
     RecordFields(1000, b"a", b"one", ()),
@@ -19,13 +19,11 @@ RECORDS = [
 ]
 
 
-@pytest.fixture(
-    params=IMPLEMENTATIONS,
-    ids=lambda function: "python" if function is None else "compiled",
-    autouse=True,
-)
-def implementation(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batches, "fill_columns", request.param)
+@pytest.fixture(params=["installed", "interpreted"], autouse=True)
+def form(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "interpreted":
+        monkeypatch.setattr(batches, "RecordBuffers", interpreted(arrow_buffers).RecordBuffers)
+        monkeypatch.setattr(batches, "RecordCursor", interpreted(walk).RecordCursor)
 
 
 def stored_batch(partition: int, base_offset: int, flags: int = 0) -> Stored:

@@ -13,7 +13,7 @@ from tests.support.iceberg.in_memory_table import InMemoryTable
 from tests.support.realistic_records import record
 from tests.support.schema_catalogs import batch_of, catalog_of, converted, framed
 from tidings.data.columns.column import ColumnPurpose
-from tidings.data.columns.registered import wire
+from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.decoding import Decoder
 from tidings.data.schemas.lookup import Origin
@@ -27,7 +27,7 @@ UNSIGNED = pa.decimal128(20, 0)
 @pytest.fixture(params=["bulk", "alone"], autouse=True)
 def _reader(request, monkeypatch):
     if request.param == "alone":
-        monkeypatch.setattr(wire, "_split", None)
+        monkeypatch.setattr(bulk, "IS_COMPILED", False)
 
 
 def proto(fields):

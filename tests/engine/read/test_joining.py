@@ -1,6 +1,5 @@
 """Joined index entries describe the same bytes and offsets as the entries that they replace."""
 
-import importlib.util
 from itertools import accumulate
 
 import msgspec
@@ -8,25 +7,20 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from tests.support.forms import agreed, needs_compiled
 from tidings.core.entry import NO_CHECKSUM, InBlob
 from tidings.core.pages import IndexEntry, InEntry, Section, SectionRef, decode_section
 from tidings.crc import crc32c
+from tidings.engine.read import joined_entries
 from tidings.engine.read.joining import (
     CHOSEN_BYTES_MAX,
-    IS_COMPILED,
     JOINED_BYTES_MAX,
     join_entries,
     join_section,
 )
 from tidings.errors import Corrupt
 
-pytestmark = [
-    pytest.mark.extended,
-    pytest.mark.skipif(
-        importlib.util.find_spec("tidings.engine.read._joining") is None,
-        reason="the C extension is not built",
-    ),
-]
+pytestmark = [pytest.mark.extended, needs_compiled]
 
 BLOB = memoryview(bytes(range(251)) * 11_000)
 CHILD = SectionRef(3, 4, 5, 6, 1)
@@ -58,10 +52,6 @@ def joined(entries):
 
 def encoded(entries):
     return msgspec.Raw(msgspec.msgpack.encode(Section(entries, CHILD, None)))
-
-
-def test_compiled_code_is_used_when_available():
-    assert IS_COMPILED
 
 
 @pytest.mark.parametrize(
@@ -113,3 +103,11 @@ def test_damaged_section_is_joined_or_refused_without_a_crash(data):
         return entries and (sum(entry.where.size_bytes for entry in entries), entries[-1].end_bytes)
 
     assert totals(join_section(raw)) == totals(raw)
+
+
+@given(st.sampled_from([0, 2**31, 2**63 - 20, 2**64 - 20]), st.data())
+def test_both_forms_agree_on_extreme_and_damaged_entries(start, data):
+    section = bytearray(encoded(entries_of([10, 5000, 10, 10], start=start)))
+    for position in data.draw(st.lists(st.integers(0, len(section) - 1), max_size=2)):
+        section[position] = data.draw(st.integers(0, 255))
+    agreed(joined_entries, lambda form: form.join_encoded(section, JOINED_BYTES_MAX))

@@ -1,16 +1,11 @@
 """Size estimates of requests, with their batches inline and in a blob."""
 
-import pytest
-
-from tidings.core.append_fast_path import sum_none, sum_usual
 from tidings.core.entry import Append, DeleteTopic, InBlob, Inline, InTransaction, operation_size
 from tidings.engine.write.sizes import BLOB_PLACE_BYTES, Sizes, sizes_of
 from tidings.types import TopicPartition
 
 
-@pytest.mark.parametrize("sum_appends", [sum_usual, sum_none], ids=["fastest", "Python"])
-def test_sizes_match_the_sum_of_operation_sizes(monkeypatch, sum_appends) -> None:
-    monkeypatch.setattr("tidings.engine.write.sizes.sum_usual", sum_appends)
+def test_sizes_match_the_sum_of_operation_sizes() -> None:
     name = TopicPartition("topic", 0)
     operations = [
         DeleteTopic("old"),

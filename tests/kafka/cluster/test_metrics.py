@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.support.stores.scripted import ScriptedOrder
-from tidings.core.append_fast_path import sum_none, sum_usual
 from tidings.core.entry import Append, DeleteTopic, Entry, InBlob, Inline, Submission
 from tidings.core.results import Done, Placed, Reason, Refused
 from tidings.deployment.registrations import Registration
@@ -94,9 +93,7 @@ def test_appended_records_are_counted_only_by_the_publisher(publisher: str, coun
     assert samples(by_name, "tidings_appended_records_total") == [Sample(count)]
 
 
-@pytest.mark.parametrize("sum_appends", [sum_usual, sum_none], ids=["fastest", "Python"])
-def test_only_appended_batches_are_counted(monkeypatch, sum_appends) -> None:
-    monkeypatch.setattr("tidings.kafka.metrics.appends.sum_usual", sum_appends)
+def test_only_appended_batches_are_counted() -> None:
     name, placed, refused = TopicPartition("news", 0), Placed(Offset(0)), Refused(Reason.FENCED)
     small, in_blob = Append(name, 3, Inline(b"batch")), Append(name, 20, InBlob("blob", 0, 700))
     applied = [

@@ -12,10 +12,11 @@ from tests.support.engine.compacted_topic import EAGER_COMPACTION, ROUND_S, Stor
 from tests.support.engine.single_node import A, running
 from tests.support.kafka.broker_in_memory import CLUSTER_ID, call
 from tests.support.virtual_time import on_virtual_time
+from tidings.compiled import IS_COMPILED
 from tidings.core.pages import PageFormat
 from tidings.engine.read import record_bytes
 from tidings.engine.read.batches import size_of_batches
-from tidings.engine.read.joining import IS_COMPILED, JOINED_BYTES_MAX
+from tidings.engine.read.joining import JOINED_BYTES_MAX
 from tidings.engine.read.streams import IDLE_S
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import BrokerSettings

@@ -1,4 +1,4 @@
-"""The compiled Produce codec agrees with the pure-Python one."""
+"""Both forms of the Produce codec agree with the general decoder and rules."""
 
 import gc
 import sys
@@ -9,7 +9,6 @@ import pytest
 from tests.support.batch_builders import with_changed_byte
 from tests.support.kafka.produce_requests import (
     BATCHES,
-    PLANS,
     TOPICS,
     compare_codecs,
     produce_frame,
@@ -18,21 +17,12 @@ from tests.support.kafka.supported_versions import versions_of
 from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.produce import PARTITIONS_ON_LOOP_MAX
 
-pytestmark = [
-    pytest.mark.extended,
-    pytest.mark.skipif(
-        produce_codec.read is produce_codec.read_in_python, reason="the C extension is not built"
-    ),
-]
-
 PLAIN = BATCHES["plain"]
 MULTI_TOPIC = [("a", [(0, PLAIN), (2, BATCHES["lz4"])]), ("b" * 200, [(1, BATCHES["idempotent"])])]
 
 
 def takes_fast_path(frame):
-    request = compare_codecs(frame)
-    assert request == produce_codec.read_in_python(frame, PLANS)
-    return request is not None
+    return compare_codecs(frame) is not None
 
 
 @pytest.mark.parametrize("version", produce_codec.VERSIONS)
@@ -47,10 +37,10 @@ def test_codecs_agree_on_all_batch_and_topic_types(version):
         )
     }
     assert {kind for topic, kind, name in accepted if (topic, name) == ("a", None)} == {
-        *("plain", "no key", "idempotent", "lz4", "zstd")
+        *("plain", "no key", "idempotent", "lz4", *["zstd"] * (version >= 7))
     }
     assert {kind for _, kind, name in accepted if name} == {"transactional"}
-    assert {kind for topic, kind, _ in accepted if topic == "zstd"} == {"zstd"}
+    assert {kind for topic, kind, _ in accepted if topic == "zstd"} == {*["zstd"] * (version >= 7)}
 
 
 @pytest.mark.parametrize("version", produce_codec.VERSIONS)
@@ -81,9 +71,10 @@ def test_codecs_agree_on_all_request_shapes(version):
 def test_has_producer_is_set_if_any_batch_is_idempotent(kinds):
     first, second, third = [(0, BATCHES[kind]) for kind in kinds]
     frame = produce_frame(9, [("a", [first, second]), ("b" * 200, [third])])
-    assert produce_codec.read(frame, PLANS).has_producer is ("idempotent" in kinds)
+    assert compare_codecs(frame).has_producer is ("idempotent" in kinds)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", [3, 9, 13])
 def test_corrupt_requests_are_declined_or_parsed_identically(version):
     frame = produce_frame(version, MULTI_TOPIC)
@@ -97,6 +88,7 @@ def test_codec_supports_only_advertised_versions():
     assert set(produce_codec.VERSIONS) <= set(versions_of("produce"))
 
 
+@pytest.mark.extended
 def test_compiled_codec_does_not_leak_memory():
     frame = produce_frame(9, MULTI_TOPIC)
     frames = [frame, frame[:-1], frame[:40], produce_frame(9, [("a", [(0, BATCHES["future"])])])]

@@ -17,7 +17,7 @@ from tests.kafka.server.test_produce_rounds import Clients, produce_request
 from tests.support.batch_builders import SampleRecord, batch_of
 from tests.support.kafka.broker_in_memory import request_frame
 from tests.support.kafka.guarded_broker import ADMIN, ALICE, allow, guarded_broker
-from tests.support.kafka.produce_requests import BATCHES, produce_frame
+from tests.support.kafka.produce_requests import BATCHES, interpret_codec, produce_frame
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.settings import Settings
 from tidings.inputs.config_type import ConfigType, InvalidConfig, Treatment
@@ -56,7 +56,6 @@ def taken(monkeypatch):
         monkeypatch.setattr(owner, name, counted)
 
     count(produce_rounds.ProduceRounds, "join", "produce", lambda result, *_: result)
-    count(produce_rounds, "accept_plain", "accept_plain", lambda *_: 1)
     count(fetch_fast_path.PendingFetch, "answer", "fetch", lambda result, *_: result is not None)
     count(offsets, "_may_merge", "commit", lambda result, *_: result)
     return counts
@@ -207,8 +206,7 @@ async def test_fast_paths_match_the_general_handlers(rule, taken, monkeypatch):
         expected = await outcome(GENERAL_ONLY, seed, topics)
         assert await outcome(REQUEST_HANDLER, seed, topics) == expected, seed
         # The second seed covers installations without the compiled codec.
-        monkeypatch.setattr(produce_codec, "read", produce_codec.read_in_python)
-        monkeypatch.setattr(produce_codec, "respond", produce_codec.respond_in_python)
+        interpret_codec(monkeypatch)
     assert taken["produce"], "the requests never took a fast path"
 
 
@@ -222,7 +220,7 @@ async def paths_taken(broker, taken):
         transport = clients.send(*frames, principal=ADMIN.principal)
         await asyncio.sleep(1)
     assert len(frames_of(transport)) == len(frames)
-    return set(+taken) - {"accept_plain"}
+    return set(+taken)
 
 
 ALL_PATHS = {"produce", "fetch", "commit"}
@@ -250,15 +248,6 @@ async def test_unhandled_topic_config_closes_a_path_while_set(unaware, closed, t
         assert await paths_taken(broker, taken) == ALL_PATHS
         await broker.configs.change(lambda _: {"log.roll.ms": "5"})
         assert await paths_taken(broker, taken) == ALL_PATHS - {closed}
-
-
-@on_virtual_time
-async def test_rule_that_only_python_has_bypasses_the_compiled_check(taken, monkeypatch):
-    forget(monkeypatch, "segment_ms", "COMPILED_PRODUCE")
-    async with guarded_broker() as broker:
-        await broker.log.create_topic("a", 1, configs={"segment.ms": "5"})
-        assert await paths_taken(broker, taken) == ALL_PATHS
-        assert taken["accept_plain"] == 1
 
 
 @pytest.mark.parametrize("is_dynamic", [False, True])

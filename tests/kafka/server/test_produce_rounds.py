@@ -13,7 +13,13 @@ from tests.support.engine.distant_blobs import DistantBlobs
 from tests.support.kafka.broker_in_memory import read_response
 from tests.support.kafka.guarded_broker import ALICE, allow, guarded_broker
 from tests.support.kafka.memory_transport import MemoryTransport
-from tests.support.kafka.produce_requests import BATCHES, PARTITIONS, TOPICS, produce_frame
+from tests.support.kafka.produce_requests import (
+    BATCHES,
+    PARTITIONS,
+    TOPICS,
+    interpret_codec,
+    produce_frame,
+)
 from tests.support.kafka.single_broker import single_broker
 from tests.support.stores.scripted import GatedOrder
 from tests.support.virtual_time import on_virtual_time
@@ -92,8 +98,7 @@ def results(transport):
 @on_virtual_time
 async def test_rounds_match_the_general_handler(version, is_compiled, monkeypatch):
     if not is_compiled:
-        monkeypatch.setattr(produce_codec, "read", produce_codec.read_in_python)
-        monkeypatch.setattr(produce_codec, "respond", produce_codec.respond_in_python)
+        interpret_codec(monkeypatch)
     out_of_sequence = batch_of(producer=(2**40, 2, 30))
     requests = [[(topic, [(1, data)])] for topic in (*TOPICS, "none") for data in BATCHES.values()]
     requests += [
@@ -347,11 +352,8 @@ async def test_reading_pauses_while_requests_in_a_round_fill_the_memory():
         assert clients.rounds == [2]
 
 
-@pytest.mark.parametrize("is_compiled", [True, False])
 @on_virtual_time
-async def test_requests_without_acks_share_a_round_and_keep_their_order(is_compiled, monkeypatch):
-    if not is_compiled:
-        monkeypatch.setattr(produce_codec, "read", produce_codec.read_in_python)
+async def test_requests_without_acks_share_a_round_and_keep_their_order():
     async with connected_clients() as clients:
         transport = clients.send(*[produce_request(acks=acks) for acks in (0, 0, 0, 1, 0, -1)])
         await asyncio.sleep(1)

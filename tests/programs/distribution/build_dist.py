@@ -17,10 +17,8 @@ from tests.programs.distribution.environments import ROOT, TOOLS, create, instal
 DIST = ROOT / "dist"
 
 HAS_EXTENSIONS = """
-import importlib.util, sys
-names = ["tidings.core._fold", "tidings.engine.read._joining", "tidings.protocol.batches._walk"]
-found = [importlib.util.find_spec(name) is not None for name in names]
-sys.exit(found != [sys.argv[1] == "True"] * len(names) and f"extension modules: {found}")
+import sys, tidings.protocol.batches.walk as walk
+sys.exit(walk.__spec__.origin.endswith(".so") != (sys.argv[1] == "True") and f"found {walk}")
 """
 
 

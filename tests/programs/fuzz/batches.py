@@ -9,21 +9,24 @@ result in Python and in compiled code. The corpus starts with batches from real 
 import struct
 import sys
 import tempfile
+from operator import methodcaller
 from pathlib import Path
 
 import atheris
 
 from tests import ROOT
 
-with atheris.instrument_imports(include=["tidings.kafka"]):
+with atheris.instrument_imports(include=["tidings.protocol", "tidings.topics"]):
+    from tests.support.forms import agreed
+    from tests.support.kafka.produce_requests import usual_append
     from tidings.crc import crc32c
+    from tidings.protocol.batches import walk
     from tidings.protocol.batches.compression import decompress
     from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
     from tidings.protocol.batches.record_times import record_times
     from tidings.protocol.batches.records import decode_batch
-    from tidings.protocol.batches.walk import NO_LIMITS, walk_in_python, walk_records
-    from tidings.topics.append_rules import Accepted, AppendRules, accept, accept_plain
-    from tidings.types import TopicPartition
+    from tidings.protocol.batches.walk import NO_LIMITS
+    from tidings.topics.append_rules import Accepted, AppendRules, accept
 
 BATCHES = ROOT / "tests/protocol/batches/captured"
 
@@ -66,13 +69,12 @@ def check_batch(data: bytes) -> None:
         assert isinstance(outcome, Accepted) or (isinstance(outcome, Refusal) and outcome.text)
         if isinstance(outcome, Accepted):
             read(outcome.data, outcome.header.record_count)
-        plain = accept_plain(TopicPartition("a", 0), data, rules, NOW_MS)
+        plain = usual_append(data, rules, NOW_MS)
         if plain is not None:
             assert isinstance(outcome, Accepted), f"only the fast path accepted {plain}: {outcome}"
-            assert outcome.data == plain.data
+            assert outcome.data == plain.payload.data
     for limits in (NO_LIMITS, (0, NOW_MS, True)):
-        results = [walk(data, 0, len(data), 0, limits) for walk in (walk_records, walk_in_python)]
-        assert results[0] == results[1], f"{results[0]} in C, {results[1]} in Python"
+        agreed(walk, methodcaller("walk_records", data, 0, len(data), 0, limits))
 
 
 def read(data: bytes, record_count: int) -> None:

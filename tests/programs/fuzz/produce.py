@@ -1,7 +1,7 @@
 """Coverage-guided fuzzing of the Produce codecs: `make fuzz`.
 
-For any request that the compiled codec accepts, the Python codec must give the same result and
-response. Nearly every mutation of a batch fails its checksum, so each input is also tried as the
+Both forms of the codec must agree, and the general code must agree on each request that they
+accept. Nearly every mutation of a batch fails its checksum, so each input is also tried as the
 batch of a valid request, with a corrected length and checksum.
 """
 

@@ -5,20 +5,20 @@ from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 
 from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of, with_changed_byte
+from tests.support.kafka.produce_requests import usual_append
 from tidings.core.entry import ProducerStamp
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
     RECORD_BYTES_MIN,
     BatchHeader,
     Compression,
-    PlainBatch,
     Refusal,
     check,
     read_header,
-    read_plain,
     stamped,
     with_log_append_time,
 )
+from tidings.topics.append_rules import AppendRules
 from tidings.types import Offset
 
 NO_SIZE_LIMIT = 1_000_000
@@ -142,16 +142,20 @@ def test_check_rejects_a_truncated_and_padded_batch(cut: int, padding: bytes) ->
     assert data == VALID_BATCH or isinstance(check_batch(data), Refusal)
 
 
-def expected_plain(data: bytes) -> PlainBatch | None:
+def read_plain(data: bytes):
+    """Return the fields that a round of Produce requests takes from a batch's header, or None."""
+    append = usual_append(data, AppendRules(after_max_ms=2**63 - 1), FIRST_MS)
+    return append and (append.record_count, append.max_timestamp_ms, append.producer)
+
+
+def expected_plain(data: bytes):
     """Return the expected result of `read_plain`, derived from `check`."""
     header = check_batch(data)
     if isinstance(header, Refusal):
         return None
     stamp = ProducerStamp(header.producer_id, header.producer_epoch, header.base_sequence)
     return (
-        header.compression_code,
         header.record_count,
-        header.base_timestamp_ms,
         header.max_timestamp_ms,
         stamp if header.is_idempotent else None,
     )

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.batch_builders import SampleRecord, batch_of
+from tests.support.forms import forms_of
 from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Corrupt
 from tidings.protocol.batches import stamping
@@ -19,7 +20,7 @@ KINDS = [
     (2, batch_of([SampleRecord(value=bytes(3000))] * 2)),
 ]
 START = 2**40
-IMPLEMENTATIONS = {"default": stamping.stamp_joined, "python": stamping.stamp_joined_in_python}
+IMPLEMENTATIONS = {name: form.stamp_joined for name, form in forms_of(stamping).items()}
 
 
 def stored(kinds):

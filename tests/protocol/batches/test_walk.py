@@ -1,40 +1,32 @@
-"""The Python and C implementations of `walk_records` give the same results."""
-
-import importlib.util
+"""The validation of records, in its compiled and its interpreted form."""
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.batch_builders import VALID_RECORDS, SampleRecord, record_bytes, varint
+from tests.support.forms import agreed, forms_of
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches import walk
-from tidings.protocol.batches.varints import read_varint
 from tidings.protocol.batches.walk import (
     FAULTS_MAX,
     NO_LIMITS,
     TIMESTAMP_MS_MAX,
     TIMESTAMP_MS_MIN,
-    Walk,
     WalkLimits,
-    read_record,
-    walk_in_python,
 )
 
-WALKS = {"python": walk_in_python}
-if importlib.util.find_spec("tidings.protocol.batches._walk"):
-    from tidings.protocol.batches import _walk
-
-    WALKS["compiled"] = _walk.walk_records
+WALKS = {name: form.walk_records for name, form in forms_of(walk).items()}
 
 each_walk = pytest.mark.parametrize("walk_records", WALKS.values(), ids=WALKS.keys())
 
+EDGES = [
+    sign * 2**bits + step for sign in (1, -1) for bits in (6, 13, 31, 62, 63) for step in (-1, 0)
+]
+EDGES = [0, 1, -1, *(edge for edge in EDGES if TIMESTAMP_MS_MIN <= edge <= TIMESTAMP_MS_MAX)]
+
 times = st.integers(TIMESTAMP_MS_MIN, TIMESTAMP_MS_MAX) | st.integers(-2, 2)
 limits = st.tuples(times, times, st.booleans())
-
-
-def test_compiled_walk_is_used_when_available() -> None:
-    assert walk.walk_records is list(WALKS.values())[-1]
 
 
 def record(*fields: bytes) -> bytes:
@@ -74,7 +66,7 @@ MALFORMED = {
 
 @each_walk
 @pytest.mark.parametrize("data", MALFORMED.values(), ids=MALFORMED.keys())
-def test_malformed_record_ends_the_walk(walk_records: Walk, data: bytes) -> None:
+def test_malformed_record_ends_the_walk(walk_records, data: bytes) -> None:
     good = record_bytes(0, 0, SampleRecord(0))
     result = walk_records(good + data + good, 0, 3, 0, NO_LIMITS)
     assert result[2] is not None
@@ -82,25 +74,25 @@ def test_malformed_record_ends_the_walk(walk_records: Walk, data: bytes) -> None
     assert result[2][-1][0] in {1, 2}
     assert walk_records(data, 0, 1, 0, NO_LIMITS)[2] == [(0, 0)]
     with pytest.raises(InvalidRequest):
-        read_record(data, 0, 0)
+        agreed(walk, lambda form: form.RecordCursor(data).advance())
 
 
 @each_walk
-def test_timestamp_overflow_is_malformed(walk_records: Walk) -> None:
+def test_timestamp_overflow_is_malformed(walk_records) -> None:
     data = record(varint(1), ZERO, NULL, NULL, ZERO)
     assert walk_records(data, 0, 1, TIMESTAMP_MS_MAX - 1, NO_LIMITS)[2] is None
     assert walk_records(data, 0, 1, TIMESTAMP_MS_MAX, NO_LIMITS)[2] == [(0, 0)]
 
 
 @each_walk
-def test_walk_reports_bytes_after_the_last_record(walk_records: Walk) -> None:
+def test_walk_reports_bytes_after_the_last_record(walk_records) -> None:
     good = record_bytes(0, 0, SampleRecord(0))
     assert walk_records(good + b"zz", 0, 1, 0, NO_LIMITS)[2] == [(1, len(good))]
     assert walk_records(good + good, 0, 1, 0, NO_LIMITS)[2] == [(1, len(good))]
 
 
 @each_walk
-def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_records: Walk) -> None:
+def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_records) -> None:
     records = [
         SampleRecord(50, key=b"k"),
         SampleRecord(-1),
@@ -125,7 +117,7 @@ def test_walk_reports_max_timestamp_offset_order_and_limit_violations(walk_recor
 
 
 @each_walk
-def test_walk_stops_at_the_error_limit(walk_records: Walk) -> None:
+def test_walk_stops_at_the_error_limit(walk_records) -> None:
     data = b"".join(record_bytes(index, 0, SampleRecord(0)) for index in range(FAULTS_MAX + 5))
     result = walk_records(data, 0, FAULTS_MAX + 5, 0, (0, 0, True))
     assert result[2] is not None
@@ -133,15 +125,15 @@ def test_walk_stops_at_the_error_limit(walk_records: Walk) -> None:
 
 
 @given(st.binary(max_size=60), st.integers(0, 5), times, limits)
-def test_c_and_python_walks_agree_on_arbitrary_bytes(
+def test_both_forms_agree_on_arbitrary_bytes(
     data: bytes, count: int, base_ms: int, limits: WalkLimits
 ) -> None:
-    results = {walk(data, 0, count, base_ms, limits).__repr__() for walk in WALKS.values()}
+    results = {each(data, 0, count, base_ms, limits).__repr__() for each in WALKS.values()}
     assert len(results) == 1
 
 
 @given(VALID_RECORDS, st.data(), limits)
-def test_c_and_python_walks_agree_on_corrupt_records(
+def test_both_forms_agree_on_corrupt_records(
     originals: list[SampleRecord], data: st.DataObject, limits: WalkLimits
 ) -> None:
     intact = b"".join(
@@ -150,16 +142,58 @@ def test_c_and_python_walks_agree_on_corrupt_records(
     changed = bytearray(intact)
     changed[data.draw(st.integers(0, len(intact) - 1))] = data.draw(st.integers(0, 255))
     for records in (intact, bytes(changed), memoryview(changed)):
-        results = [walk(records, 0, len(originals), 0, limits) for walk in WALKS.values()]
+        results = [each(records, 0, len(originals), 0, limits) for each in WALKS.values()]
         assert results[0] == results[-1]
-    assert walk_in_python(intact, 0, len(originals), 0, NO_LIMITS)[2] is None
+    assert walk.walk_records(intact, 0, len(originals), 0, NO_LIMITS)[2] is None
 
 
-@given(st.integers(-(2**63), 2**63 - 1), st.sampled_from([32, 64]))
-def test_varint_must_fit_its_bit_width(number: int, bits: int) -> None:
-    data = varint(number)
-    if -(2 ** (bits - 1)) <= number < 2 ** (bits - 1):
-        assert read_varint(data, 0, bits) == (number, len(data))
+def read_deltas(form, data, base_ms):
+    cursor = form.RecordCursor(data, 0, base_ms)
+    cursor.advance()
+    return cursor.timestamp_ms, cursor.offset_delta
+
+
+@pytest.mark.parametrize("delta", EDGES)
+def test_offset_delta_must_fit_in_32_bits(delta):
+    data = record(ZERO, varint(delta), NULL, NULL, ZERO)
+    if -(2**31) <= delta < 2**31:
+        assert agreed(walk, lambda form: read_deltas(form, data, 0)) == (0, delta)
     else:
-        with pytest.raises(InvalidRequest):
-            read_varint(data, 0, bits)
+        with pytest.raises(InvalidRequest, match="more than 32 bits"):
+            agreed(walk, lambda form: read_deltas(form, data, 0))
+
+
+@pytest.mark.parametrize("base_ms", EDGES)
+def test_timestamps_are_exact_or_refused(base_ms):
+    for delta_ms in EDGES:
+        data, time_ms = record(varint(delta_ms), ZERO, NULL, NULL, ZERO), base_ms + delta_ms
+        if TIMESTAMP_MS_MIN <= time_ms <= TIMESTAMP_MS_MAX:
+            assert (
+                agreed(walk, lambda form, data=data: read_deltas(form, data, base_ms))[0] == time_ms
+            )
+        else:
+            with pytest.raises(InvalidRequest, match=f"its timestamp {time_ms} does not fit"):
+                agreed(walk, lambda form, data=data: read_deltas(form, data, base_ms))
+
+
+@pytest.mark.parametrize("delta", EDGES)
+def test_rewritten_record_has_the_new_deltas(delta):
+    def rewrite(form):
+        cursor = form.RecordCursor(record(varint(5), ZERO, NULL, varint(1), b"v", ZERO))
+        cursor.advance()
+        return cursor.rewritten(delta, 70)
+
+    assert agreed(walk, rewrite) == record(varint(delta), varint(70), NULL, varint(1), b"v", ZERO)
+
+
+@pytest.mark.parametrize("form", forms_of(walk).values(), ids=forms_of(walk))
+@pytest.mark.parametrize("are_headers", [False, True])
+def test_long_walk_lets_other_threads_run(form, are_headers, monkeypatch):
+    pauses = []
+    monkeypatch.setattr(form, "sleep", pauses.append)
+    if are_headers:
+        data, count = record(ZERO_DELTAS, NULL, NULL, varint(60_000), (ZERO + NULL) * 60_000), 1
+    else:
+        data, count = record(ZERO_DELTAS, NULL, NULL, ZERO) * 60_000, 60_000
+    assert form.walk_records(data, 0, count, 0, NO_LIMITS)[2] is None
+    assert pauses == [0]

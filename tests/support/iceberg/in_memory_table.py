@@ -11,8 +11,9 @@ from pyiceberg.table.metadata import TableMetadataUtil
 
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.catalog import Catalog
+from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import Headers, RecordFields, encode_batch
+from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.services.iceberg.addresses import BROKER_ONLY, Addresses, name_in
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 from tidings.services.iceberg.worker.append import Addition

@@ -102,10 +102,10 @@ _MUTANTS = [
         test="tests/kafka/security/test_login.py::test_expired_session_cannot_produce_on_the_fast_path",
     ),
     Mutant(
-        "the compiled code takes has_producer from the last batch only",
-        "kafka/handlers/_produce.c",
-        "*has_producer |= ",
-        "*has_producer = ",
+        "the Produce codec takes has_producer from the last batch only",
+        "kafka/handlers/produce_codec.py",
+        "        stamp = claim = None\n",
+        "        stamp = claim = None\n        self._has_producer = False\n",
         test="tests/kafka/handlers/test_produce_codec.py::"
         "test_has_producer_is_set_if_any_batch_is_idempotent",
     ),

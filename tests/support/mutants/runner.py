@@ -6,12 +6,9 @@ import re
 import signal
 import subprocess
 import sys
-import sysconfig
 from functools import cache
 from importlib.machinery import SourceFileLoader
-from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from tests import ROOT
@@ -94,27 +91,13 @@ def _plant(mutant: Mutant) -> None:
     text = path.read_text()
     assert text.count(mutant.old) == 1, f"{mutant.file} has changed"
     text = text.replace(mutant.old, mutant.new)
-    if path.suffix == ".c":
-        _plant_compiled(path, text)
-        return
+    if path.with_suffix(".pxd").exists():
+        os.environ["TIDINGS_EXTENSIONS"] = "no"
     code = compile(text, path, "exec")
     get_code = SourceFileLoader.get_code
     SourceFileLoader.get_code = lambda loader, name: (
         code if Path(loader.path) == path else get_code(loader, name)
     )
-
-
-def _plant_compiled(path: Path, text: str) -> None:
-    """Compile patched C source, and install it in place of the extension module."""
-    name = ".".join(path.relative_to(SOURCE.resolve()).with_suffix("").parts)
-    with TemporaryDirectory() as folder:
-        source, library = Path(folder, path.name), Path(folder, f"{path.stem}.so")
-        source.write_text(text)
-        options = ["-shared", "-fPIC", f"-I{sysconfig.get_path('include')}"]
-        subprocess.run(["cc", *options, source, "-o", library], check=True)
-        spec = spec_from_file_location(name, library)
-        sys.modules[name] = module_from_spec(spec)
-        spec.loader.exec_module(sys.modules[name])
 
 
 def _finish(result: Catch | None) -> None:

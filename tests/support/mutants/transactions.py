@@ -13,7 +13,7 @@ _MUTANTS = [
     Mutant(
         "an append ignores its expected offset",
         "core/fold/appends.py",
-        "    if expected not in (ANY_OFFSET, partition.end_offset) and",
+        "    if expected != ANY_OFFSET and",
         "    if False and",
     ),
     Mutant(

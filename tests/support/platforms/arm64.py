@@ -2,10 +2,9 @@
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
-from tests import ROOT
+from tests.programs.sanitizers import compiled_copy
 from tests.support.platforms.packages import LOCK, install_packages
 from tests.support.servers.dependencies import cached_build, find_program, run
 
@@ -54,11 +53,8 @@ def create_python(folder: Path) -> Path:
     """
     qemu, compiler = find_program("qemu-aarch64-static"), find_program("aarch64-linux-gnu-gcc")
     root, source = arm64_root(), folder / "src"
-    shutil.copytree(ROOT / "src", source, ignore=shutil.ignore_patterns("*.so"))
     headers = [f"-I{root}/usr/include/python3.11", "-idirafter", f"{root}/usr/include"]
-    for file in source.rglob("*.c"):
-        options = ["-O2", "-fPIC", "-shared", *headers, "-o", file.with_suffix(".so")]
-        subprocess.run([compiler, *options, file], check=True)
+    compiled_copy(source, [compiler, "-O2", "-fPIC", "-shared", *headers])
     # The script passes its own name as the program's, so that child processes use qemu too.
     script = folder / "python"
     script.write_text(

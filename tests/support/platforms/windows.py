@@ -123,7 +123,7 @@ def start_windows(folder: Path) -> Iterator[Windows]:
     server, python = find_program("wineserver"), windows_python()
     system = Windows(folder, python)
     for name in ("src", "tests", "examples"):
-        ignored = shutil.ignore_patterns("*.so", "__pycache__")
+        ignored = shutil.ignore_patterns("built", "__pycache__")
         shutil.copytree(ROOT / name, system.checkout / name, ignore=ignored)
     for name in ("pyproject.toml", "hatch_build.py", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, system.checkout)

@@ -1,15 +1,12 @@
 """`tidings consume`: prints records."""
 
 import shlex
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from functools import partial
-from itertools import islice
+from dataclasses import dataclass
+from itertools import compress, islice
 
 import click
-import msgspec
 from click.core import ParameterSource
 
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
@@ -19,35 +16,39 @@ from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_final_output, say, say_bytes, sync_output, warn
 from tidings.cli.positions import Position, offsets_of_position, range_between
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
+from tidings.cli.records.record_printer import Printer
 from tidings.cli.records.selection_options import selection_options
 from tidings.cli.settings.values import ParsedValue
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import MAX_WAIT_MS, ConsumedRecord, fetch, records_of
+from tidings.client.consumer import (
+    MAX_WAIT_MS,
+    ConsumedRecord,
+    columns_with,
+    decoded_runs,
+    fetch,
+    records_in,
+)
 from tidings.client.errors import BrokerRefused
 from tidings.client.marked_reader import MarkedReader
-from tidings.client.record_filter import RecordFilter, with_text_headers
-from tidings.client.record_lines import json_of
+from tidings.client.record_filter import RecordFilter
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_search import TopicSearch
 from tidings.client.topic_source import ClusterSource
-from tidings.data.schemas.decoding import Decoded, schema_header
+from tidings.data.schemas.decoding import schema_header
 from tidings.data.schemas.lookup import Origin
-from tidings.data.schemas.parsed_schema import JsonDialect
-from tidings.data.schemas.record_types import TYPE, TYPES_MAX, TopicTypes
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.conditions.tree import Condition
-from tidings.inputs.escaping import visible_json
 from tidings.inputs.times import ALL_TIMES
+from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.fetched import end_of
 from tidings.system import extras
-from tidings.types import Json
 
 COMMIT_EVERY = 1000
-"""The number of records read between offset commits."""
+"""The number of offsets read between commits."""
 
 CHUNK_RECORDS = 1000
-"""The maximum number of records in one write to standard output."""
+"""The maximum number of records that `--last` prints in one write."""
 
 LAST_MAX = 1_000_000
 """The maximum value of `--last`. The selected records are held in memory."""
@@ -57,8 +58,6 @@ STALL_ROUNDS = 10
 
 HINT_LOOKUPS_MAX = 3
 """The number of binary values whose schema is looked up for the hint at `--decode`."""
-
-_PRINTED = JsonDialect.PRINTED
 
 
 @click.command(cls=CommandBySection)
@@ -155,7 +154,7 @@ def consume(  # noqa: PLR0913 -- one for each option
         }
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    printer = _Printer(schemas if decode else None, formatter, as_json, keys, len(names) > 1)
+    printer = Printer(schemas if decode else None, formatter, as_json, keys, len(names) > 1)
 
     async def act(cluster: Cluster) -> None:
         reader = _Reader(cluster, schemas, filters, printer, committer, uncommitted, count)
@@ -192,94 +191,6 @@ def _commits(group: str | None, *, choice: bool | None) -> bool:
     return choice is not False
 
 
-@dataclass(frozen=True, slots=True)
-class _Printer:
-    """Prints records in the selected output format."""
-
-    schemas: RegisteredSchemas | None
-    formatter: Formatter | None
-    as_json: bool
-    shows_keys: bool
-    shows_topic: bool
-    record_types: dict[Origin, TopicTypes] = field(default_factory=lambda: defaultdict(TopicTypes))
-    schema_ids: dict[tuple[Origin, str], int] = field(default_factory=dict)
-    warnings: set[str] = field(default_factory=set)
-
-    def warn_once(self, warning: str) -> None:
-        if warning not in self.warnings:
-            self.warnings.add(warning)
-            warn(warning)
-
-    def lines(self, selection: RecordFilter, records: Sequence[ConsumedRecord]) -> bytes:
-        """Return the output for some records of the topic that `selection` filters."""
-        if self.schemas is not None and selection.formats.headers:
-            records = [with_text_headers(record, selection.formats) for record in records]
-        key_origin, value_origin = selection.origins.values()
-        values = [self._decoded(value_origin, record, record.fields.value) for record in records]
-        if not (self.as_json or self.formatter or self.shows_keys):
-            return b"".join([_plain(value) + b"\n" for value in values])
-        keys = [self._decoded(key_origin, record, record.fields.key) for record in records]
-        return b"".join(map(partial(self._line, key_origin.topic), records, keys, values))
-
-    def _line(self, topic: str, record: ConsumedRecord, key: Json, value: Json) -> bytes:
-        if self.as_json:
-            line = json_of(record, key, value)
-            document = msgspec.json.encode({"topic": topic, **line} if self.shows_topic else line)
-            return f"{visible_json(document.decode())}\n".encode()
-        if self.formatter is not None:
-            return self.formatter(topic, record, _plain(key), _plain(value))
-        return b"%s\t%s\n" % (_plain(key), _plain(value))
-
-    def _decoded(self, origin: Origin, record: ConsumedRecord, data: bytes | None) -> Json:
-        """Return a key or value as JSON if it has a schema or a format, or else its bytes."""
-        if self.schemas is None or data is None:
-            return data
-        header = schema_header(record.fields.headers, origin.part)
-        decoded = self.schemas.decoder.to_json(origin, data, header, _PRINTED)
-        if decoded is None:
-            return data
-        if decoded.reason or decoded.loss or decoded.assumption:
-            self._report(origin, record, decoded)
-        if decoded.reason:
-            return data
-        if decoded.record_type not in self.record_types[origin].seen:
-            self._check_type(origin, decoded)
-        return msgspec.Raw(decoded.value)
-
-    def _report(self, origin: Origin, record: ConsumedRecord, decoded: Decoded) -> None:
-        part, where = origin.part, f"partition {record.partition}, offset {record.offset}"
-        if decoded.assumption:
-            self.warn_once(decoded.assumption)
-        if decoded.is_ambiguous:
-            self.warn_once(
-                f"Some {part}s of {origin.topic} are not decoded, because {decoded.reason}."
-            )
-        elif decoded.reason:
-            expected = "its schema" if origin.format is None else f"the format {origin.format}"
-            say(f"{where}: the {part} does not fit {expected}: {decoded.reason}", err=True)
-        elif decoded.loss:
-            say(f"{where}: the JSON differs from the {part}: {decoded.loss}", err=True)
-
-    def _check_type(self, origin: Origin, decoded: Decoded) -> None:
-        """Warn once if two schemas' types print alike. JSON tells the types of one schema apart."""
-        known = self.record_types[origin]
-        record_type = decoded.record_type
-        if not record_type.name or len(known.seen) >= TYPES_MAX:
-            return
-        self.schema_ids[origin, record_type.name] = decoded.schema.id
-        other = known.add(record_type)
-        if other is not None and self.schema_ids[origin, other.name] != decoded.schema.id:
-            warn(
-                f"The {origin.part}s of {origin.topic} have the types {other.name} and "
-                f"{record_type.name}, which look alike in JSON. Select one with the condition "
-                f"""{origin.part}."{TYPE}" = '{record_type.name}'."""
-            )
-
-
-def _plain(content: Json) -> bytes:
-    return b"" if content is None else bytes(content)
-
-
 @dataclass(slots=True)
 class _Cursor:
     """The read progress in one topic. All mappings are keyed by partition."""
@@ -304,7 +215,7 @@ class _Reader:
         cluster: Cluster,
         schemas: RegisteredSchemas,
         filters: Mapping[str, RecordFilter],
-        printer: _Printer,
+        printer: Printer,
         group: str | None,
         uncommitted: bool,  # noqa: FBT001
         count: int | None,
@@ -316,8 +227,6 @@ class _Reader:
         self._group = group
         self._only_committed = not uncommitted
         self._remaining = count
-        # A group commits exactly the records that were written before stdout was closed.
-        self._chunk_records = CHUNK_RECORDS if group is None else 1
         self._needs_schemas = printer.schemas is not None or any(
             selection.reads_content for selection in filters.values()
         )
@@ -399,9 +308,10 @@ class _Reader:
         while len(records) < count and not search.is_over:
             records += [match.kept for match in await search.step(count - len(records))]
         records = records[::-1][: self._remaining]
-        await self._hint_at_decoding(cursor, records)
+        await self._hint_at_decoding(cursor, columns_with(records[:1]))
         for start in range(0, len(records), CHUNK_RECORDS):
-            self._print(cursor, records[start : start + CHUNK_RECORDS])
+            chunk = records[start : start + CHUNK_RECORDS]
+            self._print(cursor, [record.partition for record in chunk], columns_with(chunk))
         cursor.positions = dict(cursor.stops)
 
     async def read_to_end(self, cursors: Sequence[_Cursor]) -> None:
@@ -470,21 +380,24 @@ class _Reader:
             marked = await cursor.snapshot.fetch(positions, max_wait_ms=wait_ms, must_advance=True)
             results = [result.committed() for result in marked]
         self._schemas.expire()
+        find = self._filters[cursor.topic].finder(is_exact=True)
         for fetched in results:
             number = fetched.partition
             end = (
                 end_of(fetched.data) if stops is None else min(end_of(fetched.data), stops[number])
             )
-            start = positions[number]
-            records = (record for record in records_of(*fetched) if start <= record.offset < end)
-            while chunk := [*islice(records, self._chunk_records)]:
-                await self._process(cursor, chunk)
-                if self._remaining == 0:
-                    return
-            # Move past transaction markers and aborted records.
-            cursor.positions[number] = max(cursor.positions[number], end)
+            for run in decoded_runs(fetched, range(positions[number], end), find):
+                # A group commits exactly the records that were written before stdout was closed.
+                singles = (run.select([index]) for index in range(len(run.offsets)))
+                for records in [run] if self._group is None else singles:
+                    await self._process(cursor, number, records)
+                    if self._remaining == 0:
+                        return
+            # Move past transaction markers, aborted records, and those that cannot match.
+            if end > cursor.positions[number]:
+                await self._advance(cursor, number, end)
 
-    async def _process(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
+    async def _process(self, cursor: _Cursor, partition: int, records: RecordColumns) -> None:
         """Print the matches among some records of one partition, in a single write."""
         selection = self._filters[cursor.topic]
         if self._needs_schemas:
@@ -493,41 +406,48 @@ class _Reader:
             except ImportError as error:
                 feature = "Filtering records that have a schema"
                 raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
-        is_selective = selection.reads_content or selection.times
-        matches = filter(selection.keep, records) if is_selective else records
-        printed = [*islice(matches, self._remaining)]
+        printed = records
+        matches: Iterable[int] = range(len(records.offsets))
+        if is_selective := selection.reads_content or selection.times:
+            matches = compress(matches, map(selection.keep, records_in(partition, records)))
+        if is_selective or self._remaining is not None:
+            printed = records.select([*islice(matches, self._remaining)])
         await self._hint_at_decoding(cursor, printed)
-        self._print(cursor, printed)
+        self._print(cursor, [partition] * len(printed.offsets), printed)
         # Advance only after printing, so that the group rereads the records if stdout was closed.
-        last = printed[-1] if self._remaining == 0 else records[-1]
-        cursor.positions[last.partition] = last.offset + 1
-        self._read_count += len(records)
-        if self._read_count % COMMIT_EVERY == 0:
+        last_offset = (printed if self._remaining == 0 else records).offsets[-1]
+        await self._advance(cursor, partition, last_offset + 1)
+
+    async def _advance(self, cursor: _Cursor, partition: int, position: int) -> None:
+        former_count = self._read_count
+        self._read_count += position - cursor.positions[partition]
+        cursor.positions[partition] = position
+        if self._read_count // COMMIT_EVERY > former_count // COMMIT_EVERY:
             await self.commit(cursor)
 
-    async def _hint_at_decoding(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
+    async def _hint_at_decoding(self, cursor: _Cursor, records: RecordColumns) -> None:
         """Name `--decode` once if the first of these records has a registered schema."""
-        if not self._hints_left or not records:
+        if not self._hints_left or not records.offsets:
             return
-        fields = records[0].fields
-        header = schema_header(fields.headers, "value")
-        if fields.value is None or not (header or fields.value.startswith(b"\0")):
+        header, value = schema_header(records.headers[0], "value"), records.values[0]
+        if value is None or not (header or value.startswith(b"\0")):
             return
         self._hints_left -= 1
         origin = Origin(cursor.topic, "value")
         with suppress(TidingsError, BrokerRefused):  # A consumer need not be able to read schemas.
             await self._schemas.refresh(self._cluster)
-            if self._schemas.decoder.unframe(origin, fields.value, header) is not None:
+            if self._schemas.decoder.unframe(origin, value, header) is not None:
                 self._hints_left = 0
                 say(
                     f"{cursor.topic} has a registered schema. Add --decode to print JSON.", err=True
                 )
 
-    def _print(self, cursor: _Cursor, records: Sequence[ConsumedRecord]) -> None:
-        if records:
-            say_bytes(self._printer.lines(self._filters[cursor.topic], records), ends_line=False)
+    def _print(self, cursor: _Cursor, partitions: list[int], records: RecordColumns) -> None:
+        if partitions:
+            lines = self._printer.lines(self._filters[cursor.topic], partitions, records)
+            say_bytes(lines, ends_line=False)
         if self._remaining is not None:
-            self._remaining -= len(records)
+            self._remaining -= len(partitions)
 
 
 def _report_open_transactions(cursor: _Cursor) -> None:

@@ -4,7 +4,6 @@ import gc
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from itertools import chain
 from typing import BinaryIO, TypeVar
 
 import click
@@ -37,9 +36,9 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.model import RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding, read_separator
+from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONER_NAMES
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import Headers
 from tidings.system import extras
 
 _ALLOCATIONS_PER_COLLECTION = 100_000
@@ -424,7 +423,10 @@ def _survey(records: Input) -> Survey | None:
         return None
     show_progress("Checking the file…")
     try:
-        return Survey(chain.from_iterable(records.chunks()))
+        survey = Survey()
+        for chunk in records.chunks():
+            survey.add(chunk)
+        return survey
     finally:
         show_progress("")
 

@@ -12,7 +12,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.loading.dead_letters import failure_of, lacks_record, resent
 from tidings.client.loading.outgoing import Outgoing
 from tidings.errors import InvalidRequest
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.headers import Headers
 
 KEEP, REMOVE = "keep", "remove"
 """The values of `--failure-headers`."""

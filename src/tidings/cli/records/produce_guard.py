@@ -11,7 +11,7 @@ from tidings.cli.records.produce_destination import Destination
 from tidings.client.cluster import Cluster
 from tidings.client.loading.key_placement import placement_of
 from tidings.client.loading.loader import Loader
-from tidings.client.loading.outgoing import Outgoing, Survey
+from tidings.client.loading.outgoing import Outgoing, Survey, samples
 from tidings.client.loading.retention import Retention
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, Unavailable
@@ -71,7 +71,7 @@ class LoadGuard:
 
     async def prepare(self, records: Sequence[Outgoing]) -> None:
         """Get ready to check a chunk. The first key that needs a partitioner samples the topic."""
-        if not self._has_partitioner and any(record.is_placed_by_key for record in records):
+        if not self._has_partitioner and any(each.is_placed_by_key for each in samples(records)):
             await self._choose_partitioner()
         # For a file, time stands still, so that no record expires between the check and its turn.
         if self._survey is None:

@@ -4,10 +4,10 @@ import os
 import shutil
 import stat
 import tempfile
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
-from itertools import islice
+from itertools import compress, islice
 from typing import BinaryIO, NamedTuple, cast
 
 import msgspec
@@ -21,13 +21,15 @@ from tidings.client.loading.outgoing import (
     Survey,
     in_chunks,
     open_file,
+    plain_chunks,
     record_of_line,
     record_of_row,
 )
 from tidings.client.loading.source_offsets import Source
 from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
-from tidings.inputs.lines import read_lines, split_line
+from tidings.inputs.line_splitting import split_keys
+from tidings.inputs.lines import read_line_runs, read_lines
 from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format
 from tidings.inputs.rows.json_rows import json_line
 from tidings.inputs.rows.layout import MissingHeader
@@ -160,7 +162,7 @@ class Input:
             survey.first_keyless = summary.first_number
         return survey
 
-    def chunks(self) -> Iterator[list[Outgoing]]:
+    def chunks(self) -> Iterator[Sequence[Outgoing]]:
         """Yield the records as they become available.
 
         Raises:
@@ -175,8 +177,9 @@ class Input:
             return in_chunks(map(self._row_record, rows))
         if self._format == WHOLE:
             return iter([[self._whole()]])
-        parsers = {LINES: self._plain_line, RECORDS: self._record_line, "jsonl": self._json_line}
-        return self._line_chunks(parsers[self._format])
+        if self._format == LINES:
+            return self._plain_chunks()
+        return self._line_chunks(self._record_line if self._format == RECORDS else self._json_line)
 
     def rest(self) -> Iterable[Source]:
         """After a failure, return the sources of the latest and the remaining records."""
@@ -208,14 +211,27 @@ class Input:
                 f"headers, or --format {self._format} to send each of them as a value."
             )
 
-    def _plain_line(self, number: int, line: bytes) -> Outgoing | None:
-        record = split_line(number, line, self._settings.key_separator)
-        if record is None:
-            return None
-        key, value = record
-        if self._settings.has_nulls:
-            return self._text_record(number, key or None, value or None)
-        return self._text_record(number, self._constant_key() if key is None else key, value)
+    def _plain_chunks(self) -> Iterator[Sequence[Outgoing]]:
+        self.blank_lines = 0
+        settings = self._settings
+        for first, lines in read_line_runs(self._source, settings.rows.encoding):
+            if self._may_be_records:
+                self._check_not_records(lines[0])
+            numbers: Sequence[int] = range(first, first + len(lines))
+            if settings.key_separator is not None:
+                numbers, keys, values = split_keys(first, lines, settings.key_separator)
+            else:
+                values = [*filter(None, lines)]
+                keys = [self._constant_key()] * len(values)
+                if len(values) < len(lines):
+                    numbers = [*compress(numbers, lines)]
+            self.blank_lines += len(lines) - len(values)
+            if settings.has_nulls:
+                keys, values = [key or None for key in keys], [value or None for value in values]
+            if any(self.encoders):
+                yield from in_chunks([*map(self._text_record, numbers, keys, values)])
+            else:
+                yield from plain_chunks(numbers, keys, values)
 
     def _json_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():

@@ -17,7 +17,7 @@ from tidings.cli.records.produce_input import Input
 from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
-from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks
+from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks, readdressed
 
 _report = partial(say, err=True)
 
@@ -76,14 +76,16 @@ async def send_all(
         warn(warning)
 
 
-def _chunks(records: Input, destination: Destination, loader: Loader) -> Iterator[list[Outgoing]]:
+def _chunks(
+    records: Input, destination: Destination, loader: Loader
+) -> Iterator[Sequence[Outgoing]]:
     for chunk in records.chunks():
         if loader.counts_records and not records.is_repeatable and _has_offsets(chunk):
             destination.warn_once(
                 "position",
                 "--resume-at counts records, which is wrong if the source topic has changed since.",
             )
-        addressed = [destination.address(record) for record in chunk]
+        addressed = readdressed(chunk, destination.address)
         yield from in_chunks(addressed, RESEND_RECORDS) if destination.resends else [addressed]
 
 

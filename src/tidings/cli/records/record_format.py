@@ -2,11 +2,13 @@
 
 import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import NamedTuple
 
-from tidings.client.consumer import ConsumedRecord
 from tidings.errors import InvalidRequest
-from tidings.protocol.batches.records import name_bytes
+from tidings.protocol.batches.columns import RecordColumns
+from tidings.protocol.batches.headers import Headers, name_bytes
 
 FORMAT_HELP = (
     "Print each record with this format string. No newline is added. %s is the value, %k the key, "
@@ -14,25 +16,53 @@ FORMAT_HELP = (
     "escapes \\n and \\t are supported."
 )
 
-Formatter = Callable[[str, ConsumedRecord, bytes, bytes], bytes]
-"""Formats a record. The arguments are the topic, the record, and the printable key and value."""
-
 _TOKEN = re.compile(rb"%(.?)|\\(x[0-9a-fA-F]{2}|.?)", re.DOTALL)
 _ESCAPES = {b"n": b"\n", b"t": b"\t", b"r": b"\r", b"0": b"\0", b"\\": b"\\"}
-_FIELDS: dict[bytes, Formatter] = {
-    b"s": lambda _topic, _record, _key, value: value,
-    b"S": lambda _topic, _record, _key, value: b"%d" % len(value),
-    b"k": lambda _topic, _record, key, _value: key,
-    b"K": lambda _topic, _record, key, _value: b"%d" % len(key),
-    b"t": lambda topic, _record, _key, _value: topic.encode(),
-    b"p": lambda _topic, record, _key, _value: b"%d" % record.partition,
-    b"o": lambda _topic, record, _key, _value: b"%d" % record.offset,
-    b"T": lambda _topic, record, _key, _value: b"%d" % record.fields.timestamp_ms,
-    b"h": lambda _topic, record, _key, _value: b",".join(
-        name_bytes(name) + b"=" + (value or b"") for name, value in record.fields.headers
-    ),
-    b"%": lambda *_: b"%",
+
+
+class Printable(NamedTuple):
+    """Some records of a topic, with their keys and values as they are printed."""
+
+    topic: str
+    partitions: list[int]
+    records: RecordColumns
+    keys: list[bytes]
+    values: list[bytes]
+
+
+def _headers_text(headers: Headers) -> bytes:
+    return b",".join([name_bytes(name) + b"=" + (value or b"") for name, value in headers])
+
+
+_Column = Callable[[Printable], Sequence[object]]
+
+_FIELDS: dict[bytes, tuple[bytes, _Column]] = {
+    b"s": (b"%s", attrgetter("values")),
+    b"S": (b"%d", lambda printable: [*map(len, printable.values)]),
+    b"k": (b"%s", attrgetter("keys")),
+    b"K": (b"%d", lambda printable: [*map(len, printable.keys)]),
+    b"t": (b"%s", lambda printable: [printable.topic.encode()] * len(printable.values)),
+    b"p": (b"%d", attrgetter("partitions")),
+    b"o": (b"%d", attrgetter("records.offsets")),
+    b"T": (b"%d", attrgetter("records.timestamps_ms")),
+    b"h": (b"%s", lambda printable: [*map(_headers_text, printable.records.headers)]),
 }
+"""Each field's conversion for Python's `%` operator, and its values."""
+
+
+class Formatter(NamedTuple):
+    """A format string for Python's `%` operator, and its arguments."""
+
+    template: bytes
+    columns: Sequence[_Column]
+
+    def __call__(self, printable: Printable) -> bytes:
+        """Return the output for some records."""
+        count, width = len(printable.values), len(self.columns)
+        arguments: list[object] = [None] * (count * width)
+        for place, column in enumerate(self.columns):
+            arguments[place::width] = column(printable)
+        return self.template * count % tuple(arguments)
 
 
 def read_format(text: str) -> Formatter:
@@ -46,21 +76,24 @@ def read_format(text: str) -> Formatter:
             rf"Expected a format string such as '%k %s\n', not {text!r}. Use --json for JSON, or "
             "`tidings sql` for tables."
         )
-    template = os.fsencode(text)
-    for token in _TOKEN.finditer(template):
-        if token[1] is not None and token[1] not in _FIELDS:
-            valid_fields = " ".join(f"%{letter.decode()}" for letter in _FIELDS)
+    columns: list[_Column] = []
+
+    def convert(token: re.Match[bytes]) -> bytes:
+        field, escape = token.groups()
+        if field is None:
+            is_hexadecimal = len(escape) > 1
+            data = (
+                bytes([int(escape[1:], 16)]) if is_hexadecimal else _ESCAPES.get(escape, token[0])
+            )
+            return data.replace(b"%", b"%%")
+        if field == b"%":
+            return b"%%"
+        if field not in _FIELDS:
+            valid_fields = " ".join(f"%{letter.decode()}" for letter in (*_FIELDS, b"%"))
             unknown = token[0].decode(errors="replace")
             raise InvalidRequest(f"Unknown field {unknown}. Valid fields: {valid_fields}.")
+        conversion, column = _FIELDS[field]
+        columns.append(column)
+        return conversion
 
-    def format_record(topic: str, record: ConsumedRecord, key: bytes, value: bytes) -> bytes:
-        def expand(token: re.Match[bytes]) -> bytes:
-            if token[1] is not None:
-                return _FIELDS[token[1]](topic, record, key, value)
-            if len(token[2]) > 1:
-                return bytes([int(token[2][1:], 16)])
-            return _ESCAPES.get(token[2], token[0])
-
-        return _TOKEN.sub(expand, template)
-
-    return format_record
+    return Formatter(_TOKEN.sub(convert, os.fsencode(text)), columns)

@@ -16,7 +16,7 @@ from tidings.cli.records.selection_options import selection_options
 from tidings.cli.settings.values import Word
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import ConsumedRecord, consume
+from tidings.client.consumer import ConsumedRecord, columns_with, consume
 from tidings.client.loading.dead_letters import failure_of
 from tidings.client.loading.key_placement import Partitioning, placement_of
 from tidings.client.loading.resend_ledger import Attempt, Route, includes
@@ -232,7 +232,7 @@ class _Letters:
         if self.selection.reads_content:
             try:
                 origins = self.selection.origins.values()
-                await self.schemas.prepare_all(self.cluster, origins, [letter])
+                await self.schemas.prepare_all(self.cluster, origins, columns_with([letter]))
             except ImportError as error:
                 feature = "Filtering records that have a schema"
                 raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error

@@ -9,8 +9,8 @@ import msgspec
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
 from tidings.client.loading.source_offsets import Source
+from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.partitioning import partition_by
-from tidings.protocol.batches.records import Headers
 
 SHARE_PREFIX = "__dlq.errors."
 

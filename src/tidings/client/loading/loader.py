@@ -17,7 +17,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences
 from tidings.client.loading.account import Account, MissingRecords, OtherInput
 from tidings.client.loading.advice import for_missing_records, for_other_input
-from tidings.client.loading.outgoing import Outgoing, Survey
+from tidings.client.loading.outgoing import Outgoing, Survey, columns_to_send, samples
 from tidings.client.loading.resume_point import Position, ResumePoint
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, SourceOffsets
 from tidings.client.producer import (
@@ -32,13 +32,12 @@ from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.protocol.batches.partitioning import JAVA
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
-from tidings.protocol.batches.records import RecordFields
 
 SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
 
 Guard = Callable[[Outgoing], str | None]
-"""Returns why a record must not be sent, or None if it may be."""
+"""Returns why a record must not be sent, or None if it may be. It is a rule for `samples`."""
 
 
 class RecordRefused(InvalidRequest):
@@ -174,39 +173,35 @@ class Loader:
             Indeterminate: It is unknown whether a record was stored.
             BrokerRefused, Unavailable, InvalidRequest: A record was not stored for another reason.
         """
+        checked = samples(chunk) if self._is_past_start(self.records_read) else chunk
         indexes: list[int] = []
-        for index in self._new_indexes(chunk, self.account, self.records_read):
+        for index in self._new_indexes(checked, self.account, self.records_read):
             if guard is not None and (objection := guard(chunk[index])):
                 await self._send(chunk[:index], indexes)
                 raise self._stopped_at(chunk[index], objection)
             indexes.append(index)
-        await self._send(chunk, indexes)
+        await self._send(chunk, range(len(chunk)) if len(indexes) == len(checked) else indexes)
 
     async def _send(self, chunk: Sequence[Outgoing], indexes: Sequence[int]) -> None:
         """Send the records at these indexes, and leave out the others."""
-        numbers = [self.records_read + 1 + index for index in indexes]
-        new = [chunk[index] for index in indexes]
+        first_number = self.records_read + 1
+        new = chunk if len(indexes) == len(chunk) else [chunk[index] for index in indexes]
         self.left_out += len(chunk) - len(new)
         self.records_read += len(chunk)
-        now_ms = self._now_ms()
-        records = [
-            RecordFields(
-                now_ms if r.timestamp_ms is None else r.timestamp_ms, r.key, r.value, r.headers
-            )
-            for r in new
-        ]
-        # Invariant 2.
-        results = [SendOutcome(-1, error=Indeterminate("interrupted"))] * len(new)
         try:
             results = await self._producer.send(
-                records,
-                [record.partition for record in new],
+                *columns_to_send(new, self._now_ms()),
                 skipped_max=0 if self._on_refusal is None else SKIPPED_MAX - self.skipped,
                 isolates_invalid=True,
             )
-        finally:
-            self._note(numbers, new, results)
-        self._report(new, results)
+        except BaseException:
+            # Invariant 2.
+            in_doubt = SendOutcome(-1, error=Indeterminate("interrupted"))
+            self._note(first_number, indexes, new, dict.fromkeys(range(len(new)), in_doubt))
+            raise
+        failures = results.failures()
+        self._note(first_number, indexes, new, failures)
+        self._report(new, failures)
 
     def position(self) -> str:
         """Return the `--resume-at` value that continues the load, or "" if it needs none."""
@@ -256,11 +251,13 @@ class Loader:
         """Whether source offsets describe the progress. Otherwise, record numbers do."""
         return self.account.is_valid and not self.counts_records
 
+    def _is_past_start(self, records_read: int) -> bool:
+        return not self._point.ahead and self._point.first <= records_read + 1
+
     def _new_indexes(
         self, chunk: Sequence[Outgoing], account: Account, records_read: int
     ) -> Iterator[int]:
-        point = self._point
-        is_past_start = not point.ahead and point.first <= records_read + 1
+        point, is_past_start = self._point, self._is_past_start(records_read)
         for index, record in enumerate(chunk):
             try:
                 is_new = account.is_new(record.source)
@@ -275,31 +272,35 @@ class Loader:
 
     def _note(
         self,
-        numbers: Sequence[int],
+        first_number: int,
+        indexes: Sequence[int],
         records: Sequence[Outgoing],
-        results: Sequence[SendOutcome],
+        failures: Mapping[int, SendOutcome],
     ) -> None:
-        """Add the outcomes of a chunk to the account, and move the resume point."""
-        outcomes = [SENT if each.error is None else self._outcome_of(each) for each in results]
+        """Add the outcomes of a chunk to the account, and move the resume point.
+
+        `records` are those at `indexes` in a chunk that begins at the record `first_number`.
+        """
+        outcomes = {index: self._outcome_of(failure) for index, failure in failures.items()}
         if self.account.is_valid:
-            for record, outcome in zip(records, outcomes, strict=True):
-                self.account.note(record.source, outcome)
-        self.acknowledged += outcomes.count(SENT)
+            for index, record in enumerate(records):
+                self.account.note(record.source, outcomes.get(index, SENT))
+        self.acknowledged += len(records) - len(failures)
         passed = (SENT,) if self._on_refusal is None else (SENT, REFUSED)
-        failed = [index for index, outcome in enumerate(outcomes) if outcome not in passed]
+        failed = [index for index, outcome in outcomes.items() if outcome not in passed]
         self._numbers_in_doubt = [records[i].number for i in failed if outcomes[i] == IN_DOUBT]
-        first = numbers[failed[0]] if failed else self.records_read + 1
+        first = first_number + indexes[failed[0]] if failed else self.records_read + 1
         ahead = {
-            self.partition_of(records[index]): numbers[index] + 1
+            self.partition_of(records[index]): first_number + indexes[index] + 1
             for index in range(failed[0] if failed else len(records), len(records))
-            if outcomes[index] in passed
+            if outcomes.get(index, SENT) in passed
         }
         self._point = self._point.moved(first, ahead)
 
-    def _report(self, records: Sequence[Outgoing], results: Sequence[SendOutcome]) -> None:
+    def _report(self, records: Sequence[Outgoing], results: Mapping[int, SendOutcome]) -> None:
         """Report the skipped records, and raise the first error of any other record."""
         failures = []
-        for index, result in enumerate(results):
+        for index, result in results.items():
             error = result.error
             if error is None or isinstance(error, NotSent):
                 continue

@@ -1,18 +1,19 @@
 """Turns the rows of a file into records, for `tidings produce` and the console."""
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import BinaryIO, NamedTuple, Protocol
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import BinaryIO, NamedTuple, Protocol, overload
 from zlib import crc32
 
 import msgspec
 
 from tidings.client.loading.source_offsets import Source
-from tidings.client.producer import BATCH_BYTES, record_bytes
+from tidings.client.producer import record_bytes, record_sizes
 from tidings.client.record_lines import NULL, RecordLine, bytes_of
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.formats import open_rows
 from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.columns import RecordColumns
+from tidings.protocol.batches.headers import Headers
 from tidings.system import extras
 
 CHUNK_BYTES = 1024 * 1024
@@ -25,7 +26,7 @@ source offsets, so this bounds both the records in doubt and the length of the a
 """
 
 
-STEP_BYTES = 2 * BATCH_BYTES
+STEP_BYTES = 512 * 1024
 """The size at which a step ends. A broker recognizes only the last five batches of a producer."""
 
 
@@ -60,6 +61,74 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False):
     def is_placed_by_key(self) -> bool:
         """Whether the partitioner chooses the record's partition from its key."""
         return self.partition is None and self.key is not None
+
+
+class SimilarRecords(Sequence[Outgoing]):
+    """A chunk without an object for each record, which would take most of a load's time.
+
+    The records differ only in their numbers, and in the bytes of their keys and values. So a rule
+    that does not look at those needs to check only the first record; see `samples`.
+    """
+
+    def __init__(
+        self,
+        numbers: Sequence[int],
+        keys: list[bytes | None],
+        values: list[bytes | None],
+        headers: Headers = (),
+        partition: int | None = None,
+    ) -> None:
+        """No value may be null. The keys must be all null, all empty, or all neither."""
+        self.numbers, self.keys, self.values = numbers, keys, values
+        self.headers, self.partition = headers, partition
+
+    def __len__(self) -> int:
+        return len(self.values)
+
+    @overload
+    def __getitem__(self, index: int) -> Outgoing: ...
+    @overload
+    def __getitem__(self, index: slice) -> "SimilarRecords": ...
+    def __getitem__(self, index: int | slice) -> "Outgoing | SimilarRecords":
+        if isinstance(index, slice):
+            columns = self.numbers[index], self.keys[index], self.values[index]
+            return SimilarRecords(*columns, self.headers, self.partition)
+        number, key, value = self.numbers[index], self.keys[index], self.values[index]
+        return Outgoing(number, key, value, self.headers, None, self.partition)
+
+
+def samples(chunk: Sequence[Outgoing]) -> Sequence[Outgoing]:
+    """Return the records that stand for a chunk, for a rule that `SimilarRecords` describes."""
+    return chunk[:1] if isinstance(chunk, SimilarRecords) else chunk
+
+
+def readdressed(
+    chunk: Sequence[Outgoing], address: Callable[[Outgoing], Outgoing]
+) -> Sequence[Outgoing]:
+    """Apply a rule that changes only the headers and partitions, as for `samples`."""
+    if isinstance(chunk, SimilarRecords):
+        first = address(chunk[0])
+        return SimilarRecords(
+            chunk.numbers, chunk.keys, chunk.values, first.headers, first.partition
+        )
+    return [*map(address, chunk)]
+
+
+def columns_to_send(
+    chunk: Sequence[Outgoing], now_ms: int
+) -> tuple[RecordColumns, list[int | None] | None]:
+    """Return the arguments for `Producer.send`."""
+    if isinstance(chunk, SimilarRecords):
+        count = len(chunk)
+        columns = RecordColumns([now_ms] * count, chunk.keys, chunk.values, [chunk.headers] * count)
+        return columns, None if chunk.partition is None else [chunk.partition] * count
+    columns = RecordColumns(
+        [now_ms if record.timestamp_ms is None else record.timestamp_ms for record in chunk],
+        [record.key for record in chunk],
+        [record.value for record in chunk],
+        [record.headers for record in chunk],
+    )
+    return columns, [record.partition for record in chunk]
 
 
 class Encoders(NamedTuple):
@@ -165,10 +234,23 @@ def in_chunks(records: Iterable[Outgoing], count: int | None = None) -> Iterator
         yield chunk
 
 
+def plain_chunks(
+    numbers: Sequence[int], keys: list[bytes | None], values: list[bytes | None]
+) -> Iterator[Sequence[Outgoing]]:
+    """Return chunks of records that have only keys and values, and about `CHUNK_BYTES` at most."""
+    are_keys_alike = all(keys) or (not keys[0] and keys.count(keys[0]) == len(keys))
+    if not are_keys_alike or not (all(values) or None not in values):
+        return in_chunks(map(Outgoing, numbers, keys, values))
+    records, starts = SimilarRecords(numbers, keys, values), range(0, len(values), CHUNK_RECORDS)
+    if len(starts) == 1:
+        return iter([records])
+    return (records[start : start + CHUNK_RECORDS] for start in starts)
+
+
 class Survey:
     """Summarizes a file's records, so that an invalid file is rejected before anything is sent."""
 
-    def __init__(self, records: Iterable[Outgoing]) -> None:
+    def __init__(self, records: Iterable[Outgoing] = ()) -> None:
         self.count = 0
         self.is_estimate = False
         """Whether `largest` is only an upper bound."""
@@ -180,6 +262,15 @@ class Survey:
         self.oldest_ms: int | None = None
         """The lowest timestamp that any record specifies."""
         self.has_tombstones = False
+        self.add(records)
+
+    def add(self, records: Iterable[Outgoing]) -> None:
+        """Add more records of the file."""
+        if isinstance(records, SimilarRecords):
+            sizes = record_sizes(records.keys, records.values, [()] * len(records))
+            last_largest = len(sizes) - 1 - sizes[::-1].index(max(sizes))
+            self.count += len(records) - 2
+            records = records[0], records[last_largest]
         for record in records:
             self.count += 1
             size = record_bytes(record)

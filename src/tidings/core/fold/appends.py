@@ -39,11 +39,10 @@ def append(
     if not is_append_within_limits(operation):
         return INVALID
     name, count = operation.partition, operation.record_count
-    topic_name, number = name
-    topic = state.topic_table.by_name.get(topic_name)
-    if topic is None or not 0 <= number < topic.partition_count:
+    topic = state.topics.get(name.topic)
+    if topic is None or not 0 <= name.partition < topic.partition_count:
         return UNKNOWN
-    if operation.topic_id != topic.topic_id and not state.is_meant(topic_name, operation.topic_id):
+    if operation.topic_id != topic.topic_id and not state.is_meant(name.topic, operation.topic_id):
         return UNKNOWN
     now_ms, payload = state.now_ms, operation.payload
     where: InEntry | InBlob
@@ -66,7 +65,7 @@ def append(
     producer = operation.producer
     if producer is not None:
         is_new = partition.end_offset == START and FENCED_LEVEL <= state.level < EXACT_LEVEL
-        found = partition.producers.check(producer, count, is_new=is_new)
+        found = partition.producers.check(producer, count, is_new)
         if found is not None:
             if reuses_sequence(state, operation, partition):
                 return Refused(Reason.SEQUENCE_REUSED)
@@ -74,7 +73,7 @@ def append(
                 return Placed(found.base_offset, duplicate=True)
             return _REFUSALS[found]
     expected = operation.expected_offset
-    if expected not in (ANY_OFFSET, partition.end_offset) and state.level >= SHARED_LEVEL:
+    if expected != ANY_OFFSET and state.level >= SHARED_LEVEL and expected != partition.end_offset:
         return _CHANGED
     if producer is not None:
         if operation.transaction is not None:

@@ -202,16 +202,12 @@ class Contents:
 
     def note_batch(self, name: TopicPartition, where: InEntry | InBlob) -> None:
         """Count an appended batch toward the open page."""
-        size_bytes = where.size_bytes
         self.touched[name] = None
-        self.count_batches(1, size_bytes, size_bytes if isinstance(where, InEntry) else 0)
-
-    def count_batches(self, count: int, size_bytes: int, inline_bytes: int) -> None:
-        """Count appended batches toward the open page."""
-        self.index_size += count
-        self.open_batches += count
-        self.open_stored_bytes += size_bytes + ENTRY_BYTES * count
-        self.open_inline_bytes += inline_bytes
+        self.index_size += 1
+        self.open_batches += 1
+        self.open_stored_bytes += where.size_bytes + ENTRY_BYTES
+        if type(where) is InEntry:
+            self.open_inline_bytes += where.size_bytes
 
     def follow_time(self) -> None:
         """Raise the next producer id to at least the value derived from the current time."""

@@ -1,11 +1,8 @@
-"""Converts stored record batches to Arrow batches without creating a Python object per record.
+"""Converts stored record batches to Arrow batches without creating a Python object per record."""
 
-`_walk.c` does the work if it was compiled; the fallback is `decode_batch`, which is many times
-slower.
-"""
-
-import mmap
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -13,6 +10,7 @@ import pyarrow.compute as pc
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.times import NO_TIME_MS
+from tidings.protocol.batches.arrow_buffers import BinaryBuffers, RecordBuffers
 from tidings.protocol.batches.compression import decompress
 from tidings.protocol.batches.record_batch import (
     HEADER_BYTES,
@@ -20,7 +18,8 @@ from tidings.protocol.batches.record_batch import (
     BatchHeader,
     read_header,
 )
-from tidings.protocol.batches.records import decode_batch
+from tidings.protocol.batches.records import ALL_OFFSETS
+from tidings.protocol.batches.walk import RecordCursor
 
 CHUNK_BYTES = 16 * 1024 * 1024
 """The target size of the records in an Arrow batch. The last record batch added may exceed the
@@ -43,27 +42,6 @@ RAW = pa.schema(
 
 TIME_MS_MIN, TIME_MS_MAX = -62_135_596_800_000, 253_402_300_800_000
 """The supported timestamps: years 1 to 9999. Some readers cannot handle other years."""
-
-
-_MAPPED_BYTES_MIN = 256 * 1024
-
-EVERYTHING = range(2**63 - 1)
-
-
-def _fastest() -> Callable[..., int] | None:
-    try:
-        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- not everywhere
-    except ImportError:
-        return None
-    return getattr(_walk, "fill_columns", None)
-
-
-fill_columns = _fastest()
-"""The C function that appends a batch's records to the columns and returns their new length; see
-`_filled`.
-
-None if the C extension was not compiled.
-"""
 
 
 class Stored(NamedTuple):
@@ -137,80 +115,49 @@ def _malformed(batch: Stored) -> InvalidRequest:
     )
 
 
-def _zeros(size: int) -> bytearray | mmap.mmap:
-    """Return a zeroed buffer. Large buffers allocate memory pages only when they are written."""
-    return (
-        mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
-        if size >= _MAPPED_BYTES_MIN
-        else bytearray(size)
-    )
-
-
-class _Binary:
-    """The buffers of a binary column, preallocated for the worst case."""
-
-    def __init__(self, count: int, size: int) -> None:
-        self.buffers = _zeros(4 * (count + 1)), _zeros(size), _zeros(count // 8 + 1)
-
-    def array(self, count: int) -> pa.Array:
-        ends, data, valid = (pa.py_buffer(buffer) for buffer in self.buffers)
-        return pa.Array.from_buffers(pa.binary(), count, [valid, ends, data])
-
-
 def _filled(
     opened: Sequence[_Opened], size: int, spans: Mapping[int, range] | None
 ) -> pa.RecordBatch:
-    if fill_columns is None:
-        return _filled_in_python(opened, spans)
-    count = sum(batch.header.record_count for batch in opened)
-    offsets, times = bytearray(8 * count), bytearray(8 * count)
-    keys, values = _Binary(count, size), _Binary(count, size)
-    # Each header has at least two bytes.
-    header_ends = bytearray(4 * (count + 1))
-    names, contents = _Binary(size // 2, size), _Binary(size // 2, size)
-    numbers: list[pa.Array] = []
-    row = 0
+    buffers = RecordBuffers(sum(batch.header.record_count for batch in opened), size)
+    # The partition of each run of rows, and where the run ends.
+    run_ends: list[tuple[int, int]] = []
     for stored, header, records in opened:
-        span = EVERYTHING if spans is None else spans[stored.partition]
-        end = fill_columns(
-            records,
-            header.record_count,
-            stored.base_offset,
-            header.base_timestamp_ms,
-            (span.start, span.stop),
-            row,
-            offsets,
-            times,
-            *keys.buffers,
-            *values.buffers,
-            header_ends,
-            *names.buffers,
-            *contents.buffers,
-        )
-        if end < 0:
-            raise _malformed(stored)
-        if header.has_log_append_time:
-            stamp = header.max_timestamp_ms.to_bytes(8, "little", signed=True)
-            times[8 * row : 8 * end] = stamp * (end - row)
-        numbers.append(pa.repeat(pa.scalar(stored.partition, pa.int32()), end - row))
-        row = end
-    header_count = int.from_bytes(header_ends[4 * row : 4 * row + 4], "little")
-    header_arrays = [_text(names.array(header_count)), contents.array(header_count)]
+        span = ALL_OFFSETS if spans is None else spans[stored.partition]
+        append_ms = header.max_timestamp_ms if header.has_log_append_time else None
+        cursor = RecordCursor(records, 0, header.base_timestamp_ms)
+        cursor.is_strict = False
+        try:
+            buffers.add(cursor, header.record_count, stored.base_offset, span, append_ms)
+        except InvalidRequest as error:
+            raise _malformed(stored) from error
+        if run_ends and run_ends[-1][0] == stored.partition:
+            run_ends.pop()
+        run_ends.append((stored.partition, buffers.values.count))
+    partitions = b"".join(
+        partition.to_bytes(4, sys.byteorder) * (end - start)
+        for (_, start), (partition, end) in pairwise([(0, 0), *run_ends])
+    )
+    count = buffers.values.count
+    header_arrays = [_text(_binary(buffers.names)), _binary(buffers.contents)]
     fields = pa.StructArray.from_arrays(header_arrays, fields=list(HEADERS.value_type))
-    headers = pa.Array.from_buffers(
-        HEADERS, row, [None, pa.py_buffer(header_ends)], children=[fields]
-    )
-    return pa.record_batch(
-        [
-            pa.concat_arrays(numbers),
-            pa.Array.from_buffers(pa.int64(), row, [None, pa.py_buffer(offsets)]),
-            pa.Array.from_buffers(RAW.field("time").type, row, [None, pa.py_buffer(times)]),
-            keys.array(row),
-            headers,
-            values.array(row),
-        ],
-        schema=RAW,
-    )
+
+    def array(name: str, data: bytes | memoryview, *children: pa.Array) -> pa.Array:
+        kind, content = RAW.field(name).type, [None, pa.py_buffer(data)]
+        return pa.Array.from_buffers(kind, count, content, children=children)
+
+    columns = [
+        array("partition", partitions),
+        array("offset", buffers.offsets.view()),
+        array("time", buffers.times.view()),
+        _binary(buffers.keys),
+        array("headers", buffers.header_ends.view(), fields),
+        _binary(buffers.values),
+    ]
+    return pa.record_batch(columns, schema=RAW)
+
+
+def _binary(buffers: BinaryBuffers) -> pa.Array:
+    return pa.Array.from_buffers(pa.binary(), buffers.count, [*map(pa.py_buffer, buffers.finish())])
 
 
 def _text(names: pa.Array) -> pa.Array:
@@ -218,19 +165,3 @@ def _text(names: pa.Array) -> pa.Array:
         return names.cast(pa.string())
     except pa.ArrowInvalid:
         return pa.array([name.decode(errors="replace") for name in names.to_pylist()], pa.string())
-
-
-def _filled_in_python(
-    opened: Iterable[_Opened], spans: Mapping[int, range] | None
-) -> pa.RecordBatch:
-    rows = [
-        (stored.partition, offset, fields.timestamp_ms, fields.key, fields.headers, fields.value)
-        for stored, _, _ in opened
-        for span in [EVERYTHING if spans is None else spans[stored.partition]]
-        for delta, fields in decode_batch(stored.data)
-        for offset in [stored.base_offset + delta]
-        if offset in span
-    ]
-    columns = zip(*rows, strict=True) if rows else [[] for _ in RAW]
-    arrays = [pa.array(column, field.type) for column, field in zip(columns, RAW, strict=True)]
-    return pa.record_batch(arrays, schema=RAW)

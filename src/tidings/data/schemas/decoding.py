@@ -122,10 +122,6 @@ class Decoder:
         self._renames: dict[tuple[str, int, str], Renames | None] = {}
         self._changes = catalog.changes
 
-    def knows(self, schema_id: int) -> bool:
-        """Return whether the catalog has a schema with this id in any context."""
-        return bool(self.catalog.with_id_anywhere(schema_id))
-
     def prepare(self, schema: SchemaVersion) -> None:
         """Parse a schema in advance. The first parse in each format takes up to half a second."""
         with suppress(Unavailable):

@@ -4,8 +4,9 @@ from collections.abc import Sequence
 
 import msgspec
 
+from tidings.compiled import IS_COMPILED
 from tidings.core.pages import IndexEntry, InEntry, size_of
-from tidings.engine.read.joining import COPIED_BYTES_MAX, IS_COMPILED, JOURNAL_ENTRIES_MIN
+from tidings.engine.read.joining import COPIED_BYTES_MAX, JOURNAL_ENTRIES_MIN
 from tidings.types import Offset
 
 

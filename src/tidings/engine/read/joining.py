@@ -9,16 +9,17 @@ verified.
 Joining has two stages. First, the entries of a section are joined into small entries. A fetch then
 chooses the small entries that fit its limit, and these are joined into large entries.
 
-Joined entries are never stored. Without `_joining.c`, entries are not joined, because Python would
+Joined entries are never stored. Without compiled code, entries are not joined, because Python would
 need as long to join the entries as to read their batches.
 """
 
-from collections.abc import Callable
 from typing import Final
 
 import msgspec
 
+from tidings.compiled import IS_COMPILED
 from tidings.core.pages import IndexEntry, InEntry, Section
+from tidings.engine.read.joined_entries import join_encoded
 
 JOINED_BYTES_MAX: Final = 16 * 1024
 """The maximum size of joined batches in a section. A fetch may end this far below its limit."""
@@ -33,16 +34,13 @@ JOURNAL_ENTRIES_MIN: Final = 32
 COPIED_BYTES_MAX: Final = 4096
 """Batches from the journal are joined by a copy if they are this many and this small on average."""
 
-_NATIVE_VERSION = 2
-"""The version of `_joining.c` that matches this module."""
-
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(tuple[list[IndexEntry], None, None]).decode
 
 
 def join_section(stored: msgspec.Raw) -> msgspec.Raw:
     """Return an encoded section with joined entries. The result does not refer to `stored`."""
-    joined = _join(stored, JOINED_BYTES_MAX)
+    joined = join_encoded(memoryview(stored), JOINED_BYTES_MAX) if IS_COMPILED else None
     return stored.copy() if joined is None else msgspec.Raw(joined)
 
 
@@ -51,27 +49,10 @@ def join_entries(entries: list[IndexEntry]) -> list[IndexEntry]:
     # If the oldest is still in the journal, so are the others.
     if not IS_COMPILED or len(entries) < ENTRIES_MIN or isinstance(entries[0].where, InEntry):
         return entries
-    joined = _join(_encode(Section(entries, None, None)), CHOSEN_BYTES_MAX)
+    joined = join_encoded(_encode(Section(entries, None, None)), CHOSEN_BYTES_MAX)
     return entries if joined is None else _decode(joined)[0]
 
 
 def unjoined_count(entries: list[IndexEntry]) -> int:
     """Return an upper bound for the number of batches in consecutive joined entries."""
     return entries[-1].last_offset + 1 - entries[0].base_offset if entries else 0
-
-
-def _not_compiled(_stored: bytes | msgspec.Raw, _size_bytes_max: int, /) -> None:
-    return None
-
-
-def _load() -> Callable[[bytes | msgspec.Raw, int], bytes | None]:
-    try:
-        from tidings.engine.read import _joining  # noqa: PLC0415 -- optional
-    except ImportError:
-        return _not_compiled
-    return _joining.join_section if _joining.VERSION == _NATIVE_VERSION else _not_compiled
-
-
-_join = _load()
-
-IS_COMPILED: Final = _join is not _not_compiled

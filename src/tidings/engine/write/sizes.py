@@ -2,7 +2,6 @@
 
 import msgspec
 
-from tidings.core.append_fast_path import sum_usual
 from tidings.core.entry import OPERATION_BYTES, Append, Inline, Operation, operation_size
 
 BLOB_PLACE_BYTES = 128
@@ -38,17 +37,21 @@ class Sizes(msgspec.Struct, frozen=True, gc=False):
 
 def sizes_of(operations: list[Operation], inline_bytes_max: int) -> Sizes:
     """Return the sizes of operations. Batches above `inline_bytes_max` go into a blob."""
-    batch_count, _, batch_bytes, name_bytes, others = sum_usual(operations, inline_bytes_max)
-    total = batch_count * OPERATION_BYTES + name_bytes + batch_bytes
-    saved_bytes, has_large_batch = 0, False
-    for operation in others:
-        total += operation_size(operation)
-        if type(operation) is Append and type(operation.payload) is Inline:
-            size = len(operation.payload.data)
-            batch_count += 1
-            batch_bytes += size
-            if size > inline_bytes_max:
-                has_large_batch = True
-                saved_bytes += size - BLOB_PLACE_BYTES
+    total = batch_count = batch_bytes = saved_bytes = 0
+    has_large_batch = False
+    for operation in operations:
+        if type(operation) is not Append or type(payload := operation.payload) is not Inline:
+            total += operation_size(operation)
+            continue
+        size, topic = len(payload.data), operation.partition.topic
+        if operation.transaction is None and topic.isascii():
+            total += OPERATION_BYTES + len(topic) + size  # The call would triple this loop's time.
+        else:
+            total += operation_size(operation)
+        batch_count += 1
+        batch_bytes += size
+        if size > inline_bytes_max:
+            has_large_batch = True
+            saved_bytes += size - BLOB_PLACE_BYTES
     bare = total - batch_bytes + batch_count * BLOB_PLACE_BYTES
     return Sizes(total, total - saved_bytes, bare, has_large_batch)

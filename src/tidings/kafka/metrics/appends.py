@@ -4,12 +4,9 @@ In a cluster every broker folds all entries, but counts only its own, so the cou
 add up.
 """
 
-import sys
 from collections.abc import Iterator
-from operator import countOf
 
-from tidings.core.append_fast_path import sum_usual
-from tidings.core.entry import Append, Entry, Inline, Operation
+from tidings.core.entry import Append, Entry, Inline
 from tidings.core.results import Placed
 from tidings.core.state import Applied
 from tidings.engine.write.gossip import node_of
@@ -37,26 +34,16 @@ class AppendMetrics:
             if node_of(entry.publisher) != self._node_id:
                 return
             self._incarnation = entry.publisher
-        placed: list[Operation] = []
+        batches = records = size_bytes = 0
         for submission, results in applied:
-            count = countOf(map(type, results), Placed) if results else 0
-            if count == len(submission.operations):
-                placed += submission.operations
-            elif count and results:
-                pairs = zip(submission.operations, results, strict=True)
-                placed += [operation for operation, result in pairs if type(result) is Placed]
-        if not placed:
-            return
-        batches, records, size_bytes, _, others = sum_usual(placed, sys.maxsize)
-        for operation in others:
-            if type(operation) is Append:
-                payload = operation.payload
-                batches += 1
-                records += operation.record_count
-                if isinstance(payload, Inline):
-                    size_bytes += len(payload.data)
-                else:
-                    size_bytes += payload.size_bytes
+            for operation, result in zip(submission.operations, results or (), strict=False):
+                if type(result) is Placed and type(operation) is Append:
+                    payload = operation.payload
+                    batches += 1
+                    records += operation.record_count
+                    size_bytes += (
+                        len(payload.data) if isinstance(payload, Inline) else payload.size_bytes
+                    )
         if batches:
             self._batches.observe(batches)
             self._records += records

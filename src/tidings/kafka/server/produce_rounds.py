@@ -15,7 +15,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from tidings.core.entry import Append, Inline
+from tidings.core.entry import Append, InTransaction
 from tidings.engine.calls.outcomes import outcome
 from tidings.engine.write.request import Outcome
 from tidings.errors import InvalidRequest
@@ -25,7 +25,6 @@ from tidings.kafka.handlers import produce_codec
 from tidings.kafka.handlers.pending_append import BatchOutcome, PendingAppend
 from tidings.kafka.handlers.produce import (
     BYTES_ON_LOOP_MAX,
-    JOINS_FROM,
     TIMEOUT_S_MIN,
     refuse_topic,
     result_of,
@@ -35,18 +34,11 @@ from tidings.kafka.handlers.produce_codec import TopicPlan, ValidatedProduce
 from tidings.kafka.security.rights import WRITE_TRANSACTIONAL_ID
 from tidings.kafka.server.request_handler import Peer, context_of, response
 from tidings.kafka.server.throttling import Charging
-from tidings.protocol.batches.record_batch import Refusal, check
 from tidings.protocol.security.principal import Client
 from tidings.protocol.wire.codec import PRODUCE_KEY, Buffers, Encoded, Prefix
 from tidings.protocol.wire.framing import SIZE_BYTES
-from tidings.protocol.wire.produce_response import FLEXIBLE_FROM
-from tidings.topics.append_rules import (
-    AppendRules,
-    DecompressionBudget,
-    TooSlowForLoop,
-    accept_plain,
-)
-from tidings.types import TopicPartition
+from tidings.protocol.wire.produce_response import FLEXIBLE_FROM, ResponseWriter
+from tidings.topics.append_rules import DecompressionBudget, TooSlowForLoop
 
 ROUND_BYTES_MAX: Final = 96 * 1024
 """A round ends once it exceeds this size, so that its records can be stored without a blob."""
@@ -56,9 +48,6 @@ ROUND_BATCHES_MAX: Final = 500
 
 TRANSACTIONAL_ID_LENGTH_MAX: Final = 128
 """Requests with a longer transactional id bypass rounds, because each batch repeats the id."""
-
-ZSTD_FROM: Final = 7
-"""The first Produce version that allows zstd. `accept_plain` does not check the version."""
 
 _PRODUCE: Final = API_OF_KEY[PRODUCE_KEY]
 _CORRELATION_ID_BYTES: Final = 4
@@ -84,77 +73,44 @@ _Member = tuple[ValidatedProduce, Requester, object, Charging | None]
 """A request in a round, with its connection, its ticket and its quota `Charging`, if any."""
 
 
-class _Acceptor(msgspec.Struct, frozen=True):
-    """Validates one client's batches during the current turn."""
-
-    broker: Broker
-    client: Client
-    budget: DecompressionBudget
-    now_ms: int
-
-    def accept(
-        self,
-        topic_id: bytes,
-        rules: AppendRules,
-        name: TopicPartition,
-        data: bytes,
-        transactional_id: str | None,
-        version: int,
-    ) -> Append | None:
-        """See `TopicPlan.accept`."""
-        if transactional_id is not None and not (
-            len(transactional_id) <= TRANSACTIONAL_ID_LENGTH_MAX
-            and self.broker.authorizer.allows_silently(
-                self.client, WRITE_TRANSACTIONAL_ID, transactional_id
-            )
-        ):
-            return None
-        if version < ZSTD_FROM and isinstance(
-            check(data, produce_version=version, size_bytes_max=len(data)), Refusal
-        ):
-            return None
-        joins, budget = version >= JOINS_FROM, self.budget
-        batch = accept_plain(
-            name, data, rules, self.now_ms, transactional_id, joins=joins, budget=budget
-        )
-        if batch is None:
-            return None
-        claim = batch.transaction
-        if claim is not None and (claim := self.broker.transactions.bind(claim)) is None:
-            return None
-        count, time_ms = batch.record_count, batch.max_timestamp_ms
-        return Append(name, count, Inline(data), batch.producer, time_ms, topic_id, claim)
+def _bind(broker: Broker, client: Client, claim: InTransaction) -> InTransaction | None:
+    """See `produce_codec.Bind`."""
+    name = claim.transactional_id
+    is_allowed = len(name) <= TRANSACTIONAL_ID_LENGTH_MAX and broker.authorizer.allows_silently(
+        client, WRITE_TRANSACTIONAL_ID, name
+    )
+    return broker.transactions.bind(claim) if is_allowed else None
 
 
 class _Plans(dict[str | bytes, TopicPlan | None]):
     """One client's topic plans for the current turn, computed on first use."""
 
-    __slots__ = ("_acceptor", "has_quotas")
+    __slots__ = ("_broker", "_budget", "_client", "has_quotas")
 
     def __init__(self, broker: Broker, peer: Peer, budget: DecompressionBudget) -> None:
-        self._acceptor = _Acceptor(broker, peer.client, budget, broker.clock.now_ms())
+        self._broker, self._client, self._budget = broker, peer.client, budget
         self.has_quotas = broker.quotas.concerns(peer.client)
 
     def __missing__(self, key: str | bytes) -> TopicPlan | None:
-        acceptor = self._acceptor
-        broker, state = acceptor.broker, acceptor.broker.log.state
+        broker, client = self._broker, self._client
+        state = broker.log.state
         name = state.topic_ids.get(key, "") if isinstance(key, bytes) else key
         topic = state.topics.get(name)
         if topic is None:
             return None
         paths = broker.fast_paths.of(topic)
         # This logs no refusal. The general handler does that next.
-        allows = partial(broker.authorizer.allows_silently, acceptor.client)
+        allows = partial(broker.authorizer.allows_silently, client)
         if not paths.produce_rounds or refuse_topic(allows, name, exists=True):
             return None
-        rules = paths.rules
         plan = self[key] = TopicPlan(
             name,
             topic.topic_id,
             topic.partition_count,
-            rules.max_message_bytes if paths.compiled_produce else 0,
-            rules.limits(acceptor.now_ms),
-            partial(acceptor.accept, topic.topic_id, rules),
+            paths.rules,
+            broker.clock.now_ms(),
+            self._budget,
+            partial(_bind, broker, client),
         )
         return plan
 
@@ -201,6 +157,7 @@ class ProduceRounds:
     def __init__(self) -> None:
         self.observe: ObserveRound | None = None
         """The metrics callback, which is called for each completed round."""
+        self._writer = ResponseWriter()
         # Per-turn state. Tests may replace the broker between turns.
         self._broker: Broker | None = None
         self._plans: dict[Client, _Plans] = {}
@@ -363,8 +320,10 @@ class ProduceRounds:
             return
         holds = broker.holds
         try:
-            respond = _responses if done.wants_response else _errors
-            responses, sent_bytes = respond(broker, members, outcomes)
+            if done.wants_response:
+                responses, sent_bytes = _responses(broker, self._writer, members, outcomes)
+            else:
+                responses, sent_bytes = _errors(broker, members, outcomes), 0
         except Exception as error:  # noqa: BLE001 -- a bug; it ends only these connections
             _fail(members, error)
             return
@@ -384,14 +343,14 @@ class ProduceRounds:
 
 
 def _responses(
-    broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
+    broker: Broker, writer: ResponseWriter, members: Sequence[_Member], outcomes: list[BatchOutcome]
 ) -> tuple[Sequence[Buffers | InvalidRequest], int]:
     """Return each member's response, and the size of all responses."""
     respond, partitions = produce_codec.respond, broker.log.state.partitions
     responses: list[Buffers] = []
     start = size_bytes = 0
     for request, _, _, charging in members:
-        data = respond(request, outcomes, start, partitions)
+        data = respond(writer, request, outcomes, start, partitions)
         if data is None:
             end = start + len(request.appends)
             pairs = zip(request.appends, outcomes[start:end], strict=True)
@@ -412,16 +371,16 @@ def _responses(
 
 def _errors(
     broker: Broker, members: Sequence[_Member], outcomes: list[BatchOutcome]
-) -> tuple[Sequence[Buffers | InvalidRequest], int]:
+) -> Sequence[Buffers | InvalidRequest]:
     """Like `_responses`, for `acks=0`: each member gets nothing, or else is disconnected."""
     if all(type(outcome) is int for outcome in outcomes):
-        return [()] * len(members), 0
+        return [()] * len(members)
     remaining = iter(outcomes)
     results = [
         [result_of(broker, request.version, append, next(remaining)) for append in request.appends]
         for request, *_ in members
     ]
-    return [unacknowledged_error(of_member) or () for of_member in results], 0
+    return [unacknowledged_error(of_member) or () for of_member in results]
 
 
 def _charging(

@@ -41,15 +41,12 @@ _UPKEEP = _names("""
 """)
 """These concern no request, or the log applies them to all."""
 
-COMPILED_PRODUCE: Final = _UPKEEP | _names("""
+PRODUCE_ROUNDS: Final = _UPKEEP | _names("""
     cleanup_policy max_message_bytes message_timestamp_after_max_ms message_timestamp_before_max_ms
-    compression_gzip_level compression_lz4_level compression_zstd_level
+    compression_gzip_level compression_lz4_level compression_zstd_level compression_type
     max_decompressed_message_bytes
 """)
-"""The topic configs that `_produce.c` handles when it validates an uncompressed batch itself."""
-
-PRODUCE_ROUNDS: Final = COMPILED_PRODUCE | {"compression_type"}
-"""The topic configs that `produce_rounds` and `accept_plain` handle."""
+"""The topic configs that `produce_rounds` and `produce_codec` handle."""
 
 _APPENDS = _names("""
     cleanup_policy max_message_bytes message_timestamp_after_max_ms message_timestamp_before_max_ms
@@ -86,7 +83,6 @@ class TopicPaths(msgspec.Struct):
     topic: Topic
     rules: AppendRules
     produce_rounds: bool
-    compiled_produce: bool
     fetch: bool
     """Becomes False when the decision is discarded, because a waiting request may still hold it."""
     commit_bursts: bool
@@ -137,7 +133,6 @@ class FastPaths:
             topic,
             rules_of(config),
             produce_rounds=self._is_open and changed <= PRODUCE_ROUNDS,
-            compiled_produce=self._is_open and changed <= COMPILED_PRODUCE,
             fetch=self._is_open and changed <= FETCH,
             commit_bursts=self._is_open and changed <= COMMIT_BURSTS,
         )

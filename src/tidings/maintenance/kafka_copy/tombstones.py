@@ -13,8 +13,8 @@ from tidings.maintenance.kafka_copy.batches import records_by_offset, source_bat
 from tidings.maintenance.kafka_copy.destination_log import stored_batches
 from tidings.maintenance.kafka_copy.snapshot import Diverged, describe
 from tidings.maintenance.kafka_copy.source import FETCH_BYTES_MAX, KafkaSource
+from tidings.protocol.batches.keys import digest_of
 from tidings.protocol.batches.record_batch import read_header
-from tidings.topics.compaction_keys import digest_of
 from tidings.types import TopicPartition
 
 DROPPED_KEYS_MAX = 500_000

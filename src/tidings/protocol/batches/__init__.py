@@ -1,8 +1,10 @@
 """Record batches: the format in which producers send records and consumers receive them.
 
 - `record_batch` reads and writes the header, and stamps offsets and timestamps.
-- `walk` validates the records of a batch; `_walk.c` is its compiled version.
-- `records` reads and writes single records; `varints` encodes their integers.
+- `walk` parses and validates the records of a batch. All modules that read records use it.
+- `columns` encodes and decodes many records, and `records` has them as objects. `headers` encodes
+  the names of their headers.
+- `arrow_buffers` copies records into Arrow's layout, and `keys` finds the newest one of each key.
 - `stamping` joins batches into the records field of a Fetch response.
 - `fetched` splits that field into batches.
 - `gaps` builds batches that cover offsets without records.

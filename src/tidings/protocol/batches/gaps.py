@@ -2,10 +2,10 @@
 
 from collections.abc import Container
 
-from tidings.protocol.batches.compression import compress, decompress
-from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header, rewritten
+from tidings.protocol.batches.columns import open_batch
+from tidings.protocol.batches.compression import compress
+from tidings.protocol.batches.record_batch import read_header, rewritten
 from tidings.protocol.batches.records import NO_PRODUCER, with_header
-from tidings.protocol.batches.varints import read_varint, varint
 
 
 def empty_batch(offset_count: int) -> bytes:
@@ -24,17 +24,14 @@ def rebased(data: bytes, gap: int, omitted_deltas: Container[int] = ()) -> bytes
         InvalidRequest: The batch is malformed, or too large to decompress.
     """
     header = read_header(data)
-    plain = bytes(decompress(header.compression_code, memoryview(data)[HEADER_BYTES:]))
+    cursor = open_batch(data)
     records: list[bytes] = []
-    end = 0
     for _ in range(header.record_count):
-        length, start = read_varint(plain, end)
-        _, before_delta = read_varint(plain, start + 1)
-        delta, after_delta = read_varint(plain, before_delta)
-        end = start + length
+        cursor.advance()
+        delta = cursor.offset_delta
         if delta + gap >= 0 and delta not in omitted_deltas:
-            body = plain[start:before_delta] + varint(delta + gap) + plain[after_delta:end]
-            records.append(varint(len(body)) + body)
+            delta_ms = cursor.timestamp_ms - header.base_timestamp_ms
+            records.append(cursor.rewritten(delta_ms, delta + gap))
     return rewritten(
         data,
         header._replace(

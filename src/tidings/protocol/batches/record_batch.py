@@ -32,7 +32,6 @@ from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.core.entry import ProducerStamp
 from tidings.crc import crc32c
 from tidings.types import Offset
 
@@ -47,11 +46,11 @@ partition."""
 
 NO_PRODUCER_ID = -1
 
+AT_MAGIC, AT_CRC, AT_ATTRIBUTES = 16, 17, 21
+AT_BASE_TIMESTAMP, AT_MAX_TIMESTAMP, AT_RECORD_COUNT = 27, 35, 57
+
 _LENGTH_PREFIX_BYTES = 12
 _LEGACY_OVERHEAD_BYTES = 14
-_MAGIC_POSITION = 16
-_CRC_POSITION = 17
-_ATTRIBUTES_POSITION = 21
 _STAMPED_BYTES = 16
 """The length of the prefix from the base offset through the partition leader epoch."""
 
@@ -70,9 +69,6 @@ _ZSTD_PRODUCE_VERSION_MIN = 7
 batches."""
 
 _HEADER = struct.Struct(">qiibIhiqqqhii")
-_PLAIN = struct.Struct(">qi4xbIhiqqqhii")
-"""The header layout without the leader epoch."""
-
 _COVERED = struct.Struct(">hiqqqhii")
 """The part of the header that the CRC covers."""
 
@@ -134,13 +130,6 @@ class BatchHeader(NamedTuple):
         return self.producer_id > NO_PRODUCER_ID
 
 
-PlainBatch = tuple[int, int, int, int, ProducerStamp | None]
-"""Attributes, record count, base timestamp, max timestamp, and the producer if it is idempotent.
-
-A plain tuple, because one is created for every batch.
-"""
-
-
 class RecordError(NamedTuple):
     """The error for one invalid record in a batch."""
 
@@ -186,55 +175,9 @@ def check(
     )
 
 
-def read_plain(data: bytes) -> PlainBatch | None:
-    """Fast path: return the main header fields of a valid batch, or None to fall back to `check`.
-
-    The size limit is not checked. Nearly all batches take this path.
-    """
-    size = len(data)
-    if size < HEADER_BYTES:
-        return None
-    (
-        base_offset,
-        length_bytes,
-        magic,
-        crc,
-        attributes,
-        last_offset_delta,
-        base_timestamp_ms,
-        max_timestamp_ms,
-        producer_id,
-        producer_epoch,
-        base_sequence,
-        record_count,
-    ) = _PLAIN.unpack_from(data)
-    if (
-        magic != MAGIC
-        or base_offset != 0
-        or length_bytes != size - _LENGTH_PREFIX_BYTES
-        or not 0 <= attributes & ~TRANSACTIONAL <= _COMPRESSION_MAX
-        or record_count < 1
-        or last_offset_delta != record_count - 1
-        or (
-            attributes & COMPRESSION_MASK == 0
-            and record_count > (size - HEADER_BYTES) // RECORD_BYTES_MIN
-        )
-        or crc32c(memoryview(data)[_ATTRIBUTES_POSITION:]) != crc
-    ):
-        return None
-    producer = None
-    if producer_id > NO_PRODUCER_ID:
-        if producer_epoch < 0 or base_sequence < 0:
-            return None
-        producer = ProducerStamp(producer_id, producer_epoch, base_sequence)
-    elif attributes & TRANSACTIONAL:
-        return None
-    return attributes, record_count, base_timestamp_ms, max_timestamp_ms, producer
-
-
 def is_compressed(data: bytes) -> bool:
     """Whether the batch header indicates compression."""
-    return len(data) >= HEADER_BYTES and data[_ATTRIBUTES_POSITION + 1] & COMPRESSION_MASK != 0
+    return len(data) >= HEADER_BYTES and data[AT_ATTRIBUTES + 1] & COMPRESSION_MASK != 0
 
 
 def stamped(data: bytes, base_offset: Offset) -> tuple[bytes, memoryview]:
@@ -275,8 +218,8 @@ def rewritten(
         max_timestamp_ms,
         *header[9:],
     ) + (data[HEADER_BYTES:] if records is None else records)
-    length_bytes = _ATTRIBUTES_POSITION - _LENGTH_PREFIX_BYTES + len(covered)
-    head = data[:8], _LENGTH.pack(length_bytes), data[12:_CRC_POSITION], _CRC.pack(crc32c(covered))
+    length_bytes = AT_ATTRIBUTES - _LENGTH_PREFIX_BYTES + len(covered)
+    head = data[:8], _LENGTH.pack(length_bytes), data[12:AT_CRC], _CRC.pack(crc32c(covered))
     return b"".join((*head, covered))
 
 
@@ -288,10 +231,10 @@ def with_log_append_time(data: bytes, header: BatchHeader, now_ms: int) -> bytes
 
 def _check_shape(data: bytes) -> Refusal | None:
     """Reject data that does not start with a complete v2 record batch (magic 2)."""
-    if len(data) <= _MAGIC_POSITION:
+    if len(data) <= AT_MAGIC:
         return Refusal(ErrorCode.invalid_record, "the record batch is missing")
     (length,) = _LENGTH.unpack_from(data, 8)
-    magic = data[_MAGIC_POSITION]
+    magic = data[AT_MAGIC]
     if length < _LEGACY_OVERHEAD_BYTES or magic > 2:
         return Refusal(ErrorCode.corrupt_message, "the data is not a record batch")
     if length + _LENGTH_PREFIX_BYTES > len(data):
@@ -332,9 +275,8 @@ def has_valid_crc(data: bytes | memoryview) -> bool:
     return (
         len(data) >= HEADER_BYTES
         and _LENGTH.unpack_from(data, 8)[0] == len(data) - _LENGTH_PREFIX_BYTES
-        and data[_MAGIC_POSITION] == MAGIC
-        and _CRC.unpack_from(data, _CRC_POSITION)[0]
-        == crc32c(memoryview(data)[_ATTRIBUTES_POSITION:])
+        and data[AT_MAGIC] == MAGIC
+        and _CRC.unpack_from(data, AT_CRC)[0] == crc32c(memoryview(data)[AT_ATTRIBUTES:])
     )
 
 
@@ -342,7 +284,7 @@ def _check_size_and_crc(header: BatchHeader, data: bytes, size_bytes_max: int) -
     if len(data) > size_bytes_max:
         text = f"the record batch has {len(data)} bytes; max.message.bytes is {size_bytes_max}"
         return Refusal(ErrorCode.message_too_large, text)
-    if crc32c(memoryview(data)[_ATTRIBUTES_POSITION:]) != header.crc:
+    if crc32c(memoryview(data)[AT_ATTRIBUTES:]) != header.crc:
         return Refusal(ErrorCode.corrupt_message, "the record batch fails its CRC-32C check")
     return None
 

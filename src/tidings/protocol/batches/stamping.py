@@ -1,9 +1,9 @@
 """Sets the base offsets of stored batches, for the records field of a response."""
 
-import struct
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NoReturn, Protocol
 
+from tidings.compiled import memory
 from tidings.errors import Corrupt
 from tidings.protocol.batches.record_batch import HEADER_BYTES, LEADER_EPOCH, add_stamped, stamped
 from tidings.types import Offset
@@ -12,8 +12,7 @@ COPIED_BYTES_MAX = 4096
 """Batches up to this size are copied, which is cheaper than sending a separate buffer."""
 
 _LENGTH_PREFIX_BYTES = 12
-_LENGTH_AND_DELTA = struct.Struct(">8xi11xi")
-"""A batch's length after its prefix, and its last offset delta."""
+_HEADER_BYTES = HEADER_BYTES
 
 
 class StoredBatch(Protocol):
@@ -57,7 +56,7 @@ def stamp_batches(
             break
         if batch.last_offset > base and _holds_several(data):
             bounds = offset, end_offset, room_bytes, not size_bytes
-            selected = stamp_joined(data, base, batch.last_offset, *bounds, LEADER_EPOCH)
+            selected = stamp_joined(data, base, batch.last_offset, *bounds)
             part, offset = selected or _corrupt(batch)
             parts: Sequence[bytes | memoryview] = (part,) if part else ()
             size_bytes += len(part)
@@ -91,45 +90,45 @@ def _corrupt(batch: StoredBatch) -> NoReturn:
     )
 
 
-def stamp_joined_in_python(
-    data: bytes,
+def stamp_joined(
+    data: bytes | bytearray,
     base: int,
     last: int,
     offset: int,
     end_offset: int,
     room_bytes: int,
     may_exceed: bool,  # noqa: FBT001
-    _leader_epoch: int,
-    /,
-) -> tuple[bytes, int] | None:
-    """Stamp those of some joined batches that `stamp_batches` selects.
+) -> tuple[bytes | memoryview, int] | None:
+    """Stamp those of some joined batches that `stamp_batches` selects; a bytearray in place.
 
     Return them and the offset after them; None if the batches are not those from `base` to `last`.
     """
-    selected, position = bytearray(), 0
+    view = data
+    position = first = first_base = selected = 0
     is_open = True
-    while position + HEADER_BYTES <= len(data):
-        length, delta = _LENGTH_AND_DELTA.unpack_from(data, position)
-        size = _LENGTH_PREFIX_BYTES + length
-        if not HEADER_BYTES <= size <= len(data) - position or delta < 0:
+    while position + _HEADER_BYTES <= len(view):
+        size = _LENGTH_PREFIX_BYTES + memory.number(view, position + 8, 4)
+        delta = memory.number(view, position + 23, 4)
+        if not _HEADER_BYTES <= size <= len(view) - position or not 0 <= delta <= last - base:
             return None
         if is_open and base + delta >= offset:
-            fits = len(selected) + size <= room_bytes or (may_exceed and not selected)
+            fits = selected + size <= room_bytes or (may_exceed and not selected)
             is_open = fits and base < end_offset
+            if not selected:
+                first, first_base = position, base
             if is_open:
-                add_stamped(selected, data[position : position + size], Offset(base))
-                offset = base + delta + 1
+                selected, offset = selected + size, base + delta + 1
         position, base = position + size, base + delta + 1
-    return (bytes(selected), offset) if (position, base) == (len(data), last + 1) else None
-
-
-def _load() -> Callable[..., tuple[bytes | memoryview, int] | None]:
-    try:
-        from tidings.protocol.batches import _walk  # noqa: PLC0415 -- optional
-    except ImportError:
-        return stamp_joined_in_python
-    return getattr(_walk, "stamp_joined", stamp_joined_in_python)
-
-
-stamp_joined = _load()
-"""The C implementation if it is available, otherwise `stamp_joined_in_python`."""
+    if position != len(view) or base - 1 != last:
+        return None
+    if isinstance(data, bytearray):
+        buffer = data
+    else:
+        buffer, first = bytearray(memoryview(data)[first : first + selected]), 0
+    target, position, epoch = buffer, first, LEADER_EPOCH
+    while position < first + selected:
+        memory.put_number(target, position, 8, first_base)
+        memory.put_number(target, position + 12, 4, epoch)
+        first_base += memory.number(target, position + 23, 4) + 1
+        position += _LENGTH_PREFIX_BYTES + memory.number(target, position + 8, 4)
+    return memoryview(buffer)[first : first + selected], offset

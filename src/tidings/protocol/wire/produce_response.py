@@ -10,19 +10,18 @@
 The tests compare it with the schema library's reader.
 """
 
-import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.protocol.wire.encoding import write_uvarint
+from tidings.compiled.output import Output
 
 VERSIONS = range(3, 14)
 """The versions whose layout this encoder knows."""
 
-FLEXIBLE_FROM = 9
-TOPIC_IDS_FROM = 13
+FLEXIBLE_FROM = _FLEXIBLE_FROM = 9
+TOPIC_IDS_FROM = _TOPIC_IDS_FROM = 13
 _LOG_START_OFFSET_FROM = 5
 _ERROR_MESSAGE_FROM = 8
 
@@ -31,12 +30,7 @@ NO_OFFSET = -1
 
 NO_TIME_MS = -1
 
-_COUNT = struct.Struct(">i")
-_SIZE = struct.Struct(">h")
-_PARTITION = struct.Struct(">ihqq")
-_LOG_START_OFFSET = struct.Struct(">q")
-_NULL_STRING = b"\xff\xff"
-_NO_THROTTLE = bytes(4)
+_THROTTLE_BYTES = 4
 
 
 class ProducedPartition(NamedTuple):
@@ -61,77 +55,117 @@ class ProducedTopic(NamedTuple):
     partitions: Sequence[ProducedPartition]
 
 
+class ResponseWriter:
+    """Writes responses, one after another. Only `encode` and `produce_codec` call its methods."""
+
+    def __init__(self) -> None:
+        self._out = Output(256)
+        self._version = 0
+
+    def begin_frame(self, version: int, correlation_id: int) -> None:
+        """Begin a response that has its size prefix and its header."""
+        self._version, self._out.size = version, 0
+        self._out.add_number(4, 0)
+        self._out.add_number(4, correlation_id)
+        self._add_tags()
+
+    def take_frame(self) -> bytes:
+        """Return the response that `begin_frame` has begun."""
+        self._out.set_number(0, 4, self._out.size - 4)
+        return self._out.take()
+
+    def add_topics(self, topics: Sequence[ProducedTopic]) -> None:
+        """Write a whole body. The other methods write its parts."""
+        self.begin_topics(len(topics))
+        for name, topic_id, partitions in topics:
+            self.begin_topic(name, topic_id, len(partitions))
+            for index, code, offset, time_ms, start_offset, text, errors in partitions:
+                self.add_partition(index, code, offset, time_ms, start_offset, text, errors)
+            self.end_topic()
+        self.end_topics()
+
+    def begin_topics(self, count: int) -> None:
+        """Begin a body."""
+        self._add_length(4, count)
+
+    def end_topics(self) -> None:
+        """End a body."""
+        self._out.add_number(4, 0)  # the throttle time
+        self._add_tags()
+
+    def begin_topic(self, name: str, topic_id: bytes, partition_count: int) -> None:
+        """Begin a `ProducedTopic`."""
+        if self._version < _TOPIC_IDS_FROM:
+            self._add_text(name)
+        else:
+            self._out.add_bytes(topic_id)
+        self._add_length(4, partition_count)
+
+    def end_topic(self) -> None:
+        """End a `ProducedTopic`."""
+        self._add_tags()
+
+    def add_partition(
+        self,
+        index: int,
+        error_code: int,
+        base_offset: int,
+        log_append_time_ms: int,
+        log_start_offset: int,
+        error_text: str | None,
+        record_errors: Sequence[tuple[int, str]],
+    ) -> None:
+        """Write a `ProducedPartition`."""
+        out = self._out
+        out.add_number(4, index)
+        out.add_number(2, error_code)
+        out.add_number(8, base_offset)
+        out.add_number(8, log_append_time_ms)
+        if self._version >= _LOG_START_OFFSET_FROM:
+            out.add_number(8, log_start_offset)
+        if self._version >= _ERROR_MESSAGE_FROM:
+            self._add_length(4, len(record_errors))
+            for position in range(len(record_errors)):
+                place, text = record_errors[position]
+                out.add_number(4, place)
+                self._add_text(text)
+                self._add_tags()
+            self._add_text(error_text)
+        self._add_tags()
+
+    def _add_length(self, size: int, length: int) -> None:
+        if self._version < _FLEXIBLE_FROM:
+            self._out.add_number(size, length)
+        else:
+            self._out.add_unsigned_varint(length + 1)
+
+    def _add_text(self, text: str | None) -> None:
+        if text is None:
+            self._add_length(2, -1)
+        else:
+            data = text.encode()
+            assert len(data) <= 0x7FFF or self._version >= _FLEXIBLE_FROM, "a string is too long"
+            self._add_length(2, len(data))
+            self._out.add_bytes(data)
+
+    def _add_tags(self) -> None:
+        if self._version >= _FLEXIBLE_FROM:
+            self._out.add_byte(0)
+
+    def body(self, version: int, topics: Sequence[ProducedTopic]) -> bytes:
+        """Return a response without its size prefix and its header."""
+        self._version = version
+        self.add_topics(topics)
+        return self._out.take()
+
+
 def encode(version: int, topics: Sequence[ProducedTopic]) -> bytes:
     """Return the body of a Produce response."""
-    out = bytearray()
-    if version < FLEXIBLE_FROM:
-        _write_topics(out, version, topics)
-        out += _NO_THROTTLE
-    else:
-        _write_flexible_topics(out, version, topics)
-        out += _NO_THROTTLE
-        out.append(0)
-    return bytes(out)
+    return ResponseWriter().body(version, topics)
 
 
 def throttled(version: int, body: Sequence[bytes | memoryview], delay_ms: int) -> list[bytes]:
     """Set the throttle time in a response body returned by `encode`."""
     data = b"".join(body)
     end = len(data) - 1 if version >= FLEXIBLE_FROM else len(data)
-    return [data[: end - len(_NO_THROTTLE)] + _COUNT.pack(delay_ms) + data[end:]]
-
-
-def _write_topics(out: bytearray, version: int, topics: Sequence[ProducedTopic]) -> None:
-    out += _COUNT.pack(len(topics))
-    for topic in topics:
-        _write_string(out, topic.name)
-        out += _COUNT.pack(len(topic.partitions))
-        for partition in topic.partitions:
-            out += _PARTITION.pack(*partition[:4])
-            if version >= _LOG_START_OFFSET_FROM:
-                out += _LOG_START_OFFSET.pack(partition.log_start_offset)
-            if version >= _ERROR_MESSAGE_FROM:
-                out += _COUNT.pack(len(partition.record_errors))
-                for index, text in partition.record_errors:
-                    out += _COUNT.pack(index)
-                    _write_string(out, text)
-                _write_string(out, partition.error_text)
-
-
-def _write_string(out: bytearray, text: str | None) -> None:
-    if text is None:
-        out += _NULL_STRING
-        return
-    data = text.encode()
-    out += _SIZE.pack(len(data))
-    out += data
-
-
-def _write_flexible_topics(out: bytearray, version: int, topics: Sequence[ProducedTopic]) -> None:
-    write_uvarint(out, len(topics) + 1)
-    for topic in topics:
-        if version >= TOPIC_IDS_FROM:
-            out += topic.topic_id
-        else:
-            _write_compact_string(out, topic.name)
-        write_uvarint(out, len(topic.partitions) + 1)
-        for partition in topic.partitions:
-            out += _PARTITION.pack(*partition[:4])
-            out += _LOG_START_OFFSET.pack(partition.log_start_offset)
-            write_uvarint(out, len(partition.record_errors) + 1)
-            for index, text in partition.record_errors:
-                out += _COUNT.pack(index)
-                _write_compact_string(out, text)
-                out.append(0)
-            _write_compact_string(out, partition.error_text)
-            out.append(0)
-        out.append(0)
-
-
-def _write_compact_string(out: bytearray, text: str | None) -> None:
-    if text is None:
-        out.append(0)
-        return
-    data = text.encode()
-    write_uvarint(out, len(data) + 1)
-    out += data
+    return [data[: end - _THROTTLE_BYTES] + delay_ms.to_bytes(_THROTTLE_BYTES) + data[end:]]

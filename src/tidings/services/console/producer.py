@@ -14,14 +14,15 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, consume
 from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.outgoing import Outgoing
-from tidings.client.producer import Producer, first_failure
+from tidings.client.producer import Producer
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
 from tidings.data.schemas.lookup import PARTS, Origin, origins_of
 from tidings.inputs.record_formats import Format
+from tidings.protocol.batches.headers import Headers, name_of
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import Headers, RecordFields, name_of
+from tidings.protocol.batches.records import RecordFields, columns_of
 from tidings.services.console.schema_decoding import Schemas
 
 _NOTHING = RecordFields(0, None, None, ())
@@ -97,9 +98,9 @@ async def append(
     producer = Producer(
         cluster, topic, leaders, Compression.NONE, partitioner=partitioning.partitioner
     )
-    outcomes = await producer.send([RecordFields(SystemClock().now_ms(), *content)])
-    if failure := first_failure(outcomes):
-        raise failure[1]
+    results = await producer.send(columns_of([(SystemClock().now_ms(), *content)]))
+    if error := results.outcomes()[0].error:
+        raise error
 
 
 async def content_of(

@@ -1,6 +1,6 @@
 """Formats the records that match a filter, for the web page or for download."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -9,12 +9,13 @@ import msgspec
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.loading.dead_letters import failure_of
 from tidings.client.record_filter import RecordFilter, with_text_headers
-from tidings.client.record_lines import json_of
+from tidings.client.record_lines import PrintedLine, printed_line
 from tidings.data.schemas.decoding import schema_header
 from tidings.data.schemas.lookup import Origin, origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.inputs.record_formats import RecordFormats
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.columns import Finder
+from tidings.protocol.batches.headers import Headers
 from tidings.services.console.content import PREVIEW_CHARACTERS, shown
 from tidings.services.console.schema_decoding import Schemas
 
@@ -35,9 +36,9 @@ class View(Generic[T]):
         self.selection = selection
         self._render = render
 
-    def may_keep(self, records: bytes | memoryview) -> bool:
+    def finder(self, *, is_exact: bool) -> Finder | None:
         """See `Filter`."""
-        return self.selection.may_keep(records)
+        return self.selection.finder(is_exact=is_exact)
 
     def keep(self, record: ConsumedRecord) -> T | None:
         """See `Filter`."""
@@ -89,7 +90,7 @@ def for_file(
     _schemas: Schemas, _topic: str, _formats: RecordFormats, record: ConsumedRecord
 ) -> bytes:
     """Format a record as a line of `tidings consume --json`, which keeps all of its bytes."""
-    return _encoded(record, json_of(record, record.fields.key, record.fields.value))
+    return _encoded(record, printed_line(record, record.fields.key, record.fields.value))
 
 
 def for_decoded_file(
@@ -111,10 +112,12 @@ def for_decoded_file(
     readable = with_text_headers(record, formats)
     if [*readable.fields.headers] != [*record.fields.headers]:
         decoded_parts.append("headers")
-    return _encoded(record, json_of(readable, key, value) | {"decoded": decoded_parts})
+    line = printed_line(readable, key, value)
+    line.decoded = decoded_parts
+    return _encoded(record, line)
 
 
-def _encoded(record: ConsumedRecord, line: Mapping[str, object]) -> bytes:
+def _encoded(record: ConsumedRecord, line: PrintedLine) -> bytes:
     """Encode a line of a download. An upload leaves out the lines that name a transaction."""
-    mark = {"transaction": record.transaction} if record.transaction else {}
-    return msgspec.json.encode({**line, **mark}) + b"\n"
+    line.transaction = record.transaction or msgspec.UNSET
+    return msgspec.json.encode(line) + b"\n"

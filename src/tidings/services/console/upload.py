@@ -39,7 +39,7 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
 from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding
-from tidings.protocol.batches.records import Headers
+from tidings.protocol.batches.headers import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
 from tidings.services.console.partitioning import partitioning_of

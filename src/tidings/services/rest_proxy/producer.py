@@ -14,8 +14,8 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.producer import Producer, SendOutcome, first_failure
 from tidings.clock import SystemClock
 from tidings.errors import Indeterminate, Unavailable
+from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.rest_proxy.formats import NULL, SCHEMA_TYPES, Format, format_of, to_bytes
 from tidings.services.rest_proxy.messages import (
@@ -85,9 +85,10 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
             )
             records = await _in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
-            outcomes = await producer.send(records, partitions, skipped_max=len(records))
+            results = await producer.send(records, partitions, skipped_max=len(partitions))
+        outcomes = await _in_thread(results.outcomes)
         offsets = await _in_thread(_results, outcomes)
-        await _in_thread(_clear, body.records, records, outcomes)
+        await _in_thread(_clear, body.records, records.keys, records.values, outcomes)
         return json_response(
             {
                 "offsets": offsets,
@@ -133,16 +134,17 @@ def _partitions(records: Sequence[RequestRecord], in_path: int | None) -> list[i
 
 def _serialize(
     records: Sequence[RequestRecord], key: _Serialize, value: _Serialize, now_ms: int
-) -> list[RecordFields]:
+) -> RecordColumns:
     size_bytes = 0
 
-    def convert(serialize: _Serialize, content: msgspec.Raw, path: str) -> bytes | None:
+    def convert(serialize: _Serialize, content: msgspec.Raw, index: int, part: str) -> bytes | None:
         nonlocal size_bytes
         if content == NULL:
             return None
         try:
             data = serialize(bytes(content))
         except (ValueError, RecursionError) as error:
+            path = f"records[{index}].{part}"
             raise Failure(NOT_CONVERTED, f"Cannot convert {path}: {error}") from error
         size_bytes += len(data)
         if size_bytes > SERIALIZED_BYTES_MAX:
@@ -153,15 +155,11 @@ def _serialize(
             )
         return data
 
-    return [
-        RecordFields(
-            now_ms,
-            convert(key, record.key, f"records[{index}].key"),
-            convert(value, record.value, f"records[{index}].value"),
-            (),
-        )
-        for index, record in enumerate(records)
-    ]
+    columns = RecordColumns([now_ms] * len(records), [], [], [()] * len(records))
+    for index, record in enumerate(records):
+        columns.keys.append(convert(key, record.key, index, "key"))
+        columns.values.append(convert(value, record.value, index, "value"))
+    return columns
 
 
 def _results(outcomes: Sequence[SendOutcome]) -> msgspec.Raw:

@@ -1,3 +1,1 @@
-VERSION: int
-
 def read_ranges(ranges: tuple[tuple[bytes, int, int], ...], /) -> bytes | None: ...

@@ -5,18 +5,15 @@ reading a small range from the page cache. `_ranges.c` releases the GIL once for
 """
 
 import os
-from collections.abc import Callable
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 
+from tidings.compiled import IS_COMPILED
 from tidings.stores.files.system_calls import READ, open_file, read_at
 
 FileRange = tuple[bytes, int, int]
 """The encoded path of a file, a position in the file, and a size."""
-
-_NATIVE_VERSION = 1
-"""The version of `_ranges.c` that matches this module."""
 
 
 def read_ranges_in_python(ranges: tuple[FileRange, ...], /) -> bytes | None:
@@ -35,15 +32,12 @@ def read_ranges_in_python(ranges: tuple[FileRange, ...], /) -> bytes | None:
     return data if len(data) == sum(map(itemgetter(2), ranges)) else None
 
 
-def _load() -> Callable[[tuple[FileRange, ...]], bytes | None]:
-    try:
-        from tidings.stores.files import _ranges  # noqa: PLC0415 -- optional
-    except ImportError:
-        return read_ranges_in_python
-    return _ranges.read_ranges if _ranges.VERSION == _NATIVE_VERSION else read_ranges_in_python
+if IS_COMPILED:
+    from tidings.stores.files import _ranges
 
-
-read_ranges = _load()
+    read_ranges = _ranges.read_ranges
+else:
+    read_ranges = read_ranges_in_python
 """The C implementation if it is available, otherwise `read_ranges_in_python`.
 
 The C implementation returns a bytearray, in which a response can set offsets without a copy.

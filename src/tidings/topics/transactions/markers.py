@@ -6,8 +6,9 @@ then the epoch of the coordinator, which is always 0 here. All numbers are big-e
 
 import struct
 
+from tidings.protocol.batches.columns import RecordColumns, encode_records
 from tidings.protocol.batches.record_batch import CONTROL, TRANSACTIONAL
-from tidings.protocol.batches.records import RecordFields, decode_batch, encode_record, with_header
+from tidings.protocol.batches.records import decode_batch, with_header
 
 _KEY = struct.Struct(">hh")
 _VALUE = struct.Struct(">hi")
@@ -18,7 +19,7 @@ _NO_SEQUENCE = -1
 
 def _record(*, is_commit: bool) -> bytes:
     key, value = _KEY.pack(_VERSION, is_commit), _VALUE.pack(_VERSION, _COORDINATOR_EPOCH)
-    return encode_record(0, 0, RecordFields(0, key, value, ()))
+    return encode_records(RecordColumns([0], [key], [value], [()]), [0])[0]
 
 
 _COMMIT, _ABORT = _record(is_commit=True), _record(is_commit=False)

@@ -22,7 +22,7 @@ from tidings.protocol.batches.record_batch import (
     rewritten,
 )
 from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_batch
-from tidings.protocol.batches.walk import read_record
+from tidings.protocol.batches.walk import RecordCursor
 from tidings.topics.transactions.markers import marker
 from tidings.trouble.cluster.transaction_writer import TransactionWriter
 from tidings.trouble.history.events import BAD_RECORD_HEADER
@@ -296,12 +296,11 @@ def _keep_records(data: bytes, offset_deltas: Sequence[int]) -> bytes:
     """Remove all other records from an uncompressed batch, which keeps its range of offsets."""
     header = read_header(data)
     kept = []
-    position = HEADER_BYTES
+    cursor = RecordCursor(data, HEADER_BYTES)
     for delta in range(header.record_count):
-        *_, end = read_record(data, position, 0)
+        cursor.advance()
         if delta in offset_deltas:
-            kept.append(data[position:end])
-        position = end
+            kept.append(data[cursor.start : cursor.end])
     return rewritten(
         data,
         header._replace(record_count=len(kept)),

@@ -11,11 +11,11 @@ from random import Random
 import pytest
 
 from tests.support import generated_records as generated
+from tests.support.forms import needs_compiled
 from tests.support.realistic_records import MONEY, TOPICS, record
 from tests.support.schema_catalogs import batch_of, catalog_of, converted, framed
 from tests.support.sweeps import sample
 from tidings.data.columns.column import Column, ColumnPurpose
-from tidings.data.columns.registered import wire
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import hints_for
 from tidings.data.schemas.decoding import Decoder
@@ -23,7 +23,7 @@ from tidings.data.schemas.lookup import Origin
 
 pytestmark = [
     pytest.mark.extended,
-    pytest.mark.skipif(not wire.is_available(), reason="the C extension is not built"),
+    needs_compiled,
 ]
 
 SCHEMAS = int(os.environ.get("TIDINGS_SCHEMAS", sample("8", sweep="20")))

@@ -16,7 +16,6 @@
 #error "fixed-size numbers are copied unchanged, which requires a little-endian machine"
 #endif
 
-#define VERSION 2          /* must match wire.py */
 #define DEPTH_MAX 200      /* bounds the recursion while a recursive type is skipped */
 #define VALUES_PER_BYTE 16 /* bounds the time and memory for values that take no bytes */
 #define DECIMAL_BYTES 16
@@ -585,19 +584,9 @@ static PyMethodDef methods[] = {
     {NULL, NULL, 0, NULL},
 };
 
-static int add_version(PyObject *module)
-{
-    return PyModule_AddIntConstant(module, "VERSION", VERSION);
-}
-
-static PyModuleDef_Slot slots[] = {
-    {Py_mod_exec, add_version},
-    {0, NULL},
-};
-
 static struct PyModuleDef definition = {
     PyModuleDef_HEAD_INIT, "_wire", "Splits Avro and Protobuf payloads into buffers.", 0, methods,
-    slots, NULL, NULL, NULL,
+    NULL, NULL, NULL, NULL,
 };
 
 PyMODINIT_FUNC PyInit__wire(void)

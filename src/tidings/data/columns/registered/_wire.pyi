@@ -1,7 +1,5 @@
 from typing_extensions import Buffer
 
-VERSION: int
-
 def split(
     plan: list[tuple[int, int, int, int, int, int, bool, list[int]]],
     is_avro: bool,

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from tidings.compiled import IS_COMPILED
 from tidings.data.columns import types
 from tidings.data.columns.arrays import arrow_type
 from tidings.data.columns.coercion import Fitter
@@ -85,7 +86,7 @@ def reader(
 ) -> Reader | None:
     """Return a reader that converts to the type of `fitter`, or None if that is impossible."""
     place = _Place(fitter.type, fitter.path, (), renames, labels)
-    bound = _Binder(fitter).bind(part, place) if wire.is_available() else None
+    bound = _Binder(fitter).bind(part, place) if IS_COMPILED else None
     if bound is None or bound.node.op is Op.NOTHING:
         return None
     return partial(_read, bound, wire.Plan(bound.node))

@@ -1,16 +1,20 @@
 """Splits many Avro or Protobuf payloads into one array of values for each node of a plan.
 
-`_wire.c` does the work. Where it was not compiled, all records are decoded one at a time.
+`_wire.c` does the work. Without compiled code, no `Plan` can be used, and all records are decoded
+one at a time.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import NamedTuple
 
 import pyarrow as pa
 
-_VERSION = 2
+from tidings.compiled import IS_COMPILED
+
+if IS_COMPILED:
+    from tidings.data.columns.registered import _wire
 
 
 class Op(IntEnum):
@@ -107,22 +111,6 @@ def _array(kind: pa.DataType, length: int, *buffers: bytes) -> pa.Array:
     return pa.Array.from_buffers(kind, length, [None, *map(pa.py_buffer, buffers)])
 
 
-def _compiled() -> Callable[..., list[tuple[int, bytes, bytes, bytes]]] | None:
-    try:
-        from tidings.data.columns.registered import _wire  # noqa: PLC0415 -- not everywhere
-    except ImportError:
-        return None
-    return _wire.split if _wire.VERSION == _VERSION else None
-
-
-_split = _compiled()
-
-
-def is_available() -> bool:
-    """Return whether a `Plan` can be used."""
-    return _split is not None
-
-
 class Plan:
     """A tree of nodes, in the form that `_wire.c` takes."""
 
@@ -143,9 +131,8 @@ class Plan:
 
         Payloads that are invalid or unusual are omitted. The rows of the root are the others.
         """
-        assert _split is not None, "the caller has checked `is_available`"
         _, offsets, data = records.buffers()
         offsets = offsets.slice(4 * records.offset, 4 * (len(records) + 1))
         is_avro = self._nodes[0].op is not Op.MESSAGE
-        results = _split(self._steps, is_avro, data or b"", offsets, start)
+        results = _wire.split(self._steps, is_avro, data or b"", offsets, start)
         return dict(zip(self._nodes, map(Values._make, results), strict=True))

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from tidings.compiled.output import varint
 from tidings.data.schemas.avro.types import AvroType
-from tidings.protocol.batches.varints import varint
 
 VALUES_MAX = 2000
 """The maximum number of values in an example. Nested types can expand without bound."""

@@ -3,10 +3,10 @@
 from operator import attrgetter
 from typing import Final
 
+from tidings.compiled import IS_COMPILED
 from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, end_within
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.joining import IS_COMPILED
 from tidings.engine.read.record_bytes import IsIntact, verify_batches
 from tidings.engine.settings import MIB
 from tidings.ports import BlobSpan, ScatteredBlobStore
