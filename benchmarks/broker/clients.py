@@ -15,6 +15,9 @@ from confluent_kafka.admin import (
     AclOperation,
     AclPermissionType,
     AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
     OffsetSpec,
     ResourcePatternType,
     ResourceType,
@@ -62,6 +65,14 @@ def create_topic(
         if metadata is not None and len(metadata.partitions) == partitions:
             return
     raise MeasurementError(f"the topic {topic} did not appear in the metadata")
+
+
+def set_group_config(address: str, group: str, name: str, value: str) -> None:
+    """Set a config of a group, which need not exist yet."""
+    entry = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+    resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=[entry])
+    admin = AdminClient(client_config(address))
+    admin.incremental_alter_configs([resource])[resource].result(WAIT_TIMEOUT_S)
 
 
 def create_acls(address: str) -> None:

@@ -113,7 +113,7 @@ def _position_groups(
     backlog: Backlog, broker: RunningBroker, load: Load, group_count: int
 ) -> tuple[list[str], int]:
     """Spread new groups evenly over a backlog. Return them, and the record count for each."""
-    ends = _fill(backlog, broker, load)
+    ends = fill(backlog, broker, load)
     count, total = int(backlog.count(load) * load.read_share) // group_count, sum(ends)
     groups = [f"benchmark-{next(_group_numbers)}" for _ in range(group_count)]
     for number, group in enumerate(groups, 1):
@@ -122,7 +122,7 @@ def _position_groups(
     return groups, count
 
 
-def _fill(backlog: Backlog, broker: RunningBroker, load: Load) -> list[int]:
+def fill(backlog: Backlog, broker: RunningBroker, load: Load) -> list[int]:
     """Write the records that a backlog still lacks, and return its end offsets."""
     address, topic, partitions = broker.address, backlog.topic(broker), backlog.partitions
     ends = clients.end_offsets(address, topic, partitions)

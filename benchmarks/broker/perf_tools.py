@@ -1,4 +1,4 @@
-"""Runs kafka-producer-perf-test and kafka-consumer-perf-test, each time in a new JVM."""
+"""Runs Kafka's perf tools for producers, consumers and share consumers, each time in a new JVM."""
 
 import os
 import re
@@ -61,6 +61,41 @@ def consume(address: str, topic: str, count: int, groups: Sequence[str]) -> Repl
     return parse_consumer_output(_run(tool, address, topic, count), count, len(groups))
 
 
+def share(
+    address: str, topic: str, count: int, group: str, workers: int, properties: Sequence[str]
+) -> float:
+    """Acknowledge `count` records in a share group; return the records per second."""
+    tool = ["org.apache.kafka.tools.ShareConsumerPerformance", "--group", group]
+    tool += [f"--threads={workers}", f"--timeout={TOOL_TIMEOUT_S * 1000:.0f}"]
+    tool += ["--show-detailed-stats", "--reporting-interval=20", "--date-format", _ISO_DATE]
+    tool += [f"--command-property={line}" for line in properties]
+    return parse_share_output(_run(tool, address, topic, count), count)
+
+
+def parse_share_output(output: str, count: int) -> float:
+    """Return the rate of the second half of the records.
+
+    The tool's own rate includes the seconds in which the workers wait for their assignments, and
+    in which the JVM compiles the client.
+    """
+    if "WARNING" in output:
+        raise MeasurementError(f"not all {count} records were acknowledged: {_tail(output)}")
+    pattern = r"^\S+, (\S+), .*, (\d+), \d+ for share consumer (\d+)$"
+    reports = sorted(
+        (datetime.fromisoformat(end).timestamp(), int(records), worker)
+        for end, records, worker in re.findall(pattern, output, re.MULTILINE)
+    )
+    by_worker: dict[str, int] = {}
+    totals: list[tuple[float, int]] = []
+    for time_s, records, worker in reports:
+        by_worker[worker] = records
+        if (total := sum(by_worker.values())) >= count / 2:
+            totals.append((time_s, total))
+    if not totals or totals[0][0] == totals[-1][0]:
+        raise MeasurementError(f"{count} records are too few for a rate")
+    return (totals[-1][1] - totals[0][1]) / (totals[-1][0] - totals[0][0])
+
+
 def parse_producer_output(output: str, count: int) -> float:
     """Return the rate in MiB/s. The tool exits with 0 even if records failed, so count them."""
     summary = re.search(
@@ -101,9 +136,14 @@ def _run(tool: Sequence[str], address: str, topic: str, count: int) -> str:
             config.write(f"ssl.truststore.location={authority}\n")
             config.flush()
             command += ["--command-config", config.name]
-        result = subprocess.run(
-            command, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False
-        )
+        return output_of(command)
+
+
+def output_of(command: Sequence[str], stdin: str = "") -> str:
+    """Run a tool, and return its output. Raises MeasurementError if it fails."""
+    result = subprocess.run(
+        command, input=stdin, capture_output=True, text=True, timeout=TOOL_TIMEOUT_S, check=False
+    )
     if result.returncode:
         raise MeasurementError(_tail(result.stdout + result.stderr))
     return result.stdout

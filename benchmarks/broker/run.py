@@ -23,6 +23,7 @@ from tempfile import TemporaryDirectory
 import instructions
 import lifetime
 import perf_rows
+import queue_rows
 from harness import processes
 from harness.brokers import TIDINGS, Peer, at_commit
 from harness.session import Session, stopping_on_sigterm
@@ -37,6 +38,8 @@ KAFKA, KAFKA_WITH_FLUSH = "Kafka", "Kafka, flush"
 
 LIMIT = "limit"
 """The column for the upper bound that the disk or the load generator imposes."""
+
+PERF_ROWS = perf_rows.ROWS | queue_rows.ROWS
 
 LIFETIME = "lifetime"
 
@@ -54,7 +57,8 @@ class Benchmark:
 
     def __init__(self, peers: Sequence[Peer], load: Load, options: argparse.Namespace) -> None:
         """Store the brokers' data in `options.folder`, and the results in `options.markdown`."""
-        self.table = Table([*(peer.name for peer in peers), LIMIT], TIDINGS)
+        bound = queue_rows.TABLE if queue_rows.WORKERS.keys() & options.perf_tools else LIMIT
+        self.table = Table([*(peer.name for peer in peers), bound], TIDINGS)
         self.session = Session(options.rounds)
         self._peers = peers
         self._load = load
@@ -95,11 +99,13 @@ class Benchmark:
                 self._add(peer.name, memory_figures(broker.process_id))
 
     def measure_with_perf_tools(self, names: Sequence[str]) -> None:
-        """Run rows of `perf_rows`. Only brokers whose syncs can be delayed get slow syncs."""
+        """Run some of `PERF_ROWS`. Only brokers whose syncs can be delayed get slow syncs."""
         ordinary = [name for name in names if name != perf_rows.SLOW_SYNC_ROW]
         with self._running(self._peers if ordinary else []) as running:
             for name in ordinary:
-                self.measure_row(name, perf_rows.ROWS[name], running, prefix=f"{name}, ")
+                self.measure_row(name, PERF_ROWS[name], running, prefix=f"{name}, ")
+                if name in queue_rows.WORKERS:
+                    self._measure_table_of_jobs(name)
         if (name := perf_rows.SLOW_SYNC_ROW) in names:
             slow_peers = [
                 with_slow_syncs(peer)
@@ -107,7 +113,13 @@ class Benchmark:
                 if peer.is_tidings or peer.name == KAFKA_WITH_FLUSH
             ]
             with self._running(slow_peers) as running:
-                self.measure_row(name, perf_rows.ROWS[name], running, prefix=f"{name}, ")
+                self.measure_row(name, PERF_ROWS[name], running, prefix=f"{name}, ")
+
+    def _measure_table_of_jobs(self, name: str) -> None:
+        for column in self.session.turns(name, [queue_rows.TABLE]):
+            with self._attempt(column, name):
+                figures = queue_rows.on_table(queue_rows.WORKERS[name], self._load)
+                self._add(column, {f"{name}, {label}": each for label, each in figures.items()})
 
     @contextlib.contextmanager
     def _running(self, peers: Sequence[Peer]) -> Iterator[dict[Peer, RunningBroker]]:
@@ -262,7 +274,7 @@ def _parse_arguments() -> argparse.Namespace:
         "--perf-tools",
         nargs="*",
         metavar="ROW",
-        help=f"measure these rows, such as 'read-*', or all: {', '.join(perf_rows.ROWS)}",
+        help=f"measure these rows, such as 'read-*', or all: {', '.join(PERF_ROWS)}",
     )
     parser.add_argument(
         "--backlog-mb", type=int, help=f"for --perf-tools (default: {Load().backlog_mb})"
@@ -278,7 +290,7 @@ def _parse_arguments() -> argparse.Namespace:
     )
     options = parser.parse_args()
     try:
-        options.perf_tools = select(list(perf_rows.ROWS), options.perf_tools)
+        options.perf_tools = select(list(PERF_ROWS), options.perf_tools)
     except ValueError as error:
         parser.error(str(error))
     if options.perf_tools:

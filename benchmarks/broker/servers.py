@@ -2,8 +2,9 @@
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest import mock
 
@@ -22,6 +23,10 @@ FLUSH_EVERY_RECORD = "log.flush.interval.messages=1"
 TRANSACTION_LOG_PARTITIONS = "transaction.state.log.num.partitions=50"
 """Kafka's default. With the tests' single partition, all producers would wait for the same lock."""
 
+SHARE_STATE_ON_ONE_NODE = [
+    f"share.coordinator.state.topic.{name}=1" for name in ("replication.factor", "min.isr")
+]
+
 ROUND_TRIP_S = 0.005
 SLOW_SYNC_MS = 3
 
@@ -30,7 +35,7 @@ def kafka_on(
     folder: Path, *settings: str, more_listeners: Sequence[str] = ()
 ) -> AbstractContextManager[brokers.Broker]:
     """Start Kafka with additional properties."""
-    lines = [TRANSACTION_LOG_PARTITIONS, *settings]
+    lines = [TRANSACTION_LOG_PARTITIONS, *SHARE_STATE_ON_ONE_NODE, *settings]
     return brokers.kafka(settings=lines, more_listeners=more_listeners, data_folder=folder)
 
 
@@ -60,11 +65,13 @@ def with_slow_syncs(peer: Peer) -> Peer:
 
 
 @contextmanager
-def tidings_on_postgres(_folder: Path) -> Iterator[brokers.Broker]:
-    """Start Tidings with metrics, on a new PostgreSQL with a round trip of `ROUND_TRIP_S`."""
+def tidings_on_postgres(round_trip_s: float, _folder: Path) -> Iterator[brokers.Broker]:
+    """Start Tidings with metrics, on a new PostgreSQL."""
     with (
         databases.postgres() as postgres,
-        databases.delayed(postgres, ROUND_TRIP_S) as relay,
+        databases.delayed(postgres, round_trip_s)
+        if round_trip_s
+        else nullcontext(postgres) as relay,
         harness.brokers.tidings("--store", databases.postgres_url(relay.address)) as broker,
     ):
         yield broker
@@ -93,7 +100,11 @@ PEERS = (
 Tansu keeps everything in memory, because its prebuilt binary lacks SQLite.
 """
 
-OPTIONAL_PEERS = (Peer("PostgreSQL, 5 ms", tidings_on_postgres), Peer("etcd and S3", tidings_on_s3))
+OPTIONAL_PEERS = (
+    Peer("PostgreSQL", partial(tidings_on_postgres, 0)),
+    Peer("PostgreSQL, 5 ms", partial(tidings_on_postgres, ROUND_TRIP_S)),
+    Peer("etcd and S3", tidings_on_s3),
+)
 """Peers that are measured only if `--peers` names them."""
 
 

@@ -1,6 +1,7 @@
 """The broker benchmark: its warm-up, its parsing of Kafka's perf tools, and a smoke test."""
 
 import itertools
+import re
 import subprocess
 import sys
 
@@ -11,7 +12,7 @@ from harness.table import speed
 from harness.warm_up import PLATEAU_S, warm_up
 
 from tests import ROOT
-from tests.support.servers import dependencies
+from tests.support.servers import databases, dependencies
 from tests.support.servers.skipping import skip_if_missing
 
 
@@ -72,6 +73,34 @@ def test_rate_of_groups_spans_the_first_join_to_the_last_record():
 def test_incomplete_replay_fails(count, groups, error):
     with pytest.raises(MeasurementError, match=error):
         perf_tools.parse_consumer_output(TWO_GROUPS, count, groups)
+
+
+TWO_WORKERS = "".join(
+    f"1970-01-01T00:00:00.000+0000, 1970-01-01T00:00:{second}.000+0000, 0.1, 0.1, 9.0, {records}, "
+    f"20 for share consumer {worker}\n"
+    for second, records, worker in [(10, 10, 1), (20, 40, 2), (22, 60, 2), (21, 40, 1)]
+)
+
+
+def test_rate_of_workers_is_that_of_the_second_half_of_their_jobs():
+    assert perf_tools.parse_share_output(TWO_WORKERS, 100) == 25
+    with pytest.raises(MeasurementError, match="too few"):
+        perf_tools.parse_share_output(TWO_WORKERS, 200)
+    with pytest.raises(MeasurementError, match="not all"):
+        perf_tools.parse_share_output(f"{TWO_WORKERS}WARNING: Exiting before consuming", 100)
+
+
+@pytest.mark.extended
+@pytest.mark.real
+def test_workers_are_measured_beside_a_table_of_jobs():
+    with skip_if_missing():
+        dependencies.kafka_jars()
+        databases.postgres_bin_folder()
+    command = [sys.executable, ROOT / "benchmarks/broker", "--quick", "--rounds=1"]
+    command += ["--peers=Tidings", "--perf-tools", "queue-4"]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert re.search(r"\| queue-4, jobs/s \| [\d,.]+ \| [\d,.]+ \(", result.stdout), result.stdout
 
 
 @pytest.mark.extended
