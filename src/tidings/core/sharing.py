@@ -244,6 +244,15 @@ class SharePartition:
                 return run.first
         return self.end_offset if self._room(rules) > 0 else None
 
+    def last_needed(self, count: int) -> int:
+        """Return the offset up to which a fetch must read to find `count` available records."""
+        for run in self._runs:
+            if run.state is RecordState.AVAILABLE:
+                if run.size >= count:
+                    return run.first + count - 1
+                count -= run.size
+        return self.end_offset + count - 1
+
     def _room(self, rules: SharingRules) -> int:
         """Return how many more records may be in flight."""
         return rules.records_max - sum(run.size for run in self._runs if not run.is_gap)

@@ -10,6 +10,7 @@ from tests.support.kafka.broker_in_memory import CLUSTER_ID
 from tidings.deployment.standalone import NoPeers, Storage
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import alone
 from tidings.kafka.serve import working
@@ -26,6 +27,7 @@ async def single_broker(
     order: MemoryOrderStore | None = None,
     blobs: MemoryBlobStore | None = None,
     log_settings: Settings | None = None,
+    batch_format: BatchFormat | None = None,
     seed: str = "broker/n0",
     **settings: Any,
 ) -> AsyncIterator[Broker]:
@@ -41,6 +43,7 @@ async def single_broker(
         clock=clock,
         rng=random.Random(seed),
         settings=log_settings,
+        batch_format=batch_format,
     )
     async with asyncio.TaskGroup() as tasks:
         node = tasks.create_task(log.run())

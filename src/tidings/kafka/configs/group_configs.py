@@ -5,7 +5,7 @@ settings.
 """
 
 from collections.abc import Mapping
-from functools import cached_property
+from functools import cached_property, lru_cache
 
 import msgspec
 
@@ -19,6 +19,9 @@ from tidings.kafka.declarations import INT_MAX
 from tidings.kafka.settings import DECLARED_CONFIGS, BrokerSettings, effective_value
 
 DOCUMENTS = "group-configs/"
+
+CACHED_SETTINGS_MAX = 1000
+"""How many different sets of group configs are kept in their parsed form."""
 """The document name prefix. Each document holds one group's configs."""
 
 _SESSION = "consumer.session.timeout.ms"
@@ -267,15 +270,13 @@ class GroupConfigs(GroupConfigRules, ConfigDocuments):
         GroupConfigRules.__init__(self, settings)
         ConfigDocuments.__init__(self, log, DOCUMENTS)
         self.share_sessions_max = settings.group_share_max_share_sessions
-
-    @cached_property
-    def _default_settings(self) -> GroupSettings:
-        return _settings_of(self.defaults)
+        self._settings_with = lru_cache(CACHED_SETTINGS_MAX)(
+            lambda own: _settings_of({**self.defaults, **dict(own)})
+        )
 
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
-        own = self.own(group_id)
-        return _settings_of({**self.defaults, **own}) if own else self._default_settings
+        return self._settings_with(tuple(self.own(group_id).items()))
 
     async def set(self, group_id: str, configs: Mapping[str, str]) -> None:
         """Validate and set some configs of a group.

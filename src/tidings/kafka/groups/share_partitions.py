@@ -85,6 +85,7 @@ class LiveSharePartition:
     ) -> None:
         """Create the partition. Call `begin` before using it."""
         self.key = key
+        self._document_name = key.document
         self.partition: SharePartition
         # Requests that wait for its records.
         self.watches: dict[Watch, TopicPartition] = {}
@@ -113,7 +114,7 @@ class LiveSharePartition:
     @property
     def is_outdated(self) -> bool:
         """Whether another broker has changed or removed the stored document (H5)."""
-        stored = self._log.state.shared.by_name.get(self.key.document)
+        stored = self._log.state.shared.by_name.get(self._document_name)
         version = stored.version if stored else 0
         # The fold may have this broker's own document before `_save` knows its version.
         is_own = stored is not None and stored.content == self._saving
@@ -152,7 +153,7 @@ class LiveSharePartition:
     async def _save(self) -> None:
         self._is_settled.clear()
         # Acknowledgements that arrive during the save are not part of it.
-        count, name = self._latest_count, self.key.document
+        count, name = self._latest_count, self._document_name
         content = self._saving = encode_share_partition(self._latest)
         exhausted, self._exhausted = self._exhausted, []
         try:

@@ -8,12 +8,12 @@ import asyncio
 import logging
 import math
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from itertools import chain, islice
 from operator import attrgetter
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -39,7 +39,7 @@ from tidings.kafka.groups.dead_letters import DeadLetters
 from tidings.kafka.groups.exhausted_records import ExhaustedRecords
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_partitions import LiveSharePartition, SharePartitions
-from tidings.kafka.groups.share_reads import read_records
+from tidings.kafka.groups.share_reads import ShareReader
 from tidings.kafka.groups.share_sessions import SessionKey, ShareSessions
 from tidings.pacing import ITEMS_PER_SLICE, slices
 from tidings.ports import Clock
@@ -69,6 +69,8 @@ SESSION_SWEEP_INTERVAL_MS = 5_000
 
 
 logger = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 
 class FetchLimits(NamedTuple):
@@ -140,6 +142,7 @@ class Sharing:
             on_failed=self.dead_letters.write_soon,
         )
         self.sessions = ShareSessions(configs.share_sessions_max)
+        self._reader = ShareReader(log)
         self._next_sweep_ms = 0
 
     async def _find(
@@ -185,13 +188,10 @@ class Sharing:
         acknowledgements: Mapping[TopicIdPartition, Sequence[Acknowledgement]],
     ) -> dict[TopicIdPartition, ErrorCode]:
         """Apply a member's acknowledgements; return the result for each partition."""
-        async with asyncio.TaskGroup() as tasks:
-            # Concurrent saves share one write.
-            outcomes = {
-                name: tasks.create_task(self._acknowledge(session_key, name, of_partition))
-                for name, of_partition in acknowledgements.items()
-            }
-        return {name: task.result() for name, task in outcomes.items()}
+        return await _for_each(
+            acknowledgements,
+            lambda name: self._acknowledge(session_key, name, acknowledgements[name]),
+        )
 
     async def _acknowledge(
         self,
@@ -319,8 +319,9 @@ class Sharing:
         }
         queue = [_Queued(name, live[name], partitions[name]) for name in partitions]
         end_ms = loop_now_ms() + limits.wait_ms
-        with self._log.watch(list(partitions.values())) as watch:
-            for name, topic_partition in partitions.items():
+        watched = partitions if limits.wait_ms > 0 else {}
+        with self._log.watch(list(watched.values())) as watch:
+            for name, topic_partition in watched.items():
                 live[name].watches[watch] = topic_partition
             try:
                 while True:
@@ -342,7 +343,7 @@ class Sharing:
                     except TimeoutError:
                         pass
             finally:
-                for name in partitions:
+                for name in watched:
                     del live[name].watches[watch]
 
     async def fetch_backlog(
@@ -408,9 +409,7 @@ class Sharing:
         Otherwise the group would seem to lag behind until the next record. Return the errors.
         """
         moved = [name for name in live if live[name].has_moved]
-        async with asyncio.TaskGroup() as tasks:
-            saves = {name: tasks.create_task(_save(live[name])) for name in moved}
-        codes = {name: task.result() for name, task in saves.items()}
+        codes = await _for_each(moved, lambda name: _save(live[name]))
         return {
             name: FetchedShare(code) for name, code in codes.items() if code is not ErrorCode.none
         }
@@ -421,17 +420,19 @@ class Sharing:
         live: dict[TopicIdPartition, LiveSharePartition] = {}
         refused: dict[TopicIdPartition, FetchedShare] = {}
         async for chunk in slices(names):
-            async with asyncio.TaskGroup() as tasks:
-                lookups = {
-                    name: tasks.create_task(self._find(group_id, name, settings)) for name in chunk
-                }
-            for name, task in lookups.items():
-                outcome = task.result()
+            missing = [name for name in chunk if not self._is_loaded(group_id, name)]
+            found = await _for_each(missing, lambda name: self._find(group_id, name, settings))
+            for name in chunk:
+                outcome = found.get(name) or await self._find(group_id, name, settings)
                 if isinstance(outcome, ErrorCode):
                     refused[name] = FetchedShare(outcome)
                 else:
                     live[name] = outcome
         return live, refused
+
+    def _is_loaded(self, group_id: str, name: TopicIdPartition) -> bool:
+        live = self.partitions.loaded(ShareKey(group_id, *name))
+        return live is not None and not live.is_outdated
 
     async def _acquire_all(
         self,
@@ -510,12 +511,9 @@ class Sharing:
             offset = partition.first_available(rules)
             if offset is None or offset >= end or offset == tried_offset:
                 return FetchedShare()
-            # The records up to the share partition's end offset may be locked by other members.
-            record_count = (
-                min(limits.records_max, rules.records_max) + partition.end_offset - offset
-            )
-            stored = await read_records(
-                self._log, topic_partition, Offset(offset), limits.bytes_max, record_count
+            last = partition.last_needed(min(limits.records_max, rules.records_max))
+            stored = await self._reader.read(
+                live.key, topic_partition, range(offset, last + 1), limits.bytes_max
             )
             batches = [batch for batch in stored if batch.base_offset < end]
             aborted: Sequence[AbortedTransaction] = ()
@@ -552,6 +550,17 @@ class Sharing:
         return (
             is_current and self._log.state.topic_ids.get(live.key.topic_id) == topic_partition.topic
         )
+
+
+async def _for_each(
+    names: Collection[TopicIdPartition], work: Callable[[TopicIdPartition], Coroutine[Any, Any, T]]
+) -> dict[TopicIdPartition, T]:
+    """Work on partitions concurrently, so that their saves share one write."""
+    if len(names) <= 1:
+        return {name: await work(name) for name in names}
+    async with asyncio.TaskGroup() as tasks:
+        results = {name: tasks.create_task(work(name)) for name in names}
+    return {name: task.result() for name, task in results.items()}
 
 
 async def _save(live: LiveSharePartition) -> ErrorCode:

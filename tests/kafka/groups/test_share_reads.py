@@ -1,0 +1,76 @@
+"""Members that take one record at a time."""
+
+import asyncio
+import copy
+from unittest import mock
+
+from tests.kafka.groups.test_sharing import ACCEPT, RELEASE, A, Member, append, with_share_group
+from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.topics.compaction_keys import KeyedBatches
+
+ONE = {"max_records": 1, "share_acquire_mode": 1}
+
+
+@with_share_group()
+async def test_each_batch_is_read_once(broker):
+    for _ in range(3):
+        await append(broker, b"a", b"b", b"c", b"d")
+    members, taken = [Member(broker, name) for name in "mn"], []
+    with mock.patch.object(broker.log, "fetch", wraps=broker.log.fetch) as fetch:
+        for number in range(12):
+            done = [(number - 2, number - 2, ACCEPT)] if number >= 2 else []
+            taken += await members[number % 2].acquire(*done, **ONE)
+    assert taken == [(offset, offset, 1) for offset in range(12)]
+    assert [call.args[1] for call in fetch.call_args_list] == [0, 4, 8]
+
+
+@with_share_group()
+async def test_released_record_of_an_earlier_batch_comes_with_that_batch(broker):
+    await append(broker, b"early")
+    await append(broker, b"late", b"later")
+    first = Member(broker)
+    assert await first.acquire(**ONE) == [(0, 0, 1)]
+    assert await Member(broker, "other").acquire(**ONE) == [(1, 1, 1)]
+    assert b"early" in (await first.fetch((0, 0, RELEASE), **ONE)).records
+
+
+@with_share_group()
+async def test_fetch_reads_past_the_records_that_others_hold(broker):
+    for _ in range(6):
+        await append(broker, b"a")
+    first = Member(broker)
+    assert await first.acquire(**ONE) == [(0, 0, 1)]
+    assert await Member(broker, "other").acquire(max_records=3) == [(1, 3, 1)]
+    assert await first.acquire((0, 0, RELEASE), max_records=2) == [(0, 0, 2), (4, 4, 1)]
+
+
+@with_share_group()
+async def test_batch_is_read_again_from_a_replaced_state(broker):
+    await append(broker, b"a", b"b")
+    member, partitions = Member(broker), broker.log.state.partitions
+    await member.acquire(**ONE)
+    partitions[A] = copy.copy(partitions[A])
+    with mock.patch.object(broker.log, "fetch", wraps=broker.log.fetch) as fetch:
+        assert await member.acquire(**ONE) == [(1, 1, 1)]
+    fetch.assert_called_once()
+
+
+@with_share_group(lambda: {"batch_format": KeyedBatches()})
+async def test_record_that_compaction_has_removed_is_not_delivered(broker):
+    async def write(*values):
+        records = [RecordFields(0, b"key", value, []) for value in values]
+        await broker.log.append(
+            A, encode_batch(records, Compression.NONE), record_count=len(values)
+        )
+
+    await write(b"first", b"erased")
+    member = Member(broker)
+    assert await member.acquire(**ONE) == [(0, 0, 1)]
+    assert not await member.acknowledge((0, 0, ACCEPT))
+    await write(b"newest")
+    configs = {"cleanup.policy": "compact", "segment.ms": "1", "max.compaction.lag.ms": "1"}
+    broker.log.set_topic_defaults(configs)
+    await asyncio.sleep(600)
+    assert broker.log.state.partitions[A].compacted_offset == 3
+    assert b"erased" not in (await Member(broker, "other").fetch(**ONE)).records
