@@ -52,7 +52,7 @@ fuzz: setup  ## Fuzz the broker's connection and its record batch parser.
 	$(BIN)/python -m tests.programs.fuzz.batches -runs=$(FUZZ_INPUTS)
 	$(BIN)/python -m tests.programs.fuzz.produce -runs=$(FUZZ_INPUTS)
 
-sanitizers: setup  ## Run the property tests of the C modules under ASan and UBSan (needs GCC on Linux).
+sanitizers: setup  ## Run the property tests of the compiled modules under ASan and UBSan (needs GCC on Linux).
 	$(BIN)/python -m tests.programs.sanitizers $(TESTS)
 
 ## Faults on real stores
@@ -159,6 +159,7 @@ bench: setup  ## Run every benchmark that the manual cites (two hours; needs idl
 	$(BIN)/python benchmarks/deletion.py erase
 	$(BIN)/python benchmarks/deletion.py erase --shared 0.1 --overdue
 	$(BIN)/python benchmarks/deletion.py compact
+	$(BIN)/python -m benchmarks.interfaces
 	$(BIN)/python benchmarks/data.py
 	$(BIN)/python benchmarks/data.py --schemas --rows 100000
 	$(BIN)/python benchmarks/designs.py --rounds 1 --time-limit 10

@@ -49,6 +49,7 @@ SHORT_RUNS = {
     "--setups linger+slot+blob --values JSON",
     "churn.py": "benchmarks/churn.py --connections 60 --idle 0",
     "data.py": "benchmarks/data.py --rows 100",
+    "interfaces": "-m benchmarks.interfaces --records 1 --rounds 1 --shapes zstd",
     "deletion.py": "benchmarks/deletion.py erase {folder} --mib 10 --overdue",
     "designs.py": "benchmarks/designs.py --rounds 1 --time-limit 1 --only 'journal, 2 nodes'",
     "growth.py": "benchmarks/growth.py --batches 1000 --data {folder}/data",
@@ -74,7 +75,13 @@ OWN_TESTS = {
 """The checks and benchmarks whose short run is an ordinary test."""
 
 JAVA = {"clients", "kafka-tests", "migration", "queries", "kafka_copy.py"}
-PROGRAMS = {"sanitizers": "gcc", "restores": "psql", "recipes": "npm", "broker": "go"}
+PROGRAMS = {
+    "sanitizers": "gcc",
+    "restores": "psql",
+    "recipes": "npm",
+    "broker": "go",
+    "interfaces": "kcat",
+}
 
 
 def benchmarks():

@@ -8,7 +8,7 @@ import cramjam
 from crc32c import crc32c
 from hypothesis import strategies as st
 
-from tidings.protocol.batches.record_batch import Compression
+from tidings.protocol.batches.record_batch import LOG_APPEND_TIME_BIT, Compression, rewritten
 
 FIRST_MS = 1_700_000_000_000
 
@@ -118,3 +118,9 @@ def with_changed_byte(data: bytes, position: int, change: int = 1) -> bytes:
     changed = bytearray(data)
     changed[position] ^= change
     return bytes(changed)
+
+
+def with_log_append_time(data, header, now_ms):
+    """Return a copy of a batch with `now_ms` as its log-append time."""
+    attributes = header.attributes | LOG_APPEND_TIME_BIT
+    return rewritten(data, header, attributes=attributes, max_timestamp_ms=now_ms)

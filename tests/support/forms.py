@@ -26,7 +26,8 @@ needs_compiled = pytest.mark.skipif(not IS_COMPILED, reason="Tidings is not comp
 
 
 @cache
-def _interpreted_modules():
+def interpreted_modules():
+    """Return a second, interpreted copy of each module, by name."""
     for name in SOURCES:
         import_module(name)
     ranks = {stem: rank for rank, stem in enumerate(_IMPORTED_BY_OTHERS)}
@@ -41,7 +42,7 @@ def _interpreted_modules():
 
 def interpreted(module):
     """Return a module as it runs without a compiler, with the modules that it calls."""
-    return _interpreted_modules()[module.__name__] if IS_COMPILED else module
+    return interpreted_modules()[module.__name__] if IS_COMPILED else module
 
 
 def forms_of(module):

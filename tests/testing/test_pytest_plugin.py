@@ -168,4 +168,5 @@ def test_plugin_imports_broker_lazily() -> None:
     result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True
     )
-    assert result.stdout == "['tidings', 'tidings.testing', 'tidings.testing.pytest_plugin']\n"
+    loaded = ["tidings", "tidings.compiled", "tidings.testing", "tidings.testing.pytest_plugin"]
+    assert result.stdout == f"{loaded}\n"

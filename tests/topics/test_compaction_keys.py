@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.batch_builders import with_log_append_time
 from tests.support.forms import forms_of
 from tidings.engine.upkeep.compaction import Expiry
 from tidings.protocol.batches import keys
@@ -14,7 +15,6 @@ from tidings.protocol.batches.record_batch import (
     TRANSACTIONAL,
     Compression,
     read_header,
-    with_log_append_time,
 )
 from tidings.protocol.batches.record_times import record_times
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch

@@ -75,6 +75,9 @@ VERSIONS = {
 by name are used.
 """
 
+_BUFFER_BYTES = 16 * 1024 * 1024
+"""Below this, reading is not paused and resumed for each part of a response."""
+
 _HEAD = struct.Struct(">hhih")
 _SIZE = struct.Struct(">i")
 
@@ -273,7 +276,9 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
     address = f"{host}:{port}"
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            reader, writer = await asyncio.open_connection(host, port, ssl=security.tls)
+            reader, writer = await asyncio.open_connection(
+                host, port, ssl=security.tls, limit=_BUFFER_BYTES
+            )
     except ssl.SSLCertVerificationError as error:
         raise Unavailable(
             f"cannot verify the certificate of {address}: {error.verify_message}"

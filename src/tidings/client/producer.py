@@ -83,14 +83,6 @@ class SendResults(msgspec.Struct):
                 failures.pop(index, None)
         return {index: failures[index] for index in sorted(failures)}
 
-    def outcomes(self) -> list[SendOutcome]:
-        """Return the outcome of each record."""
-        outcomes = self.failures()
-        for batch, first in self.stored:
-            for offset, index in enumerate(batch, first.offset or 0):
-                outcomes[index] = SendOutcome(first.partition, offset)
-        return [outcomes[index] for index in range(len(outcomes))]
-
 
 class Retries(NamedTuple):
     """How a producer gets through a broker restart."""
@@ -435,11 +427,3 @@ def record_sizes(
 ) -> list[int]:
     """Return the `record_bytes` of many records."""
     return sizes_of(keys, values, headers, _OVERHEAD_BYTES)
-
-
-def first_failure(outcomes: Sequence[SendOutcome]) -> tuple[int, ProduceError] | None:
-    """Return the index and error of the first record that was sent and failed, if any."""
-    for index, outcome in enumerate(outcomes):
-        if outcome.error is not None and not isinstance(outcome.error, NotSent):
-            return index, outcome.error
-    return None

@@ -3,12 +3,12 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import SampleRecord, batch_of
+from tests.support.batch_builders import SampleRecord, batch_of, with_log_append_time
 from tests.support.kafka.broker_in_memory import broker_on, call
 from tests.support.kafka.records_log import RecordsLog
 from tests.support.kafka.supported_versions import versions_of
 from tidings.errors import Unavailable
-from tidings.protocol.batches.record_batch import Compression, read_header, with_log_append_time
+from tidings.protocol.batches.record_batch import Compression, read_header
 from tidings.testing.loop import run
 from tidings.types import Offset, TopicPartition
 

@@ -17,6 +17,7 @@ import atheris
 from tests import ROOT
 
 with atheris.instrument_imports(include=["tidings.protocol", "tidings.topics"]):
+    from tests.programs.fuzz.interpreted import instrument
     from tests.support.forms import agreed
     from tests.support.kafka.produce_requests import usual_append
     from tidings.crc import crc32c
@@ -92,6 +93,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as corpus:
         # libFuzzer writes new inputs to the first folder.
         options.insert(1, corpus)
+        instrument()
         atheris.Setup(options, try_batch)
         atheris.Fuzz()
 

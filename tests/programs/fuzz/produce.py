@@ -13,6 +13,7 @@ import atheris
 
 with atheris.instrument_imports(include=["tidings"]):
     from tests.programs.fuzz.batches import DECOMPRESSED_BYTES_MAX, with_valid_header
+    from tests.programs.fuzz.interpreted import instrument
     from tests.support.kafka.produce_requests import BATCHES, compare_codecs, produce_frame
     from tidings.kafka.handlers.produce_codec import VERSIONS
     from tidings.protocol.batches.compression import decompress
@@ -41,6 +42,7 @@ def main() -> None:
             ]
             for number, data in enumerate(batches + requests):
                 (Path(corpus) / f"{number}").write_bytes(data)
+        instrument()
         atheris.Setup(options, try_input)
         atheris.Fuzz()
 

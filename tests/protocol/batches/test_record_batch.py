@@ -4,7 +4,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from kio.schema.errors import ErrorCode
 
-from tests.support.batch_builders import FIRST_MS, SampleRecord, batch_of, with_changed_byte
+from tests.support.batch_builders import (
+    FIRST_MS,
+    SampleRecord,
+    batch_of,
+    with_changed_byte,
+    with_log_append_time,
+)
 from tests.support.kafka.produce_requests import usual_append
 from tidings.core.entry import ProducerStamp
 from tidings.protocol.batches.record_batch import (
@@ -16,7 +22,6 @@ from tidings.protocol.batches.record_batch import (
     check,
     read_header,
     stamped,
-    with_log_append_time,
 )
 from tidings.topics.append_rules import AppendRules
 from tidings.types import Offset

@@ -14,12 +14,13 @@ from tests.support.batch_builders import (
     compress,
     record_bytes,
     with_changed_byte,
+    with_log_append_time,
     xerial,
 )
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches import compression
 from tidings.protocol.batches.compression import decompress
-from tidings.protocol.batches.record_batch import Compression, read_header, with_log_append_time
+from tidings.protocol.batches.record_batch import Compression, read_header
 from tidings.protocol.batches.record_times import RecordTime, record_times
 
 CODECS = list(Compression)

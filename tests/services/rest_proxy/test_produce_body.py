@@ -46,23 +46,23 @@ def test_sliced_decoding_matches_whole_decoding_for_valid_and_damaged_bodies(
 
 
 def test_decoder_input_is_bounded_by_slice_size() -> None:
-    body = json.dumps({"records": [{"value": [{"key": "},{"}] * 3}] * 10_000}).encode()
+    body = json.dumps({"records": [{"value": [{"key": "},{"}] * 3}] * 40_000}).encode()
     with patch.object(produce_body, "decode_body", wraps=decode_body) as decoder:
-        assert len(decode_records(body).records) == 10_000
+        assert len(decode_records(body).records) == 40_000
     assert max(len(call.args[0]) for call in decoder.call_args_list) < SLICE_BYTES + 100
 
 
 @pytest.mark.parametrize(
     ("tail", "message"),
     [
-        (b'{"valeu":1}]}', r"`valeu` - at `\$.records\[20000\]`"),
+        (b'{"valeu":1}]}', r"`valeu` - at `\$.records\[80000\]`"),
         (b'{"value":}]}', r"after `\$.records\[[0-9]+\]`"),
         (b'{}],"records":[{}]}', "only `records` can be a list"),
     ],
 )
 def test_error_in_later_slice_reports_absolute_record_index(tail, message) -> None:
     with pytest.raises(Failure, match=message):
-        decode_records(b'{"records":[' + b'{"value":1},' * 20_000 + tail)
+        decode_records(b'{"records":[' + b'{"value":1},' * 80_000 + tail)
 
 
 @pytest.mark.parametrize("piece", ["x", '"},{', "\\"])

@@ -63,9 +63,9 @@ _MUTANTS = [
     Mutant(
         "compaction keeps the oldest record of a key",
         "topics/compaction_keys.py",
-        "            note_keys(plain, header.record_count, base_offset, newest, digest_of)\n",
+        "            note_keys(plain, header.record_count, base_offset, newest)\n",
         "            found: dict[bytes, int] = {}\n"
-        "            note_keys(plain, header.record_count, base_offset, found, digest_of)\n"
+        "            note_keys(plain, header.record_count, base_offset, found)\n"
         "            newest |= found | newest\n",
     ),
     Mutant(

@@ -423,10 +423,7 @@ def _survey(records: Input) -> Survey | None:
         return None
     show_progress("Checking the file…")
     try:
-        survey = Survey()
-        for chunk in records.chunks():
-            survey.add(chunk)
-        return survey
+        return records.survey()
     finally:
         show_progress("")
 

@@ -5,7 +5,7 @@ import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from itertools import compress, islice
 from typing import BinaryIO, NamedTuple, cast
@@ -24,8 +24,10 @@ from tidings.client.loading.outgoing import (
     plain_chunks,
     record_of_line,
     record_of_row,
+    row_chunks,
 )
 from tidings.client.loading.source_offsets import Source
+from tidings.client.loading.spool import Spool
 from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.line_splitting import split_keys
@@ -95,6 +97,11 @@ class Input:
         """
         self._source = source
         self._settings = settings
+        self._cleanup = cleanup
+        self._spool: Spool | None = None
+        self._totals = 0, 0
+        self._replayed = 0
+        """The position of the latest chunk that came from the spool."""
         default_format = LINES if settings.key_field is None else "jsonl"
         self._format = settings.format or _format_of(source) or default_format
         self.encoders = settings.encoders
@@ -162,18 +169,43 @@ class Input:
             survey.first_keyless = summary.first_number
         return survey
 
+    def survey(self) -> Survey:
+        """Validate all records of a repeatable input. See `chunks`."""
+        survey, spool, self._spool = Survey(), None, None
+        # Splitting lines again is cheaper than keeping them.
+        if self._format not in (LINES, WHOLE) or any(self.encoders):
+            with suppress(OSError):
+                spool = Spool(self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
+        for chunk in self._read():
+            survey.add(chunk)
+            if spool is not None:
+                spool.add(chunk, (self.blank_lines, self.uncommitted))
+        self._totals = self.blank_lines, self.uncommitted
+        self._spool = spool if spool is not None and spool.is_intact else None
+        return survey
+
     def chunks(self) -> Iterator[Sequence[Outgoing]]:
         """Yield the records as they become available.
 
         Raises:
             InvalidRequest: A line or row is invalid. The message has its number.
         """
+        return self._read() if self._spool is None else self._replay(self._spool)
+
+    def _replay(self, spool: Spool) -> Iterator[Sequence[Outgoing]]:
+        for position, (chunk, counts) in enumerate(spool.chunks()):
+            self._replayed = position
+            self.blank_lines, self.uncommitted = counts
+            yield chunk
+        self.blank_lines, self.uncommitted = self._totals
+
+    def _read(self) -> Iterator[Sequence[Outgoing]]:
         if self._start is not None:
             self._source.seek(self._start)
         if self._rows is not None:
             rows = self._rows.rows()
             if (self._key_field, self._key, self.encoders.value) == (None, None, None):
-                return in_chunks(Outgoing(row.number, None, row.document) for row in rows)
+                return row_chunks(rows)
             return in_chunks(map(self._row_record, rows))
         if self._format == WHOLE:
             return iter([[self._whole()]])
@@ -183,7 +215,12 @@ class Input:
 
     def rest(self) -> Iterable[Source]:
         """After a failure, return the sources of the latest and the remaining records."""
-        return self._record_lines.rest() if self._record_lines else ()
+        if self._record_lines is None:
+            return ()
+        if self._spool is None:
+            return self._record_lines.rest()
+        chunks = self._spool.chunks(self._replayed)
+        return (record.source for chunk, _ in chunks for record in chunk if record.source)
 
     def _line_chunks(self, parse: _ParseLine) -> Iterator[list[Outgoing]]:
         self.blank_lines = self.uncommitted = 0

@@ -1,6 +1,7 @@
 """Loads many records into a topic, for the command line and the console.
 
-- `outgoing` converts a file's rows to records, and `loader` sends them.
+- `outgoing` converts a file's rows to records, a `spool` keeps them after their check, and
+  `loader` sends them.
 - An `account` has the outcome of each record. An interrupted load continues at its
   `source_offsets`, or at a `resume_point` if the records have no offsets. `advice` says what to do
   if the next input does not fit.

@@ -10,13 +10,14 @@ from tidings.client.loading.source_offsets import Source
 from tidings.client.producer import record_bytes, record_sizes
 from tidings.client.record_lines import NULL, RecordLine, bytes_of
 from tidings.errors import InvalidRequest
+from tidings.inputs.lines import RUN_BYTES
 from tidings.inputs.rows.formats import open_rows
 from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of
 from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.headers import Headers
 from tidings.system import extras
 
-CHUNK_BYTES = 1024 * 1024
+CHUNK_BYTES = RUN_BYTES
 CHUNK_RECORDS = 10_000
 """The size limits of a chunk. All records in a chunk are read before any of them is sent."""
 
@@ -43,7 +44,7 @@ class Encoder(Protocol):
         """Return the CSV column types that suit the top-level fields of the schema."""
 
 
-class Outgoing(msgspec.Struct, frozen=True, gc=False):
+class Outgoing(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """A record that is ready to be sent."""
 
     number: int
@@ -245,6 +246,22 @@ def plain_chunks(
     if len(starts) == 1:
         return iter([records])
     return (records[start : start + CHUNK_RECORDS] for start in starts)
+
+
+def row_chunks(rows: Iterable[Row]) -> Iterator[Sequence[Outgoing]]:
+    """Return chunks of records that have only the documents of rows."""
+    numbers: list[int] = []
+    values: list[bytes | None] = []
+    size = 0
+    for row in rows:
+        numbers.append(row.number)
+        values.append(row.document)
+        size += len(row.document)
+        if size >= CHUNK_BYTES or len(values) == CHUNK_RECORDS:
+            yield SimilarRecords(numbers, [None] * len(values), values)
+            numbers, values, size = [], [], 0
+    if values:
+        yield SimilarRecords(numbers, [None] * len(values), values)
 
 
 class Survey:

@@ -1,6 +1,6 @@
 """Parses JSON objects in bulk with pyarrow, where that agrees with `parse_json`."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -56,10 +56,21 @@ def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
     largest = [number for number in largest if number is not None]
     if largest and (
         any(number >= types.EXACT_MAX for number in largest)
-        or pc.match_substring_regex(lines, f"{_TOO_MANY_DIGITS}|{_TINY}")[0].as_py()
+        or _may_have_lost_digits(lines, largest)
     ):
         raise Irregular
     return objects
+
+
+def _may_have_lost_digits(lines: pa.StringArray, largest: Iterable[float]) -> bool:
+    def has(pattern: str) -> bool:
+        return bool(pc.match_substring_regex(lines, pattern)[0].as_py())
+
+    # Without a negative exponent, such a number has this many decimals. A pattern that begins with
+    # a fixed byte is found ten times as fast.
+    whole_digits = max(len(f"{number:.0f}") for number in largest)
+    is_possible = has(rf"\.\d{{{DOUBLE_DIGITS + 1 - whole_digits}}}") or has(r"-\d")
+    return is_possible and has(f"{_TOO_MANY_DIGITS}|{_TINY}")
 
 
 def _parser_type(type_: Type) -> pa.DataType:

@@ -29,6 +29,9 @@ _CONFIG = {
     "python_enable_replacements": "false",
     # Otherwise DuckDB downloads an extension if a topic's name ends like a file name.
     "autoinstall_known_extensions": "false",
+    # One thread converts the records of a scan, which takes most of a query's time. If that is not
+    # the calling thread, the calling thread spins and takes the GIL, which can double the time.
+    "threads": "1",
 }
 if not IS_VERSION_1:
     # The default, meant for remote files, is four threads per core, up to 256.

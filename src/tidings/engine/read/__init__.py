@@ -6,8 +6,9 @@ consumers will fetch next.
 
 `locator` looks batches up in memory, or in the `sections` of `index_pages`. For many partitions,
 `shared_searches` load those pages together, and `shared_walks` leave `runs` of index entries.
-`joining` lets small adjacent batches be read as one batch. `record_bytes` gets the bytes of batches
-from the `blob_cache`, and verifies the bytes. `watch` wakes the requests that wait for records.
+`joining` lets small adjacent batches be read as one batch, with the loops in `joined_entries`.
+`record_bytes` gets the bytes of batches from the `blob_cache`, and verifies the bytes. `watch`
+wakes the requests that wait for records.
 
 `cache` keeps other values in memory, and `footprint` estimates how much memory these values use.
 """

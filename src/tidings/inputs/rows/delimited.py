@@ -12,14 +12,12 @@ from itertools import chain, islice
 from operator import itemgetter
 from typing import BinaryIO
 
-import msgspec
-
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_whole_lines
 from tidings.inputs.rows.cells import Block, Cells, MalformedRow, is_blank, split_blocks
 from tidings.inputs.rows.columns import NUMBER, STRING, Column, Converter, converter
 from tidings.inputs.rows.layout import declared_delimiter, detect_dialect, find_header, sample_rows
-from tidings.inputs.rows.model import Row, RowFile, RowOptions, Summary
+from tidings.inputs.rows.model import Row, RowFile, RowOptions, Summary, object_template
 from tidings.inputs.text import decode_line
 
 SAMPLE_LINES = 200
@@ -43,8 +41,7 @@ def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
     table, columns = _profiled(file, options)
     notes = list(table.notes)
     converters = _converters(columns, table.dialect.delimiter, options, notes)
-    names = [msgspec.json.encode(columns[index].name).replace(b"%", b"%%") for index in converters]
-    template = b"{%b}" % b",".join(name + b":%b" for name in names)
+    template = object_template(columns[index].name for index in converters)
 
     def converted(block: Block) -> Iterator[Row]:
         cells = [*zip(*block.rows, strict=True)]

@@ -1,6 +1,6 @@
 """Rows, and the options for reading them."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -67,6 +67,13 @@ class RowFile(NamedTuple):
     unit: str = "line"
     """The unit of `Row.number`: `line` or `row`."""
     summary: Summary | None = None
+
+
+def object_template(names: Iterable[str]) -> bytes:
+    """Return a JSON object with these members, whose values the `%` operator fills in."""
+    return b"{%b}" % b",".join(
+        msgspec.json.encode(name).replace(b"%", b"%%") + b":%b" for name in names
+    )
 
 
 def read_delimiter(text: str) -> str:

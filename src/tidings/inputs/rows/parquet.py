@@ -7,6 +7,7 @@ numbers. Non-finite floats become "NaN", "Infinity" and "-Infinity".
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from decimal import Decimal
+from itertools import chain
 from typing import Any, BinaryIO
 
 import msgspec
@@ -14,7 +15,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.rows.model import Row, RowFile
+from tidings.inputs.rows.model import Row, RowFile, object_template
 from tidings.inputs.times import EPOCH
 
 BATCH_ROWS = 2000
@@ -29,28 +30,46 @@ _ENCODER = msgspec.json.Encoder(decimal_format="number")
 def open_parquet(file: BinaryIO) -> RowFile:
     """Open a Parquet file."""
 
-    def rows() -> Iterator[Row]:
-        number = 0
+    def blocks() -> Iterator[Iterator[Row]]:
+        count = 0
         try:
             parquet = pq.ParquetFile(file)
-            _, convert = _conversion(pa.struct(list(parquet.schema_arrow)))
-            values = _values(parquet)
+            _conversion(pa.struct(list(parquet.schema_arrow)))  # This checks the names.
+            template = object_template(parquet.schema_arrow.names)
+            converters = [_conversion(field.type)[1] for field in parquet.schema_arrow]
+            batches = _batches(parquet)
             if any(column.physical_type == "INT96" for column in parquet.schema):
                 coarse = pq.ParquetFile(file, coerce_int96_timestamp_unit="us")
-                values = map(_unwrapped, values, _values(coarse))
-            for number, row in enumerate(values, 1):
-                yield Row(number, _ENCODER.encode(convert(row)))
+                batches = map(_unwrapped, batches, _batches(coarse))
+            for columns in batches:
+                members = zip(*map(_documents, columns, converters), strict=True)
+                documents = [*map(template.__mod__, members)]
+                yield map(Row, range(count + 1, count + 1 + len(documents)), documents)
+                count += len(documents)
         except (pa.ArrowException, OSError, ValueError, TypeError, OverflowError) as error:
-            after = f" near row {number}" if number else ""
+            after = f" in the {BATCH_ROWS:,} rows after row {count}" if count else ""
             raise InvalidRequest(f"cannot read the Parquet file{after}: {error}") from error
 
-    return RowFile(rows, unit="row")
+    return RowFile(lambda: chain.from_iterable(blocks()), unit="row")
 
 
-def _values(parquet: pq.ParquetFile) -> Iterator[Any]:
-    row_type, _ = _conversion(pa.struct(list(parquet.schema_arrow)))
+def _batches(parquet: pq.ParquetFile) -> Iterator[list[list[Any]]]:
+    """Yield the values of some rows at a time, by column."""
+    targets = [_conversion(field.type)[0] for field in parquet.schema_arrow]
     for batch in parquet.iter_batches(BATCH_ROWS, use_threads=False):
-        yield from batch.to_struct_array().cast(row_type).to_pylist()
+        yield [
+            column.cast(target).to_pylist()
+            for column, target in zip(batch.columns, targets, strict=True)
+        ]
+
+
+def _documents(values: list[Any], convert: _Convert) -> list[bytes]:
+    converted = values if convert is _unchanged else [*map(convert, values)]
+    return _ENCODER.encode_lines(converted).split(b"\n")[:-1]
+
+
+def _unchanged(value: object) -> object:
+    return value
 
 
 def _unwrapped(fine: Any, coarse: Any) -> Any:  # noqa: ANN401 -- any value of a file
@@ -72,6 +91,8 @@ def _unwrapped(fine: Any, coarse: Any) -> Any:  # noqa: ANN401 -- any value of a
 def _conversion(kind: pa.DataType) -> tuple[pa.DataType, _Convert]:
     """Return a type that converts to Python losslessly, and the converter for its values."""
     target, convert = _non_null_conversion(kind)
+    if convert is _unchanged:
+        return target, convert
     return target, lambda value: None if value is None else convert(value)
 
 
@@ -103,7 +124,7 @@ def _non_null_conversion(kind: pa.DataType) -> tuple[pa.DataType, _Convert]:
         return pa.int64(), lambda count: Decimal(count).scaleb(-digits)
     if types.is_time(kind) or types.is_date(kind):
         return pa.string(), str
-    return kind, lambda value: value
+    return kind, _unchanged
 
 
 def _member_name(key: object) -> str:

@@ -41,6 +41,6 @@ cdef class _Reader:
 cpdef read(frame, plans)
 
 @cython.locals(appends=list)
-cpdef bytes respond(ResponseWriter writer, request, list outcomes, Py_ssize_t start, dict partitions)
+cpdef bytes respond(ResponseWriter writer, request, list outcomes, Py_ssize_t start, partitions)
 
 cdef Py_ssize_t _topic_end(list appends, Py_ssize_t start) except -1

@@ -223,12 +223,6 @@ def rewritten(
     return b"".join((*head, covered))
 
 
-def with_log_append_time(data: bytes, header: BatchHeader, now_ms: int) -> bytes:
-    """Return a copy of a batch with `now_ms` as its log-append time."""
-    attributes = header.attributes | LOG_APPEND_TIME_BIT
-    return rewritten(data, header, attributes=attributes, max_timestamp_ms=now_ms)
-
-
 def _check_shape(data: bytes) -> Refusal | None:
     """Reject data that does not start with a complete v2 record batch (magic 2)."""
     if len(data) <= AT_MAGIC:

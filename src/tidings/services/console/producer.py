@@ -99,8 +99,9 @@ async def append(
         cluster, topic, leaders, Compression.NONE, partitioner=partitioning.partitioner
     )
     results = await producer.send(columns_of([(SystemClock().now_ms(), *content)]))
-    if error := results.outcomes()[0].error:
-        raise error
+    for outcome in results.failures().values():
+        if outcome.error is not None:
+            raise outcome.error
 
 
 async def content_of(

@@ -16,7 +16,7 @@ from tidings.services.rest_proxy.messages import Failure, PartitionNumber, decod
 RECORDS_MAX = 250_000
 """The maximum number of records in a request. The largest body has as many records of 67 bytes."""
 
-SLICE_BYTES = 64 * 1024
+SLICE_BYTES = 256 * 1024
 """The target slice size. A slice ends at the first record boundary at or after this size."""
 
 # These are atomic groups, because possessive repeats of a group mismatch before Python 3.11.5.

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import chain
 from typing import Any, TypeVar
 
 import msgspec
@@ -11,7 +12,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client.errors import BrokerRefused
-from tidings.client.producer import Producer, SendOutcome, first_failure
+from tidings.client.producer import NotSent, ProduceError, Producer, SendResults
 from tidings.clock import SystemClock
 from tidings.errors import Indeterminate, Unavailable
 from tidings.protocol.batches.columns import RecordColumns
@@ -50,6 +51,8 @@ SERIALIZED_BYTES_MAX = 64 * 1024 * 1024
 
 _CLEAR_STEP = 10_000
 
+_STORED = b'{"partition":%d,"offset":%b,"error_code":null,"error":null}'
+
 _Serialize = Callable[[bytes], bytes]
 """Serializes a key or value from JSON. Raises ValueError on invalid input."""
 
@@ -86,9 +89,8 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
             records = await _in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
             producer = Producer(cluster, topic, leaders, Compression.NONE)
             results = await producer.send(records, partitions, skipped_max=len(partitions))
-        outcomes = await _in_thread(results.outcomes)
-        offsets = await _in_thread(_results, outcomes)
-        await _in_thread(_clear, body.records, records.keys, records.values, outcomes)
+        offsets = await _in_thread(_results, results, len(partitions))
+        await _in_thread(_clear, body.records, records.keys, records.values)
         return json_response(
             {
                 "offsets": offsets,
@@ -162,18 +164,26 @@ def _serialize(
     return columns
 
 
-def _results(outcomes: Sequence[SendOutcome]) -> msgspec.Raw:
+def _results(results: SendResults, count: int) -> msgspec.Raw:
     """Return the outcomes as JSON. If every record failed, raise an error for the request."""
-    failure = first_failure(outcomes)
-    if failure is not None and all(outcome.error is not None for outcome in outcomes):
-        unknown = (o.error for o in outcomes if isinstance(o.error, Indeterminate))
-        raise failure_of(next(unknown, failure[1]))
+    failures = results.failures()
+    errors = [outcome.error for outcome in failures.values() if outcome.error is not None]
+    if len(errors) == count:
+        unknown = (error for error in errors if isinstance(error, Indeterminate))
+        sent = (error for error in errors if not isinstance(error, NotSent))
+        raise failure_of(next(chain(unknown, sent, errors)))
+    documents = [b""] * count
+    for index, error in zip(failures, errors, strict=True):
+        documents[index] = msgspec.json.encode(_error_result(error))
+    for batch, first in results.stored:
+        template = _STORED % (first.partition, b"%d")
+        for offset, index in enumerate(batch, first.offset or 0):
+            documents[index] = template % offset
     text = bytearray()
-    for outcome in outcomes:
-        text += b"," if text else b"["
-        text += msgspec.json.encode(_result(outcome))
-    text += b"]"
-    return msgspec.Raw(text)
+    for start in range(0, count, _CLEAR_STEP):
+        text += b"," + b",".join(documents[start : start + _CLEAR_STEP])
+    _clear(documents, errors)
+    return msgspec.Raw(b"".join((b"[", memoryview(text)[1:], b"]")))
 
 
 def _clear(*lists: list[Any]) -> None:
@@ -183,10 +193,7 @@ def _clear(*lists: list[Any]) -> None:
             del items[-_CLEAR_STEP:]
 
 
-def _result(outcome: SendOutcome) -> dict[str, Json]:
-    partition, offset, error = outcome.partition, outcome.offset, outcome.error
-    if error is None:
-        return {"partition": partition, "offset": offset, "error_code": None, "error": None}
+def _error_result(error: ProduceError) -> dict[str, Json]:
     is_retriable = isinstance(error, Unavailable | Indeterminate) or (
         isinstance(error, BrokerRefused) and error.code.retriable
     )

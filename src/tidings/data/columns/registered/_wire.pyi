@@ -1,7 +1,9 @@
+from collections.abc import Sequence
+
 from typing_extensions import Buffer
 
 def split(
-    plan: list[tuple[int, int, int, int, int, int, bool, list[int]]],
+    plan: Sequence[tuple[int, int, int, int, int, int, bool, list[int]]],
     is_avro: bool,
     data: Buffer,
     offsets: Buffer,
