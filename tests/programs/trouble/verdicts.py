@@ -41,8 +41,9 @@ KNOWN_MISSES = {
 }
 
 NEED_SUGGESTED_OPTIONS = {
-    # Its invoice numbers depend on the order among partitions, which a repartition topic hides.
+    # Their invoice numbers depend on the order among partitions, which a repartition topic hides.
     ("frameworks", "quix sound"),
+    ("frameworks", "streams sound"),
     ("frameworks", "spring-retry sound"),
     ("learned", "soft-deletes sound"),
     ("learned", "heartbeats sound"),
