@@ -98,11 +98,6 @@ def say_bytes(data: bytes, *, ends_line: bool = True) -> None:
     sys.stdout.buffer.flush()
 
 
-def counted(count: int, noun: str) -> str:
-    """Format a count with a pluralized noun: `1 record`, `2 records`, `1,000 records`."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
 def progress_bar(done: int, total: int) -> str:
     """Return a bar and a percentage for `show_progress`."""
     share = min(done / total, 1) if total else 1

@@ -17,12 +17,13 @@ request over a `connection`.
 - For the console, `topic_search` searches topics by time, `topics` describes topics in bulk,
   `record_counts` counts their records, and `group_details` describes a group's members and offsets.
 - `acls` manages ACLs, `users` manages SCRAM users, `quotas` manages client quotas, and `configs`
-  manages topic, broker and group configs.
+  manages topic, broker and group configs. `config_losses` finds what a new config would delete.
 - `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
   registry's topic.
 - `transactions` lists, describes and aborts transactions.
 - `erasure` requests an erasure pass from Tidings.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
-- `errors` translates broker errors. `authorized_operations` queries the user's permissions.
+- `errors` translates broker errors. `authorized_operations` queries the user's permissions, and
+  `visibility` whether they hide a part of a list.
 """

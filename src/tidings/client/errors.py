@@ -6,6 +6,7 @@ _MEANING = {
     ErrorCode.cluster_authorization_failed: "the user is not authorized to do this",
     ErrorCode.group_authorization_failed: "the user is not authorized to do this",
     ErrorCode.group_id_not_found: "the group does not exist",
+    ErrorCode.group_subscribed_to_topic: "members of the group read this topic; stop them first",
     ErrorCode.non_empty_group: "the group has members; stop them first",
     ErrorCode.topic_already_exists: "the topic already exists",
     ErrorCode.topic_authorization_failed: "the user is not authorized to do this",

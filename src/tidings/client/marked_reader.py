@@ -97,21 +97,6 @@ class MarkedReader:
         )
         return [await self._marked(result, positions[result.partition]) for result in results]
 
-    async def fetch_stable(
-        self, positions: Mapping[int, int], *, max_wait_ms: int, must_advance: bool
-    ) -> list[Marked]:
-        """Like `fetch`, but return nothing from the first open transaction on."""
-        results = await fetch(
-            self._cluster,
-            self._topic,
-            self._leaders,
-            positions,
-            committed=True,
-            max_wait_ms=max_wait_ms,
-            must_advance=must_advance,
-        )
-        return [Marked(n, data, dict.fromkeys(aborted, ABORTED)) for n, data, aborted in results]
-
     async def _fetch_once(
         self, positions: Mapping[int, int], partition_bytes: int, max_wait_ms: int
     ) -> list[Fetched]:

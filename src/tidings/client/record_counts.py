@@ -10,7 +10,7 @@ from typing import NamedTuple
 from uuid import UUID
 
 from tidings.client.cluster import Cluster
-from tidings.client.topics import PartitionKey, TopicSummary
+from tidings.client.topics import PartitionKey, TopicSummary, sizes
 from tidings.errors import Unavailable
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
@@ -93,6 +93,19 @@ class RecordCounts:
         if cached is None or cached.start != start or size_bytes < cached.size_bytes:
             return _Counted(start, start, 0, size_bytes)
         return cached._replace(size_bytes=size_bytes)
+
+
+async def records_below(
+    cluster: Cluster,
+    topic: TopicSummary,
+    starts: Mapping[PartitionKey, int],
+    ends: Mapping[PartitionKey, int],
+    offsets: Mapping[PartitionKey, int],
+) -> int:
+    """Return how many of a topic's records are below some offsets. The count may be too high."""
+    sizes_bytes = await sizes(cluster, [topic]) or {}
+    counts = await RecordCounts().count(cluster, [topic], starts, ends, sizes_bytes)
+    return sum(max(min(counts[key], offset - starts[key]), 0) for key, offset in offsets.items())
 
 
 def _asked(number: int, offset: int) -> dict[str, int]:

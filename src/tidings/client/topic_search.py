@@ -102,8 +102,8 @@ class TopicSearch(Generic[T]):
         newest_first: bool,
     ) -> None:
         """Search the offset range that `spans` gives for each partition."""
-        self.looked_at = 0
-        """The number of records searched so far."""
+        self._looked_at = 0
+        self._offset_count = _offset_count(spans)
         self._reader = MarkedReader(cluster, topic, leaders)
         self._filter = filter_
         self._newest_first = newest_first
@@ -115,6 +115,11 @@ class TopicSearch(Generic[T]):
         # The number of fetched bytes.
         self._fetched_bytes = 0
         self._partitions = [_Partition[T](number, span) for number, span in spans.items() if span]
+
+    @property
+    def looked_at(self) -> int:
+        """The number of records searched so far, without those that `rest` has again."""
+        return min(self._looked_at, self._offset_count - _offset_count(self.rest()))
 
     @property
     def is_over(self) -> bool:
@@ -217,7 +222,7 @@ class TopicSearch(Generic[T]):
                 window = range(positions[number], windows[number].stop)
                 filtered = await _in_thread(partial(_sift, result, window, self._filter))
                 self._fetched_bytes += len(result.data)
-                self.looked_at += filtered.looked_at
+                self._looked_at += filtered.looked_at
                 self._matched += len(filtered.matches)
                 matches[number] += filtered.matches
                 times[number] += filtered.times
@@ -258,39 +263,32 @@ class TopicSearch(Generic[T]):
         partition.ready.extend(kept)
 
 
-async def follow(
+def _offset_count(spans: Mapping[int, range]) -> int:
+    return sum(max(span.stop - span.start, 0) for span in spans.values())
+
+
+async def matches_in(
     cluster: Cluster,
     topic: str,
     leaders: Mapping[int, int],
-    positions: Mapping[int, int],
+    spans: Mapping[int, range],
     filter_: Filter[T],
-    *,
-    ends: Mapping[int, int] | None = None,
-    waits_for_transactions: bool = False,
 ) -> AsyncIterator[list[Match[T]]]:
-    """Yield records from `positions` up to `ends`, or indefinitely as they arrive.
+    """Yield the matching records in these offset ranges.
 
-    Partitions are merged by time, but each keeps the order of its offsets. An empty list means that
-    no record arrived for a while. With `waits_for_transactions`, a partition stays before its first
-    open transaction until that has ended.
+    Partitions are merged by time, but each keeps the order of its offsets.
 
     Raises:
         BrokerRefused: For example, a position is out of range.
         Unavailable: A broker did not respond.
     """
-    stops = dict.fromkeys(positions, 2**63 - 1) if ends is None else ends
-    reader = MarkedReader(cluster, topic, leaders)
-    read = reader.fetch_stable if waits_for_transactions else reader.fetch
-    while True:
-        positions = {index: start for index, start in positions.items() if start < stops[index]}
-        if not positions:
-            return
+    reader, unread = MarkedReader(cluster, topic, leaders), dict(spans)
+    while positions := {number: span.start for number, span in unread.items() if span}:
         by_partition: list[list[Match[T]]] = []
-        for result in await read(positions, max_wait_ms=MAX_WAIT_MS, must_advance=ends is not None):
-            number = result.partition
-            window = range(positions[number], stops[number])
+        for result in await reader.fetch(positions, max_wait_ms=MAX_WAIT_MS, must_advance=True):
+            window = unread[result.partition]
             filtered = await _in_thread(partial(_sift, result, window, filter_))
-            positions[number] = max(filtered.end, positions[number])
+            unread[result.partition] = range(max(filtered.end, window.start), window.stop)
             by_partition.append(filtered.matches)
         yield list(heapq.merge(*by_partition, key=lambda match: match.timestamp_ms))
 

@@ -13,8 +13,6 @@ from tidings.client.errors import BrokerRefused, check
 from tidings.errors import UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
 
-_TO_THE_END = -1
-
 PartitionKey = tuple[str, int]
 """A topic and a partition."""
 
@@ -176,15 +174,6 @@ async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
     )
     (result,) = response.results
     check(f"topic {topic}", result.error_code, result.error_message)
-
-
-async def delete_all_records(cluster: Cluster, topic: str) -> None:
-    """Delete all current records of a topic.
-
-    Raises:
-        BrokerRefused: There is no such topic, or a partition failed. Others may have been emptied.
-    """
-    await delete_records(cluster, topic, dict.fromkeys(await cluster.leaders(topic), _TO_THE_END))
 
 
 async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]) -> None:

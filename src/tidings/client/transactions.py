@@ -5,18 +5,10 @@ from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.acls import acls
 from tidings.client.cluster import Cluster, with_retries
-from tidings.client.errors import BrokerRefused, check
-from tidings.protocol.security.acls import AclFilter, PatternType, ResourceType
+from tidings.client.errors import check
 
 ABORT_TIMEOUT_MS = 60_000
-
-DESCRIBE_ALL_IDS = "Describe on all transactional ids"
-DESCRIBE_CLUSTER = "Describe on the cluster"
-
-_UNUSED_ID = "~tidings-permission-check"
-"""A transactional id, or the end of one, that no ACL is expected to name."""
 
 _RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
@@ -25,10 +17,6 @@ _RETRIABLE = (
     # Kafka returns this while it aborts the transaction.
     ErrorCode.concurrent_transactions,
 )
-
-
-_AUTHORIZED = (ErrorCode.none, ErrorCode.transactional_id_not_found, *_RETRIABLE)
-"""The results of DescribeTransactions that a broker gives only after it has checked the ACLs."""
 
 
 class TransactionInfo(NamedTuple):
@@ -55,7 +43,7 @@ async def transactional_ids(
 ) -> list[tuple[str, int, str]]:
     """Return the name, producer id and state of every transactional id, or of some producers.
 
-    Brokers silently omit the ids that the user may not describe; see `missing_right`.
+    Brokers silently omit the ids that the user may not describe; see `visibility`.
     """
     listed = []
     for broker in await cluster.brokers():
@@ -68,32 +56,6 @@ async def transactional_ids(
             for state in response.transaction_states
         ]
     return sorted(listed)
-
-
-async def missing_right(cluster: Cluster) -> str | None:
-    """Return None if `transactional_ids` is known to omit nothing, or else the right to grant.
-
-    The broker decides: it is asked about an id that no ACL names, and about one id for each ACL.
-    """
-    if not await _may_describe(cluster, [_UNUSED_ID]):
-        return DESCRIBE_ALL_IDS
-    if not cluster.first.serves("describe_acls"):
-        return DESCRIBE_CLUSTER
-    try:
-        entries = await acls(cluster, AclFilter(resource_type=ResourceType.TRANSACTIONAL_ID))
-    except BrokerRefused as refused:
-        # Without the ACLs, an exception for some ids would go unnoticed.
-        return None if refused.code is ErrorCode.security_disabled else DESCRIBE_CLUSTER
-    names = {
-        acl.resource_name + (_UNUSED_ID if acl.pattern_type is PatternType.PREFIXED else "")
-        for acl in entries
-    }
-    return None if await _may_describe(cluster, sorted(names)) else DESCRIBE_ALL_IDS
-
-
-async def _may_describe(cluster: Cluster, names: Sequence[str]) -> bool:
-    response = await cluster.first.ask("describe_transactions", transactional_ids=list(names))
-    return all(state.error_code in _AUTHORIZED for state in response.transaction_states)
 
 
 async def describe(cluster: Cluster, transactional_id: str) -> TransactionInfo:
@@ -135,6 +97,12 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
     """
     if not (await describe(cluster, transactional_id)).is_ongoing:
         return False
+    await fence(cluster, transactional_id)
+    return True
+
+
+async def fence(cluster: Cluster, transactional_id: str) -> None:
+    """Fence the producer of a transactional id, which aborts whatever transaction it has open."""
 
     async def take_over() -> None:
         # Registering the id again ends the previous producer's transaction.
@@ -147,4 +115,3 @@ async def abort(cluster: Cluster, transactional_id: str) -> bool:
         check(f"transactional id {transactional_id}", response.error_code)
 
     await with_retries(take_over, _RETRIABLE)
-    return True

@@ -32,6 +32,8 @@ _SECONDS = {
     for name in names.split()
 }
 
+_UNLIMITED = 2**63 - 1
+
 _NUMBER = r"[0-9][0-9_]*(?:\.[0-9]+)?"
 _SIZE = re.compile(rf"({_NUMBER})\s*([a-z]+)")
 _DURATION = re.compile(rf"(?:{_NUMBER}\s*[a-z]+\s*)+")
@@ -99,3 +101,34 @@ def plain_config(name: str, value: str) -> str:
     except InvalidRequest as error:
         raise InvalidRequest(f"{name}: {error}") from error
     return value
+
+
+def counted(count: int, noun: str) -> str:
+    """Format a count with a pluralized noun: `1 record`, `2 records`, `1,000 records`."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def config_in_words(name: str, plain: str) -> str | None:
+    """Spell out a result of `plain_config`, or return None if it is no duration or size."""
+    if not (plain.isascii() and plain.isdigit()) or int(plain[:20]) >= _UNLIMITED:
+        return None
+    if name.endswith(".ms"):
+        parts, rest = [], int(plain)
+        for unit in ("day", "hour", "minute", "second", "millisecond"):
+            count, rest = divmod(rest, int(_SECONDS[unit] / MILLISECOND))
+            parts += [counted(count, unit)] if count else []
+        return " ".join(parts) or "0 milliseconds"
+    return size_in_words(int(plain)) if name.endswith(".bytes") else None
+
+
+def size_in_words(size_bytes: int) -> str:
+    """Return a size such as `10 bytes` or `1.5 MiB`."""
+    for unit in ("TiB", "GiB", "MiB", "KiB"):
+        if size_bytes >= _BYTES[unit.lower()]:
+            return f"{size_bytes / _BYTES[unit.lower()]:,.4g} {unit}"
+    return counted(size_bytes, "byte")
+
+
+def is_unclear(text: str) -> bool:
+    """Whether a duration or size has no unit, or has `m`, which may be meant as months."""
+    return text.strip().isdigit() or re.search(r"\d\s*[mM](?![a-zA-Z])", text) is not None

@@ -326,6 +326,51 @@ def test_describe_reports_missing_group(run: Run) -> None:
     assert "there is no group nosuch" in run("groups", "describe", "nosuch", status=1).stderr
 
 
+@pytest.mark.parametrize(
+    ("command", "config", "question"),
+    [
+        ("topics alter news", "retention.ms=0", "14 records will be deleted from news."),
+        ("topics alter news", "retention.bytes=10", "Up to 14 records will be deleted from news."),
+        ("topics alter news", "cleanup.policy=compact", "only the newest record of each key"),
+        ("brokers alter", "log.retention.ms=0", "14 records will be deleted from news."),
+    ],
+)
+def test_config_that_deletes_records_is_confirmed_first(run, command, config, question):
+    def configs():
+        return run("topics", "describe", "news").stdout + run("brokers", "configs").stdout
+
+    before, arguments = configs(), [*command.split(), "--config", config]
+    assert question in run(*arguments, status=1).stderr
+    assert configs() == before
+    run(*arguments, "--yes")
+    assert configs() != before
+
+
+def test_default_that_is_shorter_than_the_own_retention_is_confirmed_first(run):
+    run("topics", "alter", "news", "--config", "retention.ms=-1")
+    run("brokers", "alter", "--config", "log.retention.ms=0")
+    assert (
+        "14 records" in run("topics", "alter", "news", "--default", "retention.ms", status=1).stderr
+    )
+
+
+@pytest.mark.parametrize(
+    ("config", "words"),
+    [
+        ("retention.ms=6M", "retention.ms=6M is 6 minutes.\n"),
+        ("retention.ms=90061001", "is 1 day 1 hour 1 minute 1 second 1 millisecond.\n"),
+        ("retention.bytes=1572864", "retention.bytes=1572864 is 1.5 MiB.\n"),
+        ("retention.ms=6 minutes", ""),
+        ("retention.bytes=6MB", ""),
+        ("retention.ms=-1", ""),
+    ],
+)
+def test_unclear_quantity_is_read_back_and_a_harmless_one_needs_no_answer(run, config, words):
+    said = run("topics", "alter", "news", "--config", config).stderr
+    assert said.endswith(words)
+    assert bool(said) is bool(words)
+
+
 def test_alter_changes_configs_and_partition_count(run: Run) -> None:
     run("topics", "alter", "news", "--config", "retention.ms=7d", "--partitions", "3")
     run("topics", "alter", "news", "--config", "segment.ms=1h", "--default", "retention.ms")

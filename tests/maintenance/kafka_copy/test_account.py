@@ -26,7 +26,7 @@ from tests.support.kafka.managed_service import service_of, serving
 from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.share_offsets import move_share_group
-from tidings.client.transactions import DESCRIBE_ALL_IDS, DESCRIBE_CLUSTER
+from tidings.client.visibility import DESCRIBE_CLUSTER
 from tidings.maintenance.kafka_copy import account as account_module
 from tidings.maintenance.kafka_copy import records, transactions
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
@@ -176,6 +176,7 @@ IDS = ResourceType.TRANSACTIONAL_ID
 READER = [_acl(kind, "*", Operation.ALL) for kind in (ResourceType.TOPIC, ResourceType.GROUP)]
 CLUSTER = _acl(ResourceType.CLUSTER, "kafka-cluster", Operation.ALL)
 ALL_IDS = _acl(IDS, "*", Operation.DESCRIBE)
+DESCRIBE_ALL_IDS = "Describe on all transactional ids"
 HIDDEN_PREFIX = _acl(IDS, "sh", Operation.ALL, Permission.DENY, pattern_type=PatternType.PREFIXED)
 
 

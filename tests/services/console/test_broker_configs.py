@@ -17,7 +17,7 @@ def test_change_and_reset_replace_the_value_of_a_single_broker():
         for value, expected in [("7", "7"), (None, "1")]:
             resource = ConfigResource("broker", "1", incremental_configs=[own])
             admin.incremental_alter_configs([resource])[resource].result(WAIT_TIMEOUT_S)
-            console.send("PATCH", "brokers/configs", {"num.partitions": value})
+            console.send("PATCH", "brokers/configs", {"configs": {"num.partitions": value}})
             values = {
                 row["name"]: row["value"] for row in console.get("brokers/configs")["configs"]
             }

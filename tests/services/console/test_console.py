@@ -131,15 +131,28 @@ def test_search_starts_at_timestamp_or_offset(console: Console) -> None:
     assert (record["partition"], record["offset"]) == (1, 5)
 
 
-def test_live_view_streams_new_matching_records(console: Console, kafka: RunningBroker) -> None:
+def test_live_view_continues_from_its_position(console: Console, kafka: RunningBroker) -> None:
     kafka.create_topic("live")
-    url = f"{console.url}/api/topics/live/records?order=live&find=good"
-    with urllib.request.urlopen(url, timeout=30) as response:
-        response.readline()  # the first line arrives once the view has reached the end offset
-        kafka.append("live", [b"bad news", b"good news"])
-        while "offset" not in (line := json.loads(response.readline())):
-            pass
-    assert line["value"]["text"] == "good news"
+    kafka.append("live", [b"good old news"])
+    position = ""
+
+    def look():
+        nonlocal position
+        found = console.get("topics/live/live", find="good", position=position)
+        position = found["position"]
+        return [record["value"]["text"] for record in found["records"]], found["notes"]
+
+    assert look() == ([], [])
+    kafka.append("live", [b"bad news", b"good news"])
+    assert [look(), look()] == [(["good news"], []), ([], [])]
+    kafka.append("live", [b"good and gone"])
+    console.send("DELETE", "topics/live/records")
+    assert look() == ([], ["Some records were deleted before they could be shown."])
+    console.send("DELETE", "topics/live")
+    kafka.create_topic("live")
+    kafka.append("live", [b"good again"])
+    assert look() == (["good again"], ["live was deleted and created again."])
+    assert console.request("/api/topics/live/live", {"position": "a.z"})[0] == 400
 
 
 def test_search_errors_are_reported_in_final_line(console: Console) -> None:
@@ -202,9 +215,9 @@ def test_topic_is_created_altered_purged_and_deleted(
 
 def test_purge_of_a_compacted_topic_names_the_cause(console: Console, kafka: RunningBroker) -> None:
     kafka.create_topic("prices", configs={"cleanup.policy": "compact"})
-    status, body = console.request("/api/topics/prices/records", method="DELETE")
-    assert status == 409
-    assert b"the topic is compacted, and its cleanup.policy lacks delete" in body
+    kafka.append("prices", [NewRecord(b"1", b"tea")])
+    with pytest.raises(AssertionError, match=r"is compacted, and its cleanup\.policy lacks delete"):
+        console.send("DELETE", "topics/prices/records")
 
 
 def test_stale_topic_id_does_not_affect_recreated_topic(
@@ -216,7 +229,7 @@ def test_stale_topic_id_does_not_affect_recreated_topic(
     kafka.create_topic("again")
     kafka.append("again", [b"new"])
     for method, path, body, status in [
-        ("DELETE", "again", None, 404),
+        ("DELETE", "again", None, 409),
         ("DELETE", "again/records", None, 409),
         ("PATCH", "again", {"partitions": 2}, 409),
     ]:
@@ -234,7 +247,7 @@ def test_records_before_timestamp_are_deleted(console: Console, kafka: RunningBr
     for partition, time_ms in (0, 1000), (0, 3000), (0, 2000), (1, 1000), (1, 1500):
         producer.produce("aging", b"%d" % time_ms, partition=partition, timestamp=time_ms)
         producer.flush()
-    console.send("DELETE", "topics/aging/records", before=2000)
+    console.send("DELETE", "topics/aging/records", {"before": 2000})
     assert [record.value for record in kafka.records("aging")] == [b"3000", b"2000"]
 
 
@@ -279,14 +292,12 @@ def test_group_offsets_are_previewed_reset_and_deleted(
 ) -> None:
     group = "readers / of news?"
     reset = {"to": "offset", "value": 10, "topic": "news"}
-    preview = console.send("POST", "group", reset, id=group)["moves"]
-    assert [partition["to"] for partition in preview] == [10, 10, 0]  # partition 2 is empty
+    _, body = console.request("/api/group", {"id": group}, method="POST", body=reset)
+    assert [line.split()[-1] for line in json.loads(body)["question"]["lines"]] == ["10", "10", "0"]
     assert kafka.committed(group, "news") == {}
-    console.send("POST", "group", {**reset, "is_try": False}, id=group)
-    assert kafka.committed(group, "news") == {
-        partition["partition"]: partition["to"] for partition in preview
-    }
-    console.send("POST", "group", {"to": "by", "value": -4, "is_try": False}, id=group)
+    console.send("POST", "group", reset, id=group)
+    assert kafka.committed(group, "news") == {0: 10, 1: 10, 2: 0}  # partition 2 is empty
+    console.send("POST", "group", {"to": "by", "value": -4}, id=group)
     details = console.get("group", id=group)
     assert details["lag"] == NEWS_COUNT - sum(
         partition["committed"] for partition in details["offsets"]
@@ -302,14 +313,12 @@ def test_group_offsets_are_previewed_reset_and_deleted(
     consumer = Consumer({"bootstrap.servers": kafka.bootstrap_servers, "group.id": group})
     consumer.subscribe(["news"])
     assert consumer.poll(60) is not None
-    status, body = console.request(
-        "/api/group", {"id": group}, method="POST", body={**reset, "is_try": False}
-    )
-    assert (status, "stop them first" in json.loads(body)["error"]) == (409, True)
+    status, body = console.request("/api/group", {"id": group}, method="POST", body=reset)
+    assert (status, "Stop all its consumers" in json.loads(body)["error"]) == (409, True)
     consumer.close()
-    console.send("DELETE", "group", id=group, topic="news")
+    console.send("DELETE", "group", {"topic": "news"}, id=group)
     assert kafka.committed(group, "news") == {}
-    console.send("POST", "group", {**reset, "is_try": False}, id=group)
+    console.send("POST", "group", reset, id=group)
     console.send("DELETE", "group", id=group)
     assert console.get("groups", find="of news")["groups"] == []
 
@@ -578,7 +587,7 @@ def test_lag_of_a_transaction_marker_is_told_from_unread_records(console, kafka)
     producer.commit_transaction()
     for partition, offset in ((0, 1), (1, 0)):
         move = {"to": "offset", "value": offset, "topic": "marked", "partition": partition}
-        console.send("POST", "group", {**move, "is_try": False}, id="marker-reader")
+        console.send("POST", "group", move, id="marker-reader")
     group = console.get("group", id="marker-reader")
     assert [(each["lag"], each["markers"]) for each in group["offsets"]] == [(1, 1), (2, 0), (0, 0)]
     # The last field of a sample is the backlog of the partition without a commit.

@@ -57,8 +57,8 @@ def test_console_works_with_other_kafka_brokers(start) -> None:
         console.send("PATCH", "topics/news", {"configs": {"retention.ms": "7000000"}})
         configs = console.get("topics/news")["configs"]
         assert [config["value"] for config in configs if config["is_set"]] == ["7000000"]
-        console.send("POST", "group", {"to": "end", "topic": "news", "is_try": False}, id="g")
-        console.send("POST", "group", {"to": "by", "value": -3, "is_try": False}, id="g")
+        console.send("POST", "group", {"to": "end", "topic": "news"}, id="g")
+        console.send("POST", "group", {"to": "by", "value": -3}, id="g")
         assert console.get("group", id="g")["lag"] == 6
         consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "g"})
         consumer.subscribe(["news"])
@@ -73,7 +73,7 @@ def test_console_works_with_other_kafka_brokers(start) -> None:
             console.send("PATCH", "quotas", quota)
             expected = {"clients": clients, "limits": {"producer_byte_rate": 2**20}}
             wait_until(lambda expected=expected: expected in console.get("quotas"))
-        console.send("PATCH", "brokers/configs", {"log.retention.ms": "1h"})
+        console.send("PATCH", "brokers/configs", {"configs": {"log.retention.ms": "1h"}})
         wait_until(
             lambda: (
                 ("log.retention.ms", "3600000")
@@ -85,7 +85,7 @@ def test_console_works_with_other_kafka_brokers(start) -> None:
         )
         console.send("POST", "users", {"name": "ann", "password": "secret"})
         wait_until(lambda: console.get("users")["count"] == 1)
-        console.send("DELETE", "users", name="ann")
+        console.send("DELETE", "users", {"name": "ann", "with_acls": True})
         assert console.get("acls")["acls"] == []
         console.send("DELETE", "topics/news/records")
         assert console.get("topics/news")["records"] == 0

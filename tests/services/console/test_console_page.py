@@ -56,9 +56,7 @@ def console(kafka: RunningBroker) -> Iterator[Console]:
     options = ["--broker", kafka.bootstrap_servers, "--schema-registry", kafka.schema_registry_url]
     with running_console(*options) as running:
         for topic in ("news", LONG_NAME):
-            running.send(
-                "POST", "group", {"to": "start", "topic": topic, "is_try": False}, id="ann"
-            )
+            running.send("POST", "group", {"to": "start", "topic": topic}, id="ann")
         limits = {"producer_byte_rate": "10MiB", "request_percentage": "50"}
         quota = {"clients": {"client-id": "billing"}, "limits": limits}
         running.send("PATCH", "quotas", quota)
@@ -103,14 +101,9 @@ def test_file_is_previewed_and_uploaded(
     page.click("⋯")
     page.click("Upload a file…")
     cp1252_bytes = list("Orders\n\nid;city;total\n007;Köln;1,5\n".encode("cp1252"))
-    page.wait_for(f"""(() => {{
-      const input = document.querySelector("input[type=file]");
-      const transfer = new DataTransfer();
-      transfer.items.add(new File([new Uint8Array({cp1252_bytes})], "orders.csv"));
-      input.files = transfer.files;
-      return input.dispatchEvent(new Event("change"));
-    }})()""")
+    page.choose_file("orders.csv", f"new Uint8Array({cp1252_bytes})")
     page.wait_for_text("line 4 is not UTF-8")
+    page.wait_for_text("Encoding (--encoding)")
     page.type("input[name=encoding]", "windows-1252")
     page.type("input[name=key]", "id")
     page.wait_for_text("The header is on line 3")
@@ -281,7 +274,7 @@ def test_new_records_appear_in_live_view(
     page = Page(browser, console.url + "/topics/live")
     page.wait_for_text("There are no records here.")
     page.click("Live")
-    page.wait_for("document.querySelector('.live').ariaPressed === 'true'")
+    page.wait_for_text("Waiting for new records")
     page.click("Produce")
     page.wait_for("document.activeElement.matches('dialog textarea')")
     page.press("x")
@@ -310,11 +303,11 @@ def test_topic_deletion_requires_confirmation(
 
 
 def test_offset_reset_dialog_applies_preview(browser: Browser, console: Console) -> None:
-    console.send("POST", "group", {"to": "start", "topic": "news", "is_try": False}, id="bob")
+    console.send("POST", "group", {"to": "start", "topic": "news"}, id="bob")
     page = Page(browser, console.url + "/groups/bob")
     page.wait_for_text("lag 82")
     page.click("Reset offsets…")
-    page.wait_for_text("will be reset:")
+    page.wait_for_text("The group will skip 82 records.")
     page.click("Reset")
     page.wait_for_text("lag 0")
 
@@ -322,13 +315,13 @@ def test_offset_reset_dialog_applies_preview(browser: Browser, console: Console)
 def test_offset_reset_applies_to_single_partition(
     browser: Browser, console: Console, kafka: RunningBroker
 ) -> None:
-    console.send("POST", "group", {"to": "end", "topic": "news", "is_try": False}, id="cid")
+    console.send("POST", "group", {"to": "end", "topic": "news"}, id="cid")
     before = kafka.committed("cid", "news")
     page = Page(browser, console.url + "/groups/cid")
     reset_button = "[aria-label='Reset the offset of partition 1']"
     page.wait_for(f"(document.querySelector({json.dumps(reset_button)}).click(), true)")
     page.choose("To", "earliest: everything again")
-    page.wait_for_text("1 partition will be reset:")
+    page.wait_for_text("1 partition will be reset.")
     page.click("Reset")
     page.wait_for("document.querySelector('dialog') === null")
     assert kafka.committed("cid", "news") == {**before, 1: 0}
@@ -340,7 +333,7 @@ def test_group_page_shows_uncommitted_partitions_and_links_to_next_record(
     kafka.create_topic("parcels", 2)
     kafka.append("parcels", [b"done", b"next", b"later"], partition=0)
     kafka.append("parcels", [b"waiting"] * 5, partition=1)
-    reset = {"to": "offset", "value": 1, "topic": "parcels", "partition": 0, "is_try": False}
+    reset = {"to": "offset", "value": 1, "topic": "parcels", "partition": 0}
     console.send("POST", "group", reset, id="couriers")
     for path in ("/groups", "/topics/parcels/groups"):
         Page(browser, console.url + path).wait_for_text("2 + 5 without a commit")
@@ -370,9 +363,9 @@ def test_search_continues_page_by_page_until_complete(
     kafka.create_topic("many", 1)
     kafka.append("many", [b"x%d" % number for number in range(120)])
     page = Page(browser, console.url + "/topics/many?find=x")
-    page.wait_for_text("50 records found.")
+    page.wait_for_text("50 records found so far. Scanned 50,")
     page.click("Continue")
-    page.wait_for_text("100 records found.")
+    page.wait_for_text("100 records found so far. Scanned 100,")
     page.click("Continue")
     page.wait_for_text("120 records found. Scanned 120. The search is complete.")
     offsets = (

@@ -4,41 +4,46 @@ import json
 import re
 import subprocess
 import sys
+from contextlib import contextmanager
 
 import pytest
-from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
+from tests.services.console.setups import secured_or_open, transactional
 from tests.support.servers.console_pages import PAGES, Page
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tidings.services.console.application import console_application
-from tidings.testing import broker
 
 pytestmark = pytest.mark.real
 
 REFUSAL = (403, b'{"error":"This console is read-only."}')
 
 
-@pytest.fixture(scope="module")
-def kafka():
-    with broker() as running:
-        running.create_topic("news")
-        running.append("news", [b"line 79"])
-        with SchemaRegistryClient({"url": running.schema_registry_url}) as registry:
-            for doc in ("one", "two"):
-                schema = {"type": "record", "name": "Order", "doc": doc, "fields": []}
-                registry.register_schema("orders-value", Schema(json.dumps(schema), "AVRO"))
-        with running_console("--broker", running.bootstrap_servers) as writable:
-            move = {"to": "start", "topic": "news", "is_try": False}
-            writable.send("POST", "group", move, id="ann")
-            quota = {"clients": {"client-id": "billing"}, "limits": {"request_percentage": "50"}}
-            writable.send("PATCH", "quotas", quota)
-        yield running
+@contextmanager
+def populated(*, has_acls):
+    """Yield a read-only console for a broker that has something on each page."""
+    with secured_or_open(has_acls=has_acls) as (kafka, writable, options):
+        kafka.create_topic("news")
+        kafka.append("news", [b"line 79"])
+        for doc in ("one", "two"):
+            schema = {"type": "record", "name": "Order", "doc": doc, "fields": []}
+            writable.send(
+                "POST", "registry/subjects/orders-value/versions", {"schema": json.dumps(schema)}
+            )
+        writable.send("POST", "group", {"to": "start", "topic": "news"}, id="ann")
+        quota = {"clients": {"client-id": "billing"}, "limits": {"request_percentage": "50"}}
+        writable.send("PATCH", "quotas", quota)
+        producer = transactional(kafka, "open", "news", has_acls=has_acls)
+        if has_acls:
+            kafka.allow("bob", "READ", topic="news")
+        with running_console(*options, "--read-only") as console:
+            console.kafka = kafka
+            yield console
+        producer.abort_transaction()
 
 
 @pytest.fixture(scope="module")
-def console(kafka):
-    options = ["--broker", kafka.bootstrap_servers, "--schema-registry", kafka.schema_registry_url]
-    with running_console(*options, "--read-only") as running:
+def console():
+    with populated(has_acls=False) as running:
         yield running
 
 
@@ -50,12 +55,14 @@ def test_every_route_refuses_every_method_that_can_change_something(console):
 
 
 def test_records_and_schemas_can_be_read(console):
-    assert [record["value"]["text"] for record in console.lines("news")[0]] == ["line 79"]
+    assert [record["value"]["text"] for record in console.lines("news", committed=1)[0]] == [
+        "line 79"
+    ]
     assert console.get("registry/subjects") == ["orders-value"]
 
 
 @pytest.mark.extended
-def test_sql_changes_nothing(console, kafka, tmp_path):
+def test_sql_changes_nothing(console, tmp_path):
     for query in (
         "delete from news",
         "insert into news select * from news",
@@ -64,7 +71,7 @@ def test_sql_changes_nothing(console, kafka, tmp_path):
     ):
         _, body = console.request("/api/sql", {"q": query}, headers=CSRF_HEADER)
         assert "error" in json.loads(body.splitlines()[-1]), query
-    assert (len(kafka.records("news")), list(tmp_path.iterdir())) == (1, [])
+    assert (len(console.kafka.records("news")), list(tmp_path.iterdir())) == (1, [])
 
 
 @pytest.mark.extended
@@ -81,22 +88,32 @@ def test_console_of_serve_can_be_read_only():
 
 
 @pytest.mark.extended
-def test_pages_have_only_controls_that_read(console, browser):
-    allowed = re.compile(r"Live|Copy.*|Run|Fields|(Older|Newer) records|Download.*")
+@pytest.mark.parametrize("has_acls", [False, True], ids=["without ACLs", "with ACLs"])
+def test_pages_have_only_controls_that_read(has_acls, browser):
+    allowed = re.compile(
+        r"Live|Copy.*|Run|\+|news|_schemas|(Older|Newer) records|Download.*|(These|All) records.*"
+    )
     controls = """[...document.querySelectorAll(
         "main :is(button, summary):not(:disabled, .row, th *)")]
         .filter((each) => each.checkVisibility()).map((each) => each.innerText.trim())"""
+    texts = {path: text for path, text in PAGES.items() if "nnn" not in path} | {
+        "/groups/ann": "Committed offset",
+        "/transactions": "Ongoing",
+    }
+    if has_acls:
+        texts |= dict.fromkeys(["/topics/news/access", "/access", "/access/acls"], "any address")
+        texts["/access"] = "SCRAM"
     offered = set()
-    for path in PAGES.keys() - {"/sql"}:
-        if "nnn" not in path:
-            page = Page(browser, console.url + path)
-            page.wait_for_text("news" if PAGES[path] == "nnn" else PAGES[path])
+    with populated(has_acls=has_acls) as console:
+        Page(browser, f"{console.url}/?token={console.token}")
+        for path, text in texts.items():
+            Page(browser, console.url + path).wait_for_text(text)
             offered.update(browser.run(controls))
-    page = Page(browser, console.url + "/topics/news")
-    page.wait_for("(document.querySelector('.row').click(), true)")
-    page.wait_for_text("Read-only")
-    page.click("Download")
-    page.wait_for_text("Copy record")
-    page.wait_for_text("decoded for reading")
-    offered.update(browser.run(controls))
-    assert {text for text in offered if not allowed.fullmatch(text)} == set()
+        page = Page(browser, console.url + "/topics/news")
+        page.wait_for("(document.querySelector('.row').click(), true)")
+        page.wait_for_text("Read-only")
+        page.click("Download")
+        page.wait_for_text("Copy record")
+        page.wait_for_text("decoded for reading")
+        offered.update(browser.run(controls))
+    assert {text for text in offered if not allowed.fullmatch(text.split("\n")[0])} == set()

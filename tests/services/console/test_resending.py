@@ -72,9 +72,9 @@ def test_share_group_is_shown_and_reset_and_its_letter_is_completed(kafka, conso
     assert result.exit_code == 0, result.output
     group = console.get("group", id=jobs)
     assert (group["is_share"], group["lag"], group["oldest_age_ms"] is None) == (True, 2, False)
-    console.send("POST", "group", {"to": "start", "is_try": False}, id=jobs)
+    console.send("POST", "group", {"to": "start"}, id=jobs)
     assert [row["lag"] for row in console.get(f"topics/{jobs}/groups")["groups"]] == [3]
-    console.send("DELETE", "group", id=jobs, topic=jobs)
+    console.send("DELETE", "group", {"topic": jobs}, id=jobs)
     assert kafka.committed(jobs, jobs) == {}
 
     place = {"topic": jobs.encode(), "partition": b"0", "offset": b"1"}

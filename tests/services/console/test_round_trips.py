@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
+from tests.services.console.setups import SAVE_TO_VARIABLE
 from tests.support.awkward_records import AWKWARD, bytes_of
 from tests.support.servers.console_pages import Page
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
@@ -268,9 +269,9 @@ def test_download_of_the_visible_records_keeps_all_bytes(console, browser):
     page = Page(browser, f"{console.url}/topics/awkward")
     page.wait_for(f"document.querySelectorAll('.row').length === {len(AWKWARD)}")
     page.click("Download")
-    link = "[...document.querySelectorAll('a')].find((a) => a.text === 'These records')"
-    with urllib.request.urlopen(page.wait_for(f"{link}.href")) as response:
-        assert response.read() == download(console, "awkward")
+    browser.run(SAVE_TO_VARIABLE)
+    page.click("These records")
+    assert page.wait_for("window.saved").encode() == download(console, "awkward")
 
 
 @pytest.mark.extended

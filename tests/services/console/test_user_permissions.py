@@ -121,7 +121,11 @@ ACL = {"principal": "reader", "resource": "topic", "name": "news"}
 
 ENDPOINTS: list[tuple[str, str, object]] = [
     ("GET", "/api/about", None),
+    ("GET", "/api/missing-rights?of=topic,group,transactional-id", None),
     ("GET", "/api/topic-configs", None),
+    ("GET", "/api/upload?id=1", None),
+    ("DELETE", "/api/upload?id=1", None),
+    ("GET", "/api/topics/{topic}/live", None),
     ("GET", "/api/topics", None),
     ("GET", "/api/topics?sort=records", None),
     ("POST", "/api/topics", {"name": "hidden-plans-2"}),
@@ -147,7 +151,7 @@ ENDPOINTS: list[tuple[str, str, object]] = [
     ("GET", "/api/groups", None),
     ("GET", "/api/topics/{topic}/groups", None),
     ("GET", "/api/group?id={group}", None),
-    ("POST", "/api/group?id={group}", {"to": "start", "topic": "hidden-plans", "is_try": False}),
+    ("POST", "/api/group?id={group}", {"to": "start", "topic": "hidden-plans"}),
     ("DELETE", "/api/group?id={group}", None),
     ("GET", "/api/transactions", None),
     ("DELETE", "/api/transactions?id={id}", None),
@@ -157,17 +161,17 @@ ENDPOINTS: list[tuple[str, str, object]] = [
     ("DELETE", "/api/registry/subjects/hidden-plans-value", None),
     ("GET", "/api/topics/{topic}/acls", None),
     ("GET", "/api/acls", None),
-    ("POST", "/api/acls", [{**ACL, "operations": ["all"]}]),
-    ("DELETE", "/api/acls", {**ACL, "operations": ["read"]}),
+    ("POST", "/api/acls", {"rules": [{**ACL, "operations": ["all"]}]}),
+    ("DELETE", "/api/acls", {"rules": [{**ACL, "operations": ["read"]}]}),
     ("GET", "/api/users", None),
     ("POST", "/api/users", {"name": "new", "password": "x"}),
     ("PUT", "/api/users", {"name": "admin", "password": "x"}),
-    ("DELETE", "/api/users?name=admin", None),
+    ("DELETE", "/api/users", {"name": "admin"}),
     ("GET", "/api/quotas", None),
     ("PATCH", "/api/quotas", {"clients": {"user": None}, "limits": {"request_percentage": "1"}}),
     ("GET", "/api/brokers", None),
     ("GET", "/api/brokers/configs", None),
-    ("PATCH", "/api/brokers/configs", {"log.retention.ms": "1"}),
+    ("PATCH", "/api/brokers/configs", {"configs": {"log.retention.ms": "1"}}),
     ("GET", "/api/sql?q=from {topic}", None),
     ("GET", "/api/sql/topics", None),
     ("GET", "/api/sql/topics/{topic}", None),
@@ -384,7 +388,9 @@ def test_console_endpoints_deny_changes_and_leak_nothing(server: Server, user: s
                 continue
             assert not has_secret(response.decode(), *SECRETS.values()), (target, response)
             assert (status == 401) == (user is None), (target, status)
-            assert method == "GET" or status >= 400, (method, target, response)
+            # A visitor can stop only their own uploads.
+            is_idle = method == "GET" or (url, response) == ("/api/upload", b"null")
+            assert is_idle or status >= 400, (method, target, response)
     status, response = server.registry.request("/subjects", headers=headers_of(user))
     assert status == (401 if user is None else 403), response
     assert admin_view(server) == before
@@ -415,7 +421,7 @@ def test_user_and_acls_created_in_console_take_effect(server: Server, browser: B
     page.wait_for_text("SCRAM-SHA-256")
     # `page.click` would pick the button in the last row, which belongs to `stranger`.
     page.wait_for("(document.querySelectorAll('tbody tr')[1].querySelector('.bad').click(), true)")
-    page.wait_for_text("Delete the user alice?")
+    page.wait_for_text("2 ACLs will be removed")
     page.click("Delete user")
     page.wait_for_text("Deleted alice")
     assert ask_as_alice("/api/topics/news") == 401

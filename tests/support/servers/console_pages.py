@@ -19,7 +19,7 @@ PAGES = {
     f"/topics/{LONG_NAME}": "nnn",
     "/schemas": "orders-value",
     "/schemas/orders-value": "Version 2",
-    "/transactions": "No transaction is open",
+    "/transactions": "No open transaction",
     "/topics/news/table": "no Iceberg catalog",
     "/topics/news/access": "do not enforce ACLs",
     "/access": "no users with a password",
@@ -90,6 +90,20 @@ class Page:
           input.value = {json.dumps(text)};
           return input.dispatchEvent(new Event("input", {{ bubbles: true }}));
         }})()""")
+
+    def choose_file(self, name: str, content: str) -> None:
+        """Choose a file, whose content is the value of a JavaScript expression."""
+        self.wait_for(f"""(() => {{
+          const input = document.querySelector("input[type=file]");
+          const transfer = new DataTransfer();
+          transfer.items.add(new File([{content}], {json.dumps(name)}));
+          input.files = transfer.files;
+          return input.dispatchEvent(new Event("change"));
+        }})()""")
+
+    def text(self) -> str:
+        """Return the visible text."""
+        return self.browser.run("document.body.innerText")
 
     def press(self, key: str) -> None:
         """Press a key on the focused element."""

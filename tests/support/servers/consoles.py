@@ -59,8 +59,12 @@ class Console:
         return self._checked_json(self.request(f"/api/{path}", query))
 
     def send(self, method: str, path: str, body: object = None, **query: object) -> Any:
-        """Send a request that changes state."""
-        return self._checked_json(self.request(f"/api/{path}", query, method=method, body=body))
+        """Send a request that changes state, and confirm its question, if any."""
+        status, answer = self.request(f"/api/{path}", query, method=method, body=body)
+        if status == 202:
+            body = {**(body or {}), "confirmed": json.loads(answer)["question"]["terms"]}
+            status, answer = self.request(f"/api/{path}", query, method=method, body=body)
+        return self._checked_json((status, answer))
 
     def lines(self, topic: str, **query: object) -> tuple[list[Any], dict[str, Any]]:
         """Return the records of a search, and its final status line."""

@@ -4,7 +4,12 @@ from collections.abc import Mapping
 
 import click
 
-from tidings.cli.administration.config_changes import change_options, changes_of, say_configs
+from tidings.cli.administration.config_changes import (
+    change_options,
+    changes_of,
+    confirm_losses,
+    say_configs,
+)
 from tidings.cli.client_options import (
     Brokers,
     broker_option,
@@ -13,8 +18,10 @@ from tidings.cli.client_options import (
     warn_of_unused_json,
 )
 from tidings.cli.output import say
+from tidings.client import config_losses
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
+from tidings.clock import SystemClock
 
 _NODE_ID = click.IntRange(0, 2**31 - 1)
 
@@ -48,14 +55,22 @@ def show_configs(*, node_id: int | None, broker: Brokers, as_json: bool) -> None
 @brokers.command()
 @change_options("log.retention.ms=7d")
 @click.option("--node-id", type=_NODE_ID, help="The broker to change. Default: all brokers.")
+@click.option("--yes", is_flag=True, help="Do not ask before a change that deletes records.")
 @broker_option
 def alter(
-    *, configs: Mapping[str, str], defaults: tuple[str, ...], node_id: int | None, broker: Brokers
+    *,
+    configs: Mapping[str, str],
+    defaults: tuple[str, ...],
+    node_id: int | None,
+    yes: bool,
+    broker: Brokers,
 ) -> None:
     """Change configs while the brokers run."""
     changes = changes_of(configs, defaults)
 
     async def act(cluster: Cluster) -> None:
+        if not yes:
+            confirm_losses(await config_losses.of_brokers(cluster, changes, SystemClock().now_ms()))
         name = ALL_BROKERS if node_id is None else str(node_id)
         await change_configs(cluster, ConfigResourceType.BROKER, name, changes)
         say(f"changed {', '.join(changes)}")

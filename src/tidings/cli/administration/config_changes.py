@@ -6,10 +6,12 @@ from typing import TypeVar
 import click
 
 from tidings.cli.client_options import pairs
-from tidings.cli.output import say_json, say_table
+from tidings.cli.confirmation import confirm
+from tidings.cli.output import say, say_json, say_table
+from tidings.client.config_losses import Loss
 from tidings.client.configs import Config
 from tidings.errors import InvalidRequest
-from tidings.inputs.quantities import plain_config
+from tidings.inputs.quantities import config_in_words, is_unclear, plain_config
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -26,6 +28,25 @@ def configs_with_units(
         raise click.BadParameter(str(error)) from error
 
 
+def _configs_read_back(
+    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
+) -> Mapping[str, str]:
+    configs = configs_with_units(context, parameter, texts)
+    for name, text in pairs(context, parameter, texts).items():
+        words = config_in_words(name.strip(), configs[name.strip()])
+        if words and is_unclear(text):
+            say(f"{name}={text} is {words}.", err=True)
+    return configs
+
+
+def confirm_losses(losses: Sequence[Loss]) -> None:
+    """Ask before a change that deletes records, or raise ClickException."""
+    if sentences := [loss.words for loss in losses if loss.words]:
+        for sentence in sentences:
+            say(sentence, err=True)
+        confirm("Change the configs?")
+
+
 def change_options(example: str) -> Callable[[_Command], _Command]:
     """Return a decorator that adds `--config` and `--default`."""
     config = click.option(
@@ -33,7 +54,7 @@ def change_options(example: str) -> Callable[[_Command], _Command]:
         "configs",
         multiple=True,
         metavar="NAME=VALUE",
-        callback=configs_with_units,
+        callback=_configs_read_back,
         help=f"Set a config, such as {example}. Can be repeated.",
     )
     default = click.option(

@@ -14,7 +14,7 @@ from tidings.cli.client_options import Brokers, broker_option, json_option, run_
 from tidings.cli.completion import group_argument
 from tidings.cli.confirmation import confirm
 from tidings.cli.ignored_options import warn_if_given
-from tidings.cli.output import counted, say, say_json, say_table, warn
+from tidings.cli.output import say, say_json, say_table, warn
 from tidings.cli.positions import Position, position
 from tidings.cli.settings.values import Word
 from tidings.client import admin
@@ -22,6 +22,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.group_details import GroupOffset, commit_all, group_offsets, offsets_at
 from tidings.client.topics import PartitionKey, summaries
 from tidings.errors import InvalidRequest
+from tidings.inputs.quantities import counted
 from tidings.inputs.rows.cells import split_rows
 from tidings.inputs.rows.layout import declared_delimiter, detect_dialect
 from tidings.inputs.text import decode_text

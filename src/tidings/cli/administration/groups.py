@@ -14,7 +14,7 @@ from tidings.cli.client_options import (
     warn_of_unused_json,
 )
 from tidings.cli.completion import group_argument
-from tidings.cli.output import counted, say, say_json, say_table, warn
+from tidings.cli.output import say, say_json, say_table, warn
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs, describe_configs
@@ -22,6 +22,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, group_offsets
 from tidings.client.oldest_jobs import oldest_ages_ms
 from tidings.clock import SystemClock
+from tidings.inputs.quantities import counted
 from tidings.types import Json
 
 

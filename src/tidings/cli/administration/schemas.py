@@ -10,10 +10,11 @@ import msgspec
 from tidings.cli.administration.proto_imports import ProtoImports
 from tidings.cli.client_options import json_option, or_of_group
 from tidings.cli.confirmation import confirm
-from tidings.cli.output import counted, say, say_json, say_table, say_text, warn
+from tidings.cli.output import say, say_json, say_table, say_text, warn
 from tidings.cli.security_options import connection_options, http_security_settings
 from tidings.cli.settings.values import EnvironmentOption, InputFile, ParsedValue, Word
 from tidings.errors import Unavailable
+from tidings.inputs.quantities import counted
 from tidings.inputs.text import decode_text
 from tidings.inputs.urls import read_http_url
 from tidings.services.registry.remote import UrlRegistry

@@ -5,16 +5,18 @@ from datetime import datetime
 
 import click
 
-from tidings.cli.administration.config_changes import change_options, changes_of
+from tidings.cli.administration.config_changes import change_options, changes_of, confirm_losses
 from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm
-from tidings.cli.output import counted, say
+from tidings.cli.output import say
 from tidings.cli.positions import offsets_of_position, position
-from tidings.client import admin
+from tidings.client import admin, config_losses
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs
 from tidings.client.topics import add_partitions, delete_records
+from tidings.clock import SystemClock
+from tidings.inputs.quantities import counted
 
 
 @click.command()
@@ -23,6 +25,7 @@ from tidings.client.topics import add_partitions, delete_records
     "--partitions", type=click.IntRange(min=1), help="The new total number of partitions."
 )
 @change_options("retention.ms=7d")
+@click.option("--yes", is_flag=True, help="Do not ask before a change that deletes records.")
 @broker_option
 def alter(
     *,
@@ -30,6 +33,7 @@ def alter(
     partitions: int | None,
     configs: Mapping[str, str],
     defaults: tuple[str, ...],
+    yes: bool,
     broker: Brokers,
 ) -> None:
     """Change the configs of TOPIC, or add partitions."""
@@ -38,6 +42,10 @@ def alter(
         raise click.UsageError("Specify --config, --default or --partitions.")
 
     async def act(cluster: Cluster) -> None:
+        if not yes:
+            confirm_losses(
+                await config_losses.of_topic(cluster, topic, changes, SystemClock().now_ms())
+            )
         # Adding partitions is more likely to be rejected, so try it before changing anything else.
         if partitions is not None:
             await add_partitions(cluster, topic, partitions)

@@ -16,13 +16,14 @@ from tidings.cli.client_options import (
 )
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm
-from tidings.cli.output import counted, say, say_json, say_table, warn
+from tidings.cli.output import say, say_json, say_table, warn
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.record_counts import RecordCounts
 from tidings.client.topics import sizes as sizes_of
 from tidings.client.topics import summary
+from tidings.inputs.quantities import counted
 
 
 @click.group()

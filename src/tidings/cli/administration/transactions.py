@@ -11,7 +11,9 @@ from tidings.cli.client_options import (
 )
 from tidings.cli.output import say, say_json, say_table, warn
 from tidings.client import transactions as client
+from tidings.client import visibility
 from tidings.client.cluster import Cluster
+from tidings.protocol.security.acls import ResourceType
 
 
 @click.group()
@@ -35,8 +37,9 @@ def list_transactions(*, broker: Brokers, as_json: bool) -> None:
             say_json([dict(zip(names, transaction, strict=True)) for transaction in infos])
         else:
             say_table(("TRANSACTIONAL ID", "PRODUCER ID", "STATE"), infos)
-        if await client.missing_right(cluster) == client.DESCRIBE_ALL_IDS:
-            warn(f"The list may be incomplete, because this user lacks {client.DESCRIBE_ALL_IDS}.")
+        right = await visibility.missing_right(cluster, ResourceType.TRANSACTIONAL_ID)
+        if right not in (None, visibility.DESCRIBE_CLUSTER):
+            warn(f"The list may be incomplete, because this user lacks {right}.")
 
     run_with_cluster(broker, act)
 

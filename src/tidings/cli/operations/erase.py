@@ -9,12 +9,13 @@ from datetime import UTC, datetime
 import click
 
 from tidings.cli.client_options import Brokers, broker_option, carry_out
-from tidings.cli.output import counted, progress_bar, say, say_text, show_progress
+from tidings.cli.output import progress_bar, say, say_text, show_progress
 from tidings.cli.security_options import bootstrap_addresses, security_settings
 from tidings.client.cluster import join
 from tidings.client.erasure import erasure_status, request_erasure
 from tidings.client.errors import BrokerRefused
 from tidings.errors import Indeterminate, Unavailable
+from tidings.inputs.quantities import counted
 from tidings.protocol.erasure import ENDED, WAITING, ErasureStatus, KeptInTopic
 
 POLL_S = 0.5

@@ -5,12 +5,13 @@ import asyncio
 import click
 
 from tidings.cli.client_options import Brokers, broker_option, carry_out, json_option
-from tidings.cli.output import counted, say, say_json
+from tidings.cli.output import say, say_json
 from tidings.cli.security_options import bootstrap_addresses, security_settings
 from tidings.cli.settings.values import Duration
 from tidings.client.cluster import join
 from tidings.client.security import ClientSecurity
 from tidings.errors import Unavailable
+from tidings.inputs.quantities import counted
 
 RETRY_PAUSE_S = 0.2
 

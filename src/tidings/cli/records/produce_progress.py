@@ -10,7 +10,7 @@ from types import FrameType
 
 import click
 
-from tidings.cli.output import counted, progress_bar, say, show_progress, warn
+from tidings.cli.output import progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
 from tidings.cli.records.produce_guard import LoadGuard
 from tidings.cli.records.produce_input import Input
@@ -18,6 +18,7 @@ from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
 from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks, readdressed
+from tidings.inputs.quantities import counted
 
 _report = partial(say, err=True)
 

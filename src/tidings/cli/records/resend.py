@@ -9,7 +9,7 @@ from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm, is_interactive
 from tidings.cli.option_list import CommandBySection
-from tidings.cli.output import counted, progress_bar, say, say_table, show_progress, warn
+from tidings.cli.output import progress_bar, say, say_table, show_progress, warn
 from tidings.cli.positions import Position, range_between
 from tidings.cli.records.produce_destination import KEEP, REMOVE
 from tidings.cli.records.selection_options import selection_options
@@ -29,6 +29,7 @@ from tidings.client.topic_source import ClusterSource
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.conditions.tree import Condition
+from tidings.inputs.quantities import counted
 from tidings.inputs.times import ALL_TIMES
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 from tidings.protocol.batches.records import NO_PRODUCER

@@ -5,7 +5,6 @@ from functools import partial
 import click
 
 from tidings.cli.logs import FORMATS, LEVELS, OTHER_LEVELS
-from tidings.cli.output import counted
 from tidings.cli.settings.cluster import CLUSTER_SETTINGS
 from tidings.cli.settings.console import CONSOLE_SETTINGS
 from tidings.cli.settings.http_addresses import HTTP_ANONYMOUS, HTTP_FOLLOWS_LISTENERS
@@ -33,7 +32,7 @@ from tidings.cli.settings.values import (
 )
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import ConfigType, InvalidConfig
-from tidings.inputs.quantities import DAY, HOUR, MILLISECOND, MINUTE, SECOND
+from tidings.inputs.quantities import DAY, HOUR, MILLISECOND, MINUTE, SECOND, counted
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,

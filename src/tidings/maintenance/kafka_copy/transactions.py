@@ -13,6 +13,7 @@ from tidings.client.admin import LATEST
 from tidings.client.consumer import Fetched
 from tidings.client.errors import BrokerRefused
 from tidings.client.transactions import TransactionInfo
+from tidings.client.visibility import missing_right
 from tidings.maintenance.kafka_copy.account import OpenTransaction, Remainder
 from tidings.maintenance.kafka_copy.snapshot import Snapshot, SourcePartition
 from tidings.maintenance.kafka_copy.source import (
@@ -22,6 +23,7 @@ from tidings.maintenance.kafka_copy.source import (
 )
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import BatchHeader, read_header
+from tidings.protocol.security.acls import ResourceType
 from tidings.topics.transactions.markers import is_abort
 from tidings.types import TopicPartition
 
@@ -172,4 +174,5 @@ async def _list_producers(source: KafkaSource, producer_ids: list[int]) -> _List
         "metadata", topics=[{"name": _STATE_TOPIC}], allow_auto_topic_creation=False
     )
     leaders = [partition.leader_id for topic in metadata.topics for partition in topic.partitions]
-    return _Listing(infos, await transactions.missing_right(cluster), _NO_LEADER in leaders)
+    right = await missing_right(cluster, ResourceType.TRANSACTIONAL_ID)
+    return _Listing(infos, right, _NO_LEADER in leaders)

@@ -6,8 +6,10 @@
 - `topics`, `records`, `groups`, `transactions`, `brokers`, `acls`, `users`, `quotas`, `tables` and
   `sql` have the request handlers. `schemas` forwards requests to a schema registry. `configs` has
   helpers for topic and broker configs.
-- `record_views` formats the records that a search selects, and `content` renders their keys and
-  values. `schema_decoding` decodes keys and values that have a schema.
+- `changes` asks before a change destroys something. `topic_changes` and `group_changes` plan such
+  changes.
+- `live` reads new records. `record_views` formats the records that a search selects, and `content`
+  renders their keys and values. `schema_decoding` decodes keys and values that have a schema.
 - `producer` sends one record, `upload` sends the rows of a file, and `resending` sends
   existing records again. `partitioning` chooses the partitioner for all three.
 - `cache` caches slow results. `group_lag` reads a group's lag, and `lag_history` samples it while

@@ -1,7 +1,9 @@
 """Lists, adds and removes ACLs."""
 
 import itertools
-from collections.abc import Iterable, Iterator, Sequence
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -14,7 +16,8 @@ from tidings.client.acls import operations_on, principal_of, word
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.search import Search
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.quantities import counted
 from tidings.protocol.security.acls import (
     ANYTHING,
     CLUSTER_NAME,
@@ -29,11 +32,20 @@ from tidings.protocol.security.acls import (
 )
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
+from tidings.services.console.changes import (
+    Change,
+    Plan,
+    carry_out,
+    nothing_to_do,
+)
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
 
 COUNT_MAX = 200
 """The maximum number of rules in a response."""
+
+LISTED_MAX = 30
+"""The maximum number of users, and of names, in a new rule."""
 
 RESOURCES = {word(kind): kind for kind in OPERATIONS_OF}
 """The resource types that a rule can apply to."""
@@ -57,16 +69,24 @@ class Rule(msgspec.Struct, forbid_unknown_fields=True):
     is_denied: bool = False
 
 
+class Rules(Change):
+    """Rules to add or to remove."""
+
+    rules: list[Rule]
+
+
 def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     caches = PerVisitor(TimedCache[list[Rule] | None])
 
     async def listed(request: Request) -> Response:
-        """Return one page of the rules that match a search."""
-        words, begin = Search(request.query_params.get("find", "")), number_of(request, "from") or 0
+        """Return one page of the rules that match a search. `"User:NAME"` finds only that user."""
+        text, begin = request.query_params.get("find", ""), number_of(request, "from") or 0
         async with pool.cluster() as cluster:
             rules = await caches.own().get(lambda: _rules(cluster, AclFilter()))
-        return JsonResponse(_rules_json(rules, words, begin))
+        if rules and (principal := re.fullmatch(r'"(User:.*)"', text)):
+            rules, text = [rule for rule in rules if rule.principal == principal[1]], ""
+        return JsonResponse(_rules_json(rules, Search(text), begin))
 
     async def concerning(request: Request) -> Response:
         """Return the rules that apply to a topic."""
@@ -75,39 +95,88 @@ def routes(pool: ConnectionPool) -> list[Route]:
         async with pool.cluster() as cluster:
             return JsonResponse(_rules_json(await _rules(cluster, acl_filter)))
 
-    async def add(request: Request) -> Response:
-        rules = await body_of(request, list[Rule])
-        added = [acl for rule in rules for acl in _acls_of(rule)]
-        async with pool.cluster() as cluster:
-            await client.add_acls(cluster, added)
-        caches.clear()
-        return JsonResponse({}, 201)
+    def changing(planner: Callable[[Cluster, Rules], Awaitable[Plan]], method: str) -> Route:
+        async def handle(request: Request) -> Response:
+            change = await body_of(request, Rules)
+            async with pool.cluster() as cluster:
+                response = await carry_out(change, await planner(cluster, change))
+            caches.clear()
+            return response
 
-    async def remove(request: Request) -> Response:
-        """Remove the ACLs that make up a rule, and no others."""
-        acls = list(_acls_of(await body_of(request, Rule)))
-        async with pool.cluster() as cluster:
-            for acl in acls:
-                await client.remove_acls(cluster, AclFilter(*msgspec.structs.astuple(acl)))
-        caches.clear()
-        return JsonResponse({})
+        return Route("/api/acls", handle, methods=[method])
 
     return [
         Route("/api/acls", listed),
-        Route("/api/acls", add, methods=["POST"]),
-        Route("/api/acls", remove, methods=["DELETE"]),
+        changing(_addition, "POST"),
+        changing(_removal, "DELETE"),
         Route("/api/topics/{topic}/acls", concerning),
     ]
 
 
-async def _rules(cluster: Cluster, acl_filter: AclFilter) -> list[Rule] | None:
-    """Return the matching ACLs grouped into rules, or None if authorization is disabled."""
+async def _addition(cluster: Cluster, change: Rules) -> Plan:
+    acls = [acl for typed in change.rules for rule in _as_meant(typed) for acl in _acls_of(rule)]
+
+    async def act() -> AsyncIterator[str]:
+        await client.add_acls(cluster, acls)
+        yield f"Added {counted(len(acls), 'ACL')}."
+
+    denies = any(acl.permission is Permission.DENY for acl in acls)
+    words = ["This takes rights away, even if other ACLs allow them."] if denies else []
+    return Plan(words, act, destroys=denies, lines=[*map(line_of, acls)])
+
+
+async def _removal(cluster: Cluster, change: Rules) -> Plan:
+    """Plan to remove the ACLs that make up some rules, and no others."""
+    acls: list[Acl] = []
+    for acl in itertools.chain.from_iterable(map(_acls_of, change.rules)):
+        acls += await client.acls(cluster, _exactly(acl))
+    if not acls:
+        return nothing_to_do("These ACLs have already been removed.")
+    denies = any(acl.permission is Permission.DENY for acl in acls)
+    effect = "Other ACLs may then allow access." if denies else "Other ACLs may still allow access."
+    words = [f"{counted(len(acls), 'ACL')} will be removed.", effect]
+    return Plan(words, partial(remove_each, cluster, acls), acls, lines=[*map(line_of, acls)])
+
+
+async def remove_each(cluster: Cluster, acls: Sequence[Acl]) -> AsyncIterator[str]:
+    """Remove exactly these ACLs, and yield how many were removed, also before an error."""
+    count = 0
     try:
-        return list(_joined(await client.acls(cluster, acl_filter)))
+        for acl in acls:
+            count += len(await client.remove_acls(cluster, _exactly(acl)))
+    except (BrokerRefused, TidingsError):
+        if count:
+            yield f"Removed {count:,} of {len(acls):,} ACLs."
+        raise
+    if acls:
+        yield f"Removed {counted(count, 'ACL')}."
+
+
+def _exactly(acl: Acl) -> AclFilter:
+    return AclFilter(*msgspec.structs.astuple(acl))
+
+
+def line_of(acl: Acl) -> str:
+    """Describe an ACL."""
+    verb = "may not" if acl.permission is Permission.DENY else "may"
+    name = acl.resource_name + "*" * (acl.pattern_type is PatternType.PREFIXED)
+    host = "" if acl.host == ANYTHING else f" from {acl.host}"
+    return f"{acl.principal} {verb} {word(acl.operation)} on {word(acl.resource_type)} {name}{host}"
+
+
+async def stored_acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl] | None:
+    """Return the matching ACLs, or None if authorization is disabled."""
+    try:
+        return await client.acls(cluster, acl_filter)
     except BrokerRefused as refused:
         if refused.code is ErrorCode.security_disabled:
             return None
         raise
+
+
+async def _rules(cluster: Cluster, acl_filter: AclFilter) -> list[Rule] | None:
+    acls = await stored_acls(cluster, acl_filter)
+    return None if acls is None else list(_joined(acls))
 
 
 def _joined(acls: Iterable[Acl]) -> Iterator[Rule]:
@@ -147,6 +216,33 @@ def _rules_json(
 def _text_of(rule: Rule) -> str:
     parts = [rule.principal, *rule.operations, rule.resource, rule.name, rule.host]
     return "\n".join(parts)
+
+
+def _as_meant(typed: Rule) -> Iterator[Rule]:
+    """Yield a rule for each user and name in lists such as `orders, pay-*`.
+
+    Raises:
+        InvalidRequest: A name would match nothing.
+    """
+    # The name of a certificate has commas of its own.
+    principals = [typed.principal.strip()] if "=" in typed.principal else _items(typed.principal)
+    for principal, item in itertools.product(principals, _items(typed.name)):
+        name = item if item == ANYTHING else item.removesuffix("*")
+        if "*" in name and item != ANYTHING:
+            raise InvalidRequest(f"{item!r} would match nothing: * can only end a name.")
+        if typed.resource == "topic" and not re.fullmatch(r"[\w.-]+|\*", name, re.ASCII):
+            raise InvalidRequest(f"{item!r} cannot name a topic. Separate names with commas.")
+        is_prefix = typed.is_prefix or name != item
+        yield msgspec.structs.replace(
+            typed, principal=principal, name=name, is_prefix=is_prefix, host=typed.host.strip()
+        )
+
+
+def _items(text: str) -> list[str]:
+    items = [item.strip() for item in text.split(",") if item.strip()]
+    if not 0 < len(items) <= LISTED_MAX:
+        raise InvalidRequest(f"Enter between 1 and {LISTED_MAX} users, and as many names.")
+    return items
 
 
 def _acls_of(rule: Rule) -> Iterator[Acl]:

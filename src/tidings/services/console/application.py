@@ -13,6 +13,8 @@ from starlette.routing import Match, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 import tidings
+from tidings.client.acls import word
+from tidings.client.visibility import DESCRIBE_ALL, missing_right
 from tidings.data.sql.query_process import Queries
 from tidings.services.connection_pool import ConnectAs, ConnectionPool
 from tidings.services.console import (
@@ -126,6 +128,14 @@ def console_application(
             }
         )
 
+    async def missing_rights(request: Request) -> Response:
+        """Return the rights without which the lists of these kinds of resources may have gaps."""
+        names = request.query_params.get("of", "").split(",")
+        kinds = [kind for kind in DESCRIBE_ALL if word(kind) in names]
+        async with pool.cluster() as cluster:
+            rights = [await missing_right(cluster, kind) for kind in kinds]
+        return JsonResponse([*dict.fromkeys(filter(None, rights))])
+
     @asynccontextmanager
     async def lifespan(_application: Starlette) -> AsyncIterator[None]:
         async with supervised("the console's lag history", history.run):
@@ -139,6 +149,7 @@ def console_application(
     return Starlette(
         routes=[
             Route("/api/about", about),
+            Route("/api/missing-rights", missing_rights),
             *topics.routes(pool),
             *records.routes(pool),
             *resending.routes(pool),

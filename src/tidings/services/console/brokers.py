@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from tidings.client import topics
+from tidings.client import config_losses, topics
 from tidings.client.authorized_operations import may_describe_cluster
 from tidings.client.brokers import cluster_state
 from tidings.client.cluster import Cluster
@@ -17,18 +17,29 @@ from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_confi
 from tidings.client.errors import BrokerRefused
 from tidings.client.metrics_client import MetricsPage, read_page
 from tidings.client.overview import Overview, overview
+from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import without_password
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.configs import explained, plain
+from tidings.services.console.changes import (
+    Change,
+    carry_out,
+)
+from tidings.services.console.configs import config_plan, explained, plain
 from tidings.services.console.responses import JsonResponse, body_of
 from tidings.services.visitors import PerVisitor
 
 _SAMPLE_GAP_S = 1.0
 """The minimum time between two metric readings that are compared."""
+
+
+class ConfigChange(Change):
+    """Cluster-wide configs. Null resets a config to its default."""
+
+    configs: dict[str, str | None]
 
 
 class _Reading(NamedTuple):
@@ -102,12 +113,13 @@ def routes(pool: ConnectionPool, metrics_url: str | None) -> list[Route]:
         )
 
     async def change(request: Request) -> Response:
-        """Change cluster-wide configs. Null resets a config to its default."""
-        changes = plain(await body_of(request, dict[str, str | None]))
+        body = await body_of(request, ConfigChange)
+        changes = plain(body.configs)
         async with pool.cluster() as cluster:
-            await change_configs(cluster, ConfigResourceType.BROKER, ALL_BROKERS, changes)
-            await _remove_overrides(cluster, changes)
-        return JsonResponse({})
+            losses = await config_losses.of_brokers(cluster, changes, SystemClock().now_ms())
+            return await carry_out(
+                body, config_plan(body.configs, losses, partial(_save, cluster, changes))
+            )
 
     return [
         Route("/api/brokers", listed),
@@ -168,8 +180,9 @@ async def _from_metrics(activity: Activity) -> dict[str, object]:
     return result
 
 
-async def _remove_overrides(cluster: Cluster, defaults: Mapping[str, str | None]) -> None:
-    """Remove the values of a single broker that keep new defaults from taking effect."""
+async def _save(cluster: Cluster, defaults: Mapping[str, str | None]) -> None:
+    """Change the defaults, and remove the values of a single broker that would override them."""
+    await change_configs(cluster, ConfigResourceType.BROKER, ALL_BROKERS, defaults)
     node, *others = (await cluster.metadata([])).brokers
     if others:
         return

@@ -1,11 +1,9 @@
-"""Consumer groups: members, lag and offset resets."""
+"""Consumer groups: members and lag, and the routes of their changes."""
 
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Literal
 
-import msgspec
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
@@ -14,12 +12,12 @@ from starlette.routing import Route
 from tidings.client import admin, group_details
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
-from tidings.client.group_details import GroupOffset, ListedGroup
+from tidings.client.group_details import ListedGroup
 from tidings.client.search import Search
-from tidings.client.share_offsets import forget_share_topic
-from tidings.client.topics import PartitionKey, summary
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console import group_changes
 from tidings.services.console.cache import TimedCache
+from tidings.services.console.changes import ChangeT, Planner, carry_out
 from tidings.services.console.group_lag import (
     all_offsets,
     lag_totals,
@@ -38,19 +36,6 @@ READERS_MAX = 500
 
 GroupRow = dict[str, object]
 """A row in the group list."""
-
-
-class Move(msgspec.Struct, forbid_unknown_fields=True):
-    """A request to reset a group's offsets."""
-
-    to: Literal["start", "end", "time", "offset", "by"]
-    value: int = 0
-    """A timestamp in milliseconds since the epoch, an offset, or a number of records."""
-    topic: str | None = None
-    """The topic to reset, or None for all topics with committed offsets."""
-    partition: int | None = None
-    is_try: bool = True
-    """Dry run: return the new offsets without committing them."""
 
 
 def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
@@ -111,41 +96,24 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             }
         )
 
-    async def move(request: Request) -> Response:
-        group, body = _id_of(request), await body_of(request, Move)
-        async with pool.cluster() as cluster:
-            is_share = await _is_share(cluster, group)
-            offsets = await _chosen(cluster, group, body, is_share=is_share)
-            moved = await _moved(cluster, offsets, body)
-            if not body.is_try:
-                await group_details.commit_all(cluster, group, moved, is_share=is_share)
+    def changing(planner: Planner[ChangeT], kind: type[ChangeT], method: str) -> Route:
+        async def handle(request: Request) -> Response:
+            group, change = _id_of(request), await body_of(request, kind)
+            async with pool.cluster() as cluster:
+                response = await carry_out(change, await planner(cluster, group, change))
+            if change.confirmed is not None:
                 history.moved(group)
                 figures.clear()
-        return JsonResponse(
-            {
-                "moves": [
-                    {**position._asdict(), "to": moved[position.topic, position.partition]}
-                    for position in offsets
-                    if (position.topic, position.partition) in moved
-                ]
-            }
-        )
+            return response
 
-    async def delete(request: Request) -> Response:
-        group, topic = _id_of(request), request.query_params.get("topic")
-        async with pool.cluster() as cluster:
-            if topic is None:
-                await admin.delete_group(cluster, group)
-            else:
-                await _forget_topic(cluster, group, topic)
-        return JsonResponse({})
+        return Route("/api/group", handle, methods=[method])
 
     return [
         Route("/api/groups", listed),
         Route("/api/topics/{topic}/groups", readers),
         Route("/api/group", described),
-        Route("/api/group", move, methods=["POST"]),
-        Route("/api/group", delete, methods=["DELETE"]),
+        changing(group_changes.reset, group_changes.Reset, "POST"),
+        changing(group_changes.deletion, group_changes.Deletion, "DELETE"),
     ]
 
 
@@ -191,51 +159,3 @@ async def _reader(cluster: Cluster, group: ListedGroup, topic: str) -> dict[str,
     if not offsets:
         return None
     return {**group._asdict(), **lag_totals(offsets, await only_markers_left(cluster, offsets))}
-
-
-async def _is_share(cluster: Cluster, group: str) -> bool:
-    return (await admin.describe_group(cluster, group)).type == admin.SHARE
-
-
-async def _forget_topic(cluster: Cluster, group: str, topic: str) -> None:
-    if await _is_share(cluster, group):
-        await forget_share_topic(cluster, group, topic)
-    else:
-        numbers = [
-            number for name, number in await admin.committed(cluster, group) if name == topic
-        ]
-        await group_details.forget_topic(cluster, group, topic, numbers)
-
-
-async def _chosen(
-    cluster: Cluster, group: str, body: Move, *, is_share: bool
-) -> Sequence[GroupOffset]:
-    """Return the partitions to reset, including those without a committed offset."""
-    also: list[PartitionKey] = []
-    if body.topic is not None:
-        leaders = (await summary(cluster, body.topic)).leaders
-        also = [(body.topic, number) for number in leaders]
-    return [
-        position
-        for position in await group_details.group_offsets(cluster, group, also, is_share=is_share)
-        if body.topic in (None, position.topic) and body.partition in (None, position.partition)
-    ]
-
-
-async def _moved(
-    cluster: Cluster, offsets: Sequence[GroupOffset], body: Move
-) -> dict[PartitionKey, int]:
-    """Return each partition's new offset, clamped to its start and end offsets."""
-    if body.to == "time":
-        return await group_details.offsets_at(cluster, offsets, max(body.value, 0))
-    targets: dict[PartitionKey, int] = {}
-    for position in offsets:
-        now = position.start if position.committed is None else position.committed
-        target = {
-            "start": position.start,
-            "end": position.end,
-            "offset": body.value,
-            "by": now + body.value,
-        }[body.to]
-        targets[position.topic, position.partition] = min(max(target, position.start), position.end)
-    return targets

@@ -18,7 +18,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord
 from tidings.client.record_filter import SCOPES, RecordFilter
-from tidings.client.topic_search import TopicSearch, follow
+from tidings.client.topic_search import TopicSearch, matches_in
 from tidings.client.topic_source import ClusterSource, formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.lookup import origins_of
@@ -28,6 +28,7 @@ from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import resending
 from tidings.services.console.content import WHOLE_CHARACTERS
+from tidings.services.console.live import new_records
 from tidings.services.console.partitioning import partitioning_of
 from tidings.services.console.producer import ConsoleRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_decoded_file, for_file, for_page
@@ -48,16 +49,10 @@ COUNT_MAX = 500
 LOOK_S = 5.0
 """The time after which a search request stops and returns its resume position."""
 
-LIVE_STEP_MAX = 50
-"""The maximum number of records per live view update. Additional records are only counted."""
-
 LIVE_WARNINGS_MAX = 3
 """The maximum number of records per live view update that are reported as not fitting."""
 
-LIVE_PAUSE_S = 0.25
-"""The pause between live view updates."""
-
-_NEWEST, _OLDEST, _LIVE = "newest", "oldest", "live"
+_NEWEST, _OLDEST = "newest", "oldest"
 
 T = TypeVar("T")
 Render = Callable[[Schemas, str, RecordFormats, ConsumedRecord], T]
@@ -70,6 +65,20 @@ def routes(pool: ConnectionPool) -> list[Route]:
     async def search(request: Request) -> Response:
         """Stream the matching records as JSON Lines."""
         return _streamed(pool, partial(_search, schemas, request))
+
+    async def live(request: Request) -> Response:
+        """Return the matching records after the parameter `position`."""
+        topic, position = request.path_params["topic"], request.query_params.get("position", "")
+        problems: deque[str] = deque(maxlen=LIVE_WARNINGS_MAX)
+        async with pool.cluster() as cluster:
+            configs = await ClusterSource(cluster).column_configs(topic)
+            view = _filter(
+                await schemas.visible(cluster), configs, request, for_page, problems.append
+            )
+            found = await new_records(
+                cluster, topic, number_of(request, "partition"), position, view
+            )
+        return JsonResponse(found | {"problems": [*problems]})
 
     async def count_for_resending(request: Request) -> Response:
         """Stream the offsets of the matching records, in the steps in which they are resent."""
@@ -133,6 +142,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
     return [
         Route("/api/topics/{topic}/schemas", schemas_of),
         Route(path, search),
+        Route("/api/topics/{topic}/live", live),
         Route(path + ".jsonl", whole),
         Route(path, produce, methods=["POST"]),
         Route("/api/topics/{topic}/resend", count_for_resending),
@@ -167,15 +177,9 @@ def _failed(error: Exception) -> bytes:
 async def _search(schemas: Schemas, request: Request, cluster: Cluster) -> AsyncIterator[Line]:
     topic = request.path_params["topic"]
     configs = await ClusterSource(cluster).column_configs(topic)
-    order = choice_of(request, "order", (_NEWEST, _OLDEST, _LIVE))
-    problems: deque[str] = deque(maxlen=LIVE_WARNINGS_MAX)
-    report = problems.append if order == _LIVE else None
-    record_filter = _filter(await schemas.visible(cluster), configs, request, for_page, report)
+    order = choice_of(request, "order", (_NEWEST, _OLDEST))
+    record_filter = _filter(await schemas.visible(cluster), configs, request, for_page)
     leaders = await _leaders(cluster, request)
-    if order == _LIVE:
-        async for line in _follow(cluster, topic, leaders, record_filter, problems):
-            yield line
-        return
     spans = await _spans(cluster, leaders, request)
     search = TopicSearch(
         cluster, topic, leaders, spans, record_filter, newest_first=order != _OLDEST
@@ -254,11 +258,9 @@ async def _matches(
     """Yield the matching records in these ranges, in the order of each partition."""
     topic = request.path_params["topic"]
     leaders = await _leaders(cluster, request)
-    starts = {number: span.start for number, span in spans.items()}
-    ends = {number: span.stop for number, span in spans.items()}
     configs = await ClusterSource(cluster).column_configs(topic)
     record_filter = _filter(await schemas.visible(cluster), configs, request, render)
-    async for matches in follow(cluster, topic, leaders, starts, record_filter, ends=ends):
+    async for matches in matches_in(cluster, topic, leaders, spans, record_filter):
         yield [match.kept for match in matches]
 
 
@@ -323,27 +325,6 @@ async def _spans(
     if request.query_params.get("order") == _OLDEST:
         return {n: range(max(starts[n], at.get(n, 0)), ends[n]) for n in leaders}
     return {n: range(starts[n], min(ends[n], at.get(n, ends[n]))) for n in leaders}
-
-
-async def _follow(
-    cluster: Cluster,
-    topic: str,
-    leaders: Mapping[int, int],
-    record_filter: View[Line],
-    problems: deque[str],
-) -> AsyncIterator[Line]:
-    positions = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    waits = record_filter.selection.only_committed
-    async for matches in follow(
-        cluster, topic, leaders, positions, record_filter, waits_for_transactions=waits
-    ):
-        newest = matches[-LIVE_STEP_MAX:]
-        for match in newest:
-            yield match.kept
-        # Send this even without records, to detect when the page has been closed.
-        yield {"skipped": len(matches) - len(newest), "warnings": [*problems]}
-        problems.clear()
-        await asyncio.sleep(LIVE_PAUSE_S)
 
 
 def _write_spans(spans: Mapping[int, range]) -> str:

@@ -58,7 +58,7 @@ async def body_of(request: Request, kind: type[T]) -> T:
     if len(body) > BODY_BYTES_MAX:  # The server allows more, for uploads.
         raise HTTPException(413, f"The request body is too large (limit: {BODY_BYTES_MAX} bytes).")
     try:
-        return msgspec.json.decode(body, type=kind)
+        return msgspec.json.decode(body or b"{}", type=kind)
     except (ValueError, RecursionError) as error:
         raise HTTPException(400, f"Invalid request body: {error}.") from error
 
@@ -113,10 +113,18 @@ def failure(error: BaseException) -> tuple[int, str]:
             raise error
 
 
+def is_unknown(error: Exception) -> bool:
+    """Whether the broker may have followed the request that ended with this error."""
+    if isinstance(error, BrokerRefused):
+        return error.code is ErrorCode.request_timed_out
+    return isinstance(error, Unavailable | Indeterminate)
+
+
 async def explain(request: Request, error: Exception) -> Response:
     """Return the error response for an exception."""
     status, text = failure(error)
     headers: Mapping[str, str] | None = getattr(error, "headers", None)
     if status == HTTPStatus.METHOD_NOT_ALLOWED:
         headers = allow_header(allowed_methods(request))
-    return JsonResponse({"error": text}, status, headers)
+    doubt = {"is_unknown": True} if isinstance(error, Indeterminate) else {}
+    return JsonResponse({"error": text, **doubt}, status, headers)

@@ -1,4 +1,4 @@
-"""Lists, describes, creates, changes, purges and deletes topics."""
+"""Lists, describes and creates topics, and routes their changes."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -12,7 +12,6 @@ from starlette.routing import Route
 
 from tidings.client import admin, topics
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ConfigResourceType, change_configs
 from tidings.client.errors import BrokerRefused
 from tidings.client.record_counts import RecordCounts
 from tidings.client.search import Search
@@ -21,8 +20,10 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console import topic_changes
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.configs import explained, plain
+from tidings.services.console.changes import Change, ChangeT, Planner, carry_out
+from tidings.services.console.configs import explained, in_words, plain
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
 
@@ -45,13 +46,6 @@ class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
     """The topic configs. Values may have units, such as `7d`."""
     is_try: bool = False
     """Only validate the request."""
-
-
-class TopicChange(msgspec.Struct, forbid_unknown_fields=True):
-    """Changes to a topic. A config set to null is reset to its default."""
-
-    partitions: int | None = None
-    configs: dict[str, str | None] = {}
 
 
 class TopicFigures(msgspec.Struct):
@@ -101,7 +95,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
                 return JsonResponse({"refusal": str(refusal)})
             raise
         if body.is_try:
-            return JsonResponse({"refusal": None})
+            return JsonResponse({"refusal": None, "words": in_words(plain(body.configs))})
         caches.clear()
         return JsonResponse({}, 201)
 
@@ -110,38 +104,20 @@ def routes(pool: ConnectionPool) -> list[Route]:
             topic = request.path_params["topic"]
             return JsonResponse(await _described(cluster, caches.own().counts, topic))
 
-    async def change(request: Request) -> Response:
-        topic = request.path_params["topic"]
-        body = await body_of(request, TopicChange)
-        async with pool.cluster() as cluster:
-            await check_id(cluster, request)
-            if body.configs:
-                await change_configs(cluster, ConfigResourceType.TOPIC, topic, plain(body.configs))
-            if body.partitions is not None:
-                await topics.add_partitions(cluster, topic, body.partitions)
-        caches.clear()
-        return JsonResponse({})
+    def changing(
+        planner: Planner[ChangeT], kind: type[ChangeT], method: str, path: str = ""
+    ) -> Route:
+        async def handle(request: Request) -> Response:
+            change = await body_of(request, kind)
+            async with pool.cluster() as cluster:
+                await check_id(cluster, request)
+                plan = await planner(cluster, request.path_params["topic"], change)
+                response = await carry_out(change, plan)
+            if not change.is_try:
+                caches.clear()
+            return response
 
-    async def delete(request: Request) -> Response:
-        async with pool.cluster() as cluster:
-            await admin.delete_topic(cluster, request.path_params["topic"], _id_in(request))
-        caches.clear()
-        return JsonResponse({})
-
-    async def empty(request: Request) -> Response:
-        """Delete all records, or only the records that precede the time `before`.
-
-        Each partition is truncated up to its first record at or after that time.
-        """
-        topic, time_ms = request.path_params["topic"], number_of(request, "before")
-        async with pool.cluster() as cluster:
-            await check_id(cluster, request)
-            if time_ms is None:
-                await topics.delete_all_records(cluster, topic)
-            else:
-                await topics.delete_records(cluster, topic, await _places(cluster, topic, time_ms))
-        caches.clear()
-        return JsonResponse({})
+        return Route(f"/api/topics/{{topic}}{path}", handle, methods=[method])
 
     async def configs(_request: Request) -> Response:
         """Return the configs that a topic can have, as Apache Kafka defines them."""
@@ -152,9 +128,9 @@ def routes(pool: ConnectionPool) -> list[Route]:
         Route("/api/topics", listed),
         Route("/api/topics", create, methods=["POST"]),
         Route("/api/topics/{topic}", described),
-        Route("/api/topics/{topic}", change, methods=["PATCH"]),
-        Route("/api/topics/{topic}", delete, methods=["DELETE"]),
-        Route("/api/topics/{topic}/records", empty, methods=["DELETE"]),
+        changing(topic_changes.alteration, topic_changes.Alteration, "PATCH"),
+        changing(topic_changes.deletion, Change, "DELETE"),
+        changing(topic_changes.purge, topic_changes.Purge, "DELETE", "/records"),
     ]
 
 
@@ -170,7 +146,7 @@ def _id_in(request: Request) -> UUID | None:
 async def check_id(cluster: Cluster, request: Request) -> None:
     """Reject a change if the topic was recreated after the page loaded it.
 
-    Unlike DeleteTopics, these Kafka requests identify topics only by name.
+    Most Kafka requests identify topics only by name.
     """
     topic, expected_id = request.path_params["topic"], _id_in(request)
     if expected_id is None:
@@ -178,16 +154,6 @@ async def check_id(cluster: Cluster, request: Request) -> None:
     current = (await topics.summaries(cluster, [topic])).get(topic)
     if current is not None and current.topic_id != expected_id:
         raise HTTPException(409, f"{topic} was deleted and created again. Reload the page.")
-
-
-async def _places(cluster: Cluster, topic: str, time_ms: int) -> dict[int, int]:
-    """Return each partition's first offset with a timestamp at or after `time_ms`."""
-    leaders = await cluster.leaders(topic)
-    # The order matters: records that arrive between the two calls are newer than the requested
-    # time.
-    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    offsets = await admin.offsets(cluster, topic, leaders, max(time_ms, 0))
-    return {number: ends[number] if at < 0 else at for number, at in offsets.items()}
 
 
 async def _listed(cluster: Cluster, cache: KnownTopics, request: Request) -> object:
@@ -277,8 +243,7 @@ async def _figures(
 
 async def _described(cluster: Cluster, counts: RecordCounts, name: str) -> object:
     """Return all details of a topic except its records."""
-    await cluster.leaders(name)  # Waits for a new topic's leaders, or raises a clear error.
-    topic = await topics.summary(cluster, name)
+    topic = await topic_changes.described(cluster, name)
     measured = await _measured(cluster, counts, [topic])
     (figures,) = await _figures(cluster, counts, [topic], measured)
     sizes = measured.sizes or {}

@@ -36,6 +36,7 @@ from tidings.client.loading.retention import retention_of
 from tidings.client.record_lines import is_record_line, read_record
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.quantities import counted
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
 from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
 from tidings.inputs.text import read_encoding
@@ -51,6 +52,7 @@ from tidings.services.console.responses import (
     number_of,
 )
 from tidings.services.console.schema_decoding import Schemas
+from tidings.services.visitors import Visitor, visitor
 from tidings.system import extras
 from tidings.web.bodies import read_body
 from tidings.web.limits import TOO_MANY_ELEMENTS, has_too_many_elements
@@ -72,13 +74,37 @@ _KEYS_WARNING = (
 )
 
 
+class _Progress(msgspec.Struct):
+    """The state of a running upload."""
+
+    stored: int = 0
+    total: int | None = None
+    is_stopped: bool = False
+
+
 def routes(pool: ConnectionPool) -> list[Route]:
     """Return the routes of this module."""
     schemas = Schemas()
     slots = asyncio.Semaphore(UPLOADS_MAX)
+    running: dict[tuple[Visitor, str], _Progress] = {}
 
     async def upload(request: Request) -> Response:
         """Validate the file in the body, and send its records unless `preview` is 1."""
+        key, progress = (visitor.get(), request.query_params.get("id", "")), _Progress()
+        running[key] = progress
+        try:
+            return await handle(request, progress)
+        finally:
+            running.pop(key, None)
+
+    async def watch(request: Request) -> Response:
+        """Return the progress of the upload `id`, or null. DELETE also stops the upload."""
+        progress = running.get((visitor.get(), request.query_params.get("id", "")))
+        if progress is not None and request.method == "DELETE":
+            progress.is_stopped = True
+        return JsonResponse(progress)
+
+    async def handle(request: Request, progress: _Progress) -> Response:
         topic = request.path_params["topic"]
         is_preview = choice_of(request, "preview", ("0", "1")) == "1"
         data = await read_body(request)
@@ -90,9 +116,12 @@ def routes(pool: ConnectionPool) -> list[Route]:
             if is_preview:
                 return JsonResponse(await run_in_threadpool(file.preview))
             partitioning = await partitioning_of(pool, request, topic)
-            return await _load(cluster, leaders, request, file, partitioning)
+            return await _load(cluster, leaders, request, file, partitioning, progress)
 
-    return [Route("/api/topics/{topic}/upload", upload, methods=["POST"])]
+    return [
+        Route("/api/topics/{topic}/upload", upload, methods=["POST"]),
+        Route("/api/upload", watch, methods=["GET", "DELETE"]),
+    ]
 
 
 async def _load(
@@ -101,6 +130,7 @@ async def _load(
     request: Request,
     file: "_Upload",
     partitioning: Partitioning,
+    progress: _Progress,
 ) -> Response:
     """Send the records of a file. An error says what was sent, and how to continue."""
     skipped: list[str] = []
@@ -125,10 +155,14 @@ async def _load(
         arguments = loader.unsent(file.chunks()), loader.partition_of, len(leaders)
         if overflow := await run_in_threadpool(retention.describe_overflow, *arguments):
             raise InvalidRequest(f"{overflow} Raise that config first.")
-    chunks = file.chunks()
+    chunks, progress.total = file.chunks(), survey.count
     try:
         while chunk := await run_in_threadpool(lambda: next(chunks, None)):
+            if progress.is_stopped or await request.is_disconnected():
+                text = f"Stopped after storing {counted(loader.acknowledged, 'record')}."
+                return JsonResponse({"error": text, "resume_at": loader.position()}, 409)
             await loader.send(chunk)
+            progress.stored = loader.acknowledged + loader.left_out
         loader.account.check_end()
     except (TidingsError, BrokerRefused) as error:
         status, text = failure(error)

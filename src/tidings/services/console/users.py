@@ -1,28 +1,40 @@
 """Lists, adds, changes and deletes users who log in with a password."""
 
-import msgspec
+from collections.abc import AsyncIterator
+
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import users as client
-from tidings.client.acls import remove_acls
+from tidings.client.cluster import Cluster
 from tidings.client.search import Search
+from tidings.inputs.quantities import counted
 from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
 from tidings.services.connection_pool import ConnectionPool
+from tidings.services.console.acls import line_of, remove_each, stored_acls
+from tidings.services.console.changes import Change, Plan, carry_out
 from tidings.services.console.responses import JsonResponse, body_of, number_of
+from tidings.services.visitors import visitor
 
 COUNT_MAX = 200
 """The maximum number of users in a response."""
 
 
-class NewPassword(msgspec.Struct, forbid_unknown_fields=True):
+class NewPassword(Change):
     """A password for a user."""
 
     name: str
     password: str
+
+
+class Deletion(Change):
+    """A deletion of a user."""
+
+    name: str
+    with_acls: bool = False
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -43,32 +55,58 @@ def routes(pool: ConnectionPool) -> list[Route]:
     async def set_password(request: Request) -> Response:
         """Add a user, or change an existing user's password."""
         body = await body_of(request, NewPassword)
-        if not body.name or not body.password:
-            raise HTTPException(400, "A name and a password are required.")
-        is_new = request.method == "POST"
         async with pool.cluster() as cluster:
-            exists = body.name in await client.users(cluster)
-            if is_new and exists:
-                raise HTTPException(409, f"User {body.name} already exists.")
-            if not is_new and not exists:
-                raise HTTPException(404, f"User {body.name} does not exist.")
-            await client.set_password(cluster, body.name, body.password)
-        return JsonResponse({}, 201 if is_new else 200)
+            plan = await _new_password(cluster, body, is_new=request.method == "POST")
+            return await carry_out(body, plan)
 
     async def delete(request: Request) -> Response:
-        """Delete a user and, if `acls` is set, all ACLs for that user."""
-        name = request.query_params.get("name", "")
+        body = await body_of(request, Deletion)
         async with pool.cluster() as cluster:
-            mechanisms = await client.users(cluster)
-            if name not in mechanisms:
-                raise HTTPException(404, f"User {name} does not exist.")
-            await client.delete_user(cluster, name, mechanisms[name])
-            if request.query_params.get("acls"):
-                await remove_acls(cluster, AclFilter(principal=user(name)))
-        return JsonResponse({})
+            return await carry_out(body, await _deletion(cluster, body))
 
     return [
         Route("/api/users", listed),
         Route("/api/users", set_password, methods=["POST", "PUT"]),
         Route("/api/users", delete, methods=["DELETE"]),
     ]
+
+
+async def _new_password(cluster: Cluster, change: NewPassword, *, is_new: bool) -> Plan:
+    name = change.name.strip() if is_new else change.name
+    if not name or not change.password:
+        raise HTTPException(400, "A name and a password are required.")
+    mechanisms = (await client.users(cluster)).get(name)
+    if is_new and mechanisms is not None:
+        raise HTTPException(409, f"User {name} already exists.")
+    if not is_new and mechanisms is None:
+        raise HTTPException(404, f"User {name} does not exist.")
+
+    async def act() -> AsyncIterator[str]:
+        await client.set_password(cluster, name, change.password)
+        yield f"{name} can log in." if is_new else f"Password changed for {name}."
+
+    words = [] if is_new else ["The old password will stop working. Open connections stay open."]
+    return Plan(words, act, mechanisms, destroys=not is_new)
+
+
+async def _deletion(cluster: Cluster, change: Deletion) -> Plan:
+    name, mechanisms = change.name, (await client.users(cluster)).get(change.name)
+    if mechanisms is None:
+        raise HTTPException(404, f"User {name} does not exist.")
+    login, own = cluster.security.login, visitor.get().user
+    if name in (login and login.user, own and own.name):
+        # Brokers do not say who else is a super user.
+        raise HTTPException(409, "You cannot delete your own user. Ask another administrator.")
+    own_acls = AclFilter(principal=user(name))
+    acls = (await stored_acls(cluster, own_acls) if change.with_acls else None) or []
+
+    async def act() -> AsyncIterator[str]:
+        await client.delete_user(cluster, name, mechanisms)
+        yield f"Deleted {name}."
+        async for sentence in remove_each(cluster, acls):
+            yield sentence
+
+    words = [f"{name} will be disconnected, and can no longer log in."]
+    if acls:
+        words.append(f"{counted(len(acls), 'ACL')} will be removed.")
+    return Plan(words, act, (mechanisms, acls), lines=[*map(line_of, acls)])

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from tidings.cli.output import counted
+from tidings.inputs.quantities import counted
 from tidings.trouble.cluster.libraries import DELIVERS_MARKERS
 from tidings.trouble.cluster.moments import At
 from tidings.trouble.cluster.scope import OUTAGE_S

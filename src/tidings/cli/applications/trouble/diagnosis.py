@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from math import ceil
 
-from tidings.cli.output import counted
+from tidings.inputs.quantities import counted
 from tidings.trouble.history.events import Event, What, has_client, is_empty_fetch
 from tidings.trouble.history.keys import fields_of, is_missing
 from tidings.trouble.promises.flow import Flow

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from tidings.cli.output import counted
+from tidings.inputs.quantities import counted
 from tidings.trouble.history.keys import describe_key
 from tidings.trouble.history.outputs import Medium, medium_of
 from tidings.trouble.promises.baseline import Baseline, Output

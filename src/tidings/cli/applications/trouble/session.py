@@ -17,8 +17,8 @@ from tidings.cli.applications.trouble.diagnosis import (
 from tidings.cli.applications.trouble.doubts import DoubtPrinter
 from tidings.cli.applications.trouble.learned import describe_learned
 from tidings.cli.applications.trouble.transcript import Forecast, Transcript
-from tidings.cli.output import counted
 from tidings.errors import TidingsError
+from tidings.inputs.quantities import counted
 from tidings.trouble.environment import BROKER_VARIABLES
 from tidings.trouble.history.events import What, has_client
 from tidings.trouble.injection.injector import TroubleEvent

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 from math import ceil
 from pathlib import Path
 
-from tidings.cli.output import counted, say, say_text, show_progress
+from tidings.cli.output import say, say_text, show_progress
 from tidings.inputs.escaping import visible
+from tidings.inputs.quantities import counted
 from tidings.trouble.passwords import masked
 
 SILENCE_MAX_S = 60.0

@@ -21,6 +21,7 @@ let leaving = new AbortController();
 
 async function show() {
   leaving.abort();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   leaving = new AbortController();
   const { signal } = leaving;
   const main = h("main", { id: "main", tabindex: "-1" });

@@ -1,8 +1,8 @@
 // ACLs: who may do what. Those that differ only in their operation are one row.
 
 import { get, send, topicPath } from "../shared/api.js";
-import { ask } from "../shared/dialogs.js";
-import { changing, h, say } from "../shared/dom.js";
+import { ask } from "../shared/changes.js";
+import { changing, h } from "../shared/dom.js";
 import { showListing } from "../shared/listing.js";
 import { onCluster, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
@@ -73,6 +73,8 @@ export async function showAclsOfTopic(place, signal, topic) {
     list.element.hidden = !found.count;
     more.hidden = !found.is_checked;
     if (!found.is_checked) note.textContent = UNCHECKED;
+    else if (found.acls.length < found.count)
+      note.textContent = `These are the first ${found.acls.length} of ${found.count}.`;
     else note.textContent = found.count ? "" : "Only super users may use this topic.";
   }
 
@@ -84,12 +86,9 @@ export async function showAclsOfTopic(place, signal, topic) {
 }
 
 function remove(rule) {
-  const who = personOf(rule.principal);
-  const text = rule.is_denied
-    ? `${who} will no longer be denied, and other ACLs may allow access.`
-    : `Unless another ACL allows it, ${who} can no longer ${rule.operations.join(", ")}.`;
-  ask(`Remove this ACL for ${who}?`, text, "Remove ACL", async () => {
-    await send("DELETE", "acls", {}, rule);
-    say("ACL removed");
+  ask({
+    title: `Remove this ACL for ${personOf(rule.principal)}?`,
+    action: "Remove ACL",
+    request: (flow) => send("DELETE", "acls", {}, { rules: [rule], ...flow }),
   });
 }

@@ -1,8 +1,9 @@
 // The form that adds ACLs: for a usual task, or for single operations.
 
 import { get, send } from "../shared/api.js";
-import { field, form } from "../shared/dialogs.js";
-import { choice, h, say } from "../shared/dom.js";
+import { changeForm } from "../shared/changes.js";
+import { field } from "../shared/dialogs.js";
+import { choice, h } from "../shared/dom.js";
 
 /** What each task needs: an operation on topics, and on groups if there are some. */
 const TASKS = {
@@ -12,13 +13,7 @@ const TASKS = {
   all: { text: "do everything", onTopics: ["all"], onGroups: ["all"] },
 };
 const OTHER = "other";
-const NAME_HINT = "orders-* matches a prefix, and * matches all names";
-
-/** A name as people write it: with a star at its end, it is the beginning of names. */
-function named(text) {
-  const isPrefix = text.length > 1 && text.endsWith("*");
-  return { name: isPrefix ? text.slice(0, -1) : text, is_prefix: isPrefix };
-}
+const NAME_HINT = "Separate names with commas. orders-* matches a prefix, and * matches all names.";
 
 const textInput = (value, others) =>
   h("input", { value, required: true, autocomplete: "off", spellcheck: "false", ...others });
@@ -53,7 +48,7 @@ export async function allow({ principal = "", topic = "" }) {
       principal: user.value,
       operations: allowed,
       resource,
-      ...named(input.value),
+      name: input.value,
     });
     return [
       rule("topic", topics, onTopics),
@@ -62,7 +57,7 @@ export async function allow({ principal = "", topic = "" }) {
   }
 
   const tasks = Object.entries(TASKS).map(([key, { text }]) => [key, text]);
-  form({
+  changeForm({
     title: "Allow",
     fields: [
       field("User", user),
@@ -70,10 +65,7 @@ export async function allow({ principal = "", topic = "" }) {
       usual,
     ],
     action: "Allow",
-    async act() {
-      await send("POST", "acls", {}, rules());
-      say("ACLs added");
-    },
+    request: (flow) => send("POST", "acls", {}, { rules: rules(), ...flow }),
   });
   change(task);
   if (principal) topics.focus();
@@ -122,7 +114,7 @@ function otherFields(operations) {
     rule: () => ({
       operations: [...boxes.querySelectorAll(":checked")].map((box) => box.value),
       resource,
-      ...(resource === "cluster" ? {} : named(name.value)),
+      ...(resource === "cluster" ? {} : { name: name.value }),
       host: host.value,
       is_denied: isDenied,
     }),

@@ -1,10 +1,11 @@
 // Quotas: how much clients may use of the brokers.
 
 import { get, send } from "../shared/api.js";
-import { field, form } from "../shared/dialogs.js";
-import { changing, choice, h, say } from "../shared/dom.js";
+import { ask, changeForm } from "../shared/changes.js";
+import { field } from "../shared/dialogs.js";
+import { changing, choice, h } from "../shared/dom.js";
 import { count, size } from "../shared/format.js";
-import { changed, keepFresh } from "../shared/navigate.js";
+import { keepFresh } from "../shared/freshness.js";
 import { table } from "../shared/table.js";
 
 const REFRESH_S = 5;
@@ -75,7 +76,7 @@ export async function showQuotas(main, signal, links) {
       kind: "changes",
       cell: (quota) => [
         changing(h("button", { onclick: () => change(quota) }, "Change…")),
-        changing(h("button", { class: "bad", onclick: () => remove(quota) }, "Remove")),
+        changing(h("button", { class: "bad", onclick: () => remove(quota) }, "Remove…")),
       ],
     },
   ]);
@@ -112,22 +113,19 @@ function limitInputs(isOfAddress, limits = {}) {
   }));
 }
 
-async function save(clients, inputs) {
-  const limits = inputs.map(({ name, field: one }) => [
-    name,
-    one.querySelector("input").value.trim() || null,
-  ]);
-  await send("PATCH", "quotas", {}, { clients, limits: Object.fromEntries(limits) });
-  say("Quota set");
-}
+const entered = (inputs) =>
+  inputs.map(({ name, field: one }) => [name, one.querySelector("input").value.trim() || null]);
+
+const save = (clients, limits, flow) =>
+  send("PATCH", "quotas", {}, { clients, limits: Object.fromEntries(limits), ...flow });
 
 function change(quota) {
   const inputs = limitInputs("ip" in quota.clients, quota.limits);
-  form({
+  changeForm({
     title: clientsOf(quota),
     fields: inputs.map((each) => each.field),
     action: "Change",
-    act: () => save(quota.clients, inputs),
+    request: (flow) => save(quota.clients, entered(inputs), flow),
   });
 }
 
@@ -146,24 +144,25 @@ function add() {
   }
 
   choose(KINDS[0][0]);
-  form({
+  changeForm({
     title: "New quota",
     fields: [field("For", choice("For", KINDS, KINDS[0][0], choose)), place],
     action: "Set quota",
-    act: () => {
+    request(flow) {
       const clients = names.map(({ kind, input }) => [kind, input.value.trim() || null]);
-      return save(Object.fromEntries(clients), inputs);
+      // The clients may already have other limits, which stay.
+      const limits = entered(inputs).filter(([, value]) => value);
+      return save(Object.fromEntries(clients), limits, flow);
     },
   });
 }
 
-async function remove({ clients, limits }) {
-  const none = Object.fromEntries(Object.keys(limits).map((name) => [name, null]));
-  try {
-    await send("PATCH", "quotas", {}, { clients, limits: none });
-    say("Quota removed");
-    changed();
-  } catch (error) {
-    say(error.message, true);
-  }
+function remove(quota) {
+  const isOfAddress = "ip" in quota.clients;
+  const none = limitInputs(isOfAddress).map(({ name }) => [name, null]);
+  ask({
+    title: `Remove the quota of ${clientsOf(quota)}?`,
+    action: "Remove quota",
+    request: (flow) => save(quota.clients, none, flow),
+  });
 }

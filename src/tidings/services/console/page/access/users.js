@@ -1,8 +1,9 @@
 // Users who log in with a password.
 
 import { get, send } from "../shared/api.js";
-import { field, form } from "../shared/dialogs.js";
-import { changing, h, say } from "../shared/dom.js";
+import { ask, changeForm } from "../shared/changes.js";
+import { field } from "../shared/dialogs.js";
+import { changing, checkbox, h } from "../shared/dom.js";
 import { showListing } from "../shared/listing.js";
 import { allow } from "./allow.js";
 
@@ -43,46 +44,35 @@ const passwordInput = () =>
 function add() {
   const name = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
   const password = passwordInput();
-  form({
+  changeForm({
     title: "New user",
     fields: [field("Name", name), field("Password", password)],
     action: "Create user",
-    async act() {
-      await send("POST", "users", {}, { name: name.value, password: password.value });
-      say(`${name.value} can log in`);
+    request: (flow) =>
+      send("POST", "users", {}, { name: name.value, password: password.value, ...flow }),
+    onDone() {
       // Where ACLs are checked, a new user may do nothing yet.
-      if ((await get("acls")).is_checked) allow({ principal: name.value });
+      get("acls").then(({ is_checked }) => is_checked && allow({ principal: name.value.trim() }));
     },
   });
 }
 
 function setPassword(name) {
   const password = passwordInput();
-  form({
+  changeForm({
     title: `New password for ${name}`,
-    fields: field("Password", password, "Existing connections stay open."),
+    fields: field("Password", password),
     action: "Change password",
-    async act() {
-      await send("PUT", "users", {}, { name, password: password.value });
-      say(`Password changed for ${name}`);
-    },
+    request: (flow) => send("PUT", "users", {}, { name, password: password.value, ...flow }),
   });
 }
 
 function remove(name) {
-  const withAcls = h("input", { type: "checkbox", checked: true });
-  form({
+  const withAcls = checkbox("Also remove the user’s ACLs", true);
+  ask({
     title: `Delete the user ${name}?`,
-    fields: [
-      h("p", {}, "This closes the user’s connections."),
-      h("label", { class: "switch" }, withAcls, "Also remove the user’s ACLs"),
-    ],
+    fields: withAcls.element,
     action: "Delete user",
-    isDangerous: true,
-    keep: "Keep it",
-    async act() {
-      await send("DELETE", "users", { name, acls: withAcls.checked ? 1 : "" });
-      say(`Deleted ${name}`);
-    },
+    request: (flow) => send("DELETE", "users", {}, { name, with_acls: withAcls.isOn(), ...flow }),
   });
 }

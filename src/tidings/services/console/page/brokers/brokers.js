@@ -4,7 +4,7 @@ import { get, send } from "../shared/api.js";
 import { configList } from "../shared/configs.js";
 import { h } from "../shared/dom.js";
 import { count, milliseconds, rate, size } from "../shared/format.js";
-import { keepFresh } from "../shared/navigate.js";
+import { keepFresh } from "../shared/freshness.js";
 import { partLinks } from "../shared/parts.js";
 import { onCluster, withRight } from "../shared/rights.js";
 import { fixedTable } from "../shared/table.js";
@@ -32,7 +32,7 @@ function showConfigs(place, signal) {
   const path = "brokers/configs";
   return withRight(place, onCluster("describe-configs"), async () => {
     const { broker, configs, known } = await get(path, {}, signal);
-    const list = configList(known, (changes) => send("PATCH", path, {}, changes));
+    const list = configList(known, (change) => send("PATCH", path, {}, change));
     const note = `Values from broker ${broker}. A change applies to all brokers.`;
     list.show(configs);
     place.append(h("p", { class: "figures" }, note), list.element);

@@ -1,11 +1,12 @@
 // One consumer group: its lag over the last minutes, its read rate, and its offsets.
 
 import { get, send } from "../shared/api.js";
-import { ask } from "../shared/dialogs.js";
+import { ask } from "../shared/changes.js";
 import { changing, editable, h } from "../shared/dom.js";
 import { count, duration, plural, rate } from "../shared/format.js";
-import { go, keepFresh } from "../shared/navigate.js";
-import { onGroup, withRight } from "../shared/rights.js";
+import { keepFresh } from "../shared/freshness.js";
+import { go } from "../shared/navigate.js";
+import { limitedNote, onGroup, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
 import { chart } from "./chart.js";
 import { lagOf, stateOf } from "./groups.js";
@@ -20,6 +21,7 @@ async function show(main, signal, name) {
   const figures = h("p", { class: "figures" });
   const line = h("div");
   const body = h("section");
+  const note = h("p", { class: "dim" });
   const lists = new Map();
   let group;
 
@@ -50,11 +52,17 @@ async function show(main, signal, name) {
         .list.show(offsets.map((each) => ({ ...each, reader: readerOf(group, each) })));
     }
     const idle = group.members.filter((member) => !member.partitions.length).length;
-    body.replaceChildren(
-      ...[...byTopic.keys()].map((topic) => lists.get(topic).element),
-      ...(byTopic.size ? [] : [h("p", {}, "The group has no committed offsets.")]),
-      ...(idle ? [h("p", { class: "dim" }, `${plural(idle, "member")} without a partition.`)] : []),
-    );
+    const shown = [...byTopic.keys()].map((topic) => lists.get(topic).element);
+    // Moving an element would take the focus from its controls.
+    if (shown.length !== body.children.length || shown.some((each) => each.parentNode !== body)) {
+      body.replaceChildren(...shown);
+    }
+    note.textContent = [
+      !byTopic.size && "The group has no committed offsets.",
+      idle && `${plural(idle, "member")} without a partition.`,
+    ]
+      .filter(Boolean)
+      .join(" ");
   };
 
   await keepFresh(signal, REFRESH_S, load);
@@ -73,8 +81,10 @@ async function show(main, signal, name) {
       ),
     ),
     figures,
+    limitedNote(["topic"], signal),
     line,
     body,
+    note,
   );
 }
 
@@ -167,29 +177,20 @@ function grouped(offsets) {
 }
 
 function deleteOffsets({ group }, topic) {
-  const text = `This deletes the committed offsets of ${group} for this topic only.`;
-  ask(
-    `Delete the offsets of ${topic}?`,
-    text,
-    "Delete offsets",
-    async () => {
-      await send("DELETE", "group", { id: group, topic });
-    },
-    onGroup("delete", group),
-  );
+  ask({
+    title: `Delete the offsets of ${topic}?`,
+    action: "Delete offsets",
+    needs: onGroup("delete", group),
+    request: (flow) => send("DELETE", "group", { id: group }, { topic, ...flow }),
+  });
 }
 
 function remove({ group }) {
-  const text =
-    "This deletes its committed offsets. Its consumers will then start according to auto.offset.reset.";
-  ask(
-    `Delete the group ${group}?`,
-    text,
-    "Delete group",
-    async () => {
-      await send("DELETE", "group", { id: group });
-      go("/groups");
-    },
-    onGroup("delete", group),
-  );
+  ask({
+    title: `Delete the group ${group}?`,
+    action: "Delete group",
+    needs: onGroup("delete", group),
+    request: (flow) => send("DELETE", "group", { id: group }, flow),
+    onDone: () => go("/groups"),
+  });
 }

@@ -50,6 +50,7 @@ export const showGroups = (main, signal) =>
   showListing(main, signal, {
     title: "Consumer groups",
     thing: "group",
+    limitedBy: ["group", "topic"],
     columns: COLUMNS,
     async load(wanted) {
       const found = await get("groups", wanted, signal);

@@ -1,12 +1,11 @@
-// The form that resets the offsets of a group. It shows first what will change.
+// The form that resets the offsets of a group.
 
 import { send } from "../shared/api.js";
-import { field, form } from "../shared/dialogs.js";
-import { choice, h, say } from "../shared/dom.js";
-import { count, hourAgo, localTime, plural, zoneName } from "../shared/format.js";
-import { settled } from "../shared/navigate.js";
+import { changeForm } from "../shared/changes.js";
+import { field } from "../shared/dialogs.js";
+import { choice, h } from "../shared/dom.js";
+import { hourAgo, localTime, zoneName } from "../shared/format.js";
 import { onGroup } from "../shared/rights.js";
-import { fixedTable } from "../shared/table.js";
 
 const TARGETS = [
   ["end", "latest: only new records"],
@@ -20,7 +19,6 @@ const VALUES = {
   offset: ["number", "Offset"],
   by: ["number", "Records (negative moves back)"],
 };
-const SHOWN_MAX = 50;
 
 /** `preset` has the topic, and may have the partition, whose offsets are to be reset. */
 export function resetOffsets(group, preset = {}) {
@@ -30,99 +28,56 @@ export function resetOffsets(group, preset = {}) {
     partition: preset.partition ?? "",
     to: "end",
   };
-  const value = h("input", { oninput: settled(preview) });
+  const value = h("input", { name: "value" });
   const valueField = field("", value);
   const partitions = h("div", { class: "configs" });
-  const plan = h("div", { class: "plan" });
 
-  const body = (isTry) => ({
-    to: wanted.to,
-    topic: wanted.topic || null,
-    partition: wanted.partition === "" ? null : Number(wanted.partition),
-    value: wanted.to === "time" ? new Date(value.value).getTime() || 0 : Number(value.value) || 0,
-    is_try: isTry,
-  });
-
-  function change(changes) {
-    Object.assign(wanted, changes);
+  function showPartitions() {
     const numbers = group.offsets
       .filter(({ topic }) => topic === wanted.topic)
       .map(({ partition }) => [partition, `Partition ${partition}`]);
+    const choose = (partition) => Object.assign(wanted, { partition });
     partitions.replaceChildren(
-      field(
-        "Partition",
-        choice("Partition", [["", "all"], ...numbers], wanted.partition, (partition) =>
-          change({ partition }),
-        ),
-      ),
+      field("Partition", choice("Partition", [["", "all"], ...numbers], wanted.partition, choose)),
     );
     partitions.hidden = numbers.length < 2;
-    const [type, label] = VALUES[wanted.to] ?? [];
-    valueField.hidden = !type;
-    if (type && value.type !== type) {
-      const usual = wanted.to === "time" ? localTime(hourAgo()) : "";
-      Object.assign(value, { type, step: 1, value: usual });
-    }
+  }
+
+  function chooseTopic(topic) {
+    Object.assign(wanted, { topic, partition: "" });
+    showPartitions();
+  }
+
+  function chooseTarget(to) {
+    wanted.to = to;
+    const [type = "text", label] = VALUES[to] ?? [];
+    const usual = to === "time" ? localTime(hourAgo()) : "";
+    Object.assign(value, { type, step: 1, value: usual, required: Boolean(label) });
+    valueField.hidden = !label;
     valueField.firstElementChild.textContent = label ?? "";
-    preview();
   }
 
-  async function preview() {
-    if (VALUES[wanted.to] && !value.value) return plan.replaceChildren();
-    const asked = JSON.stringify(body(true));
-    let shown;
-    try {
-      shown = planned((await send("POST", "group", { id: group.group }, body(true))).moves);
-    } catch (error) {
-      shown = [h("p", { class: "bad" }, error.message)];
-    }
-    if (asked === JSON.stringify(body(true))) plan.replaceChildren(...shown);
-  }
+  const body = () => ({
+    to: wanted.to,
+    topic: wanted.topic || null,
+    partition: wanted.partition === "" ? null : Number(wanted.partition),
+    value: wanted.to === "time" ? new Date(value.value).getTime() : value.valueAsNumber,
+  });
 
-  const members = plural(group.members.length, "member");
+  showPartitions();
+  chooseTarget(wanted.to);
   const names = [["", "all topics"], ...topics.map((name) => [name, name])];
-  form({
+  changeForm({
     title: "Reset offsets",
     fields: [
-      group.members.length > 0 &&
-        h(
-          "p",
-          { class: "bad" },
-          `The group has ${members}. Stop them first: the offsets of an active group cannot be changed.`,
-        ),
-      topics.length > 1 &&
-        field(
-          "Topic",
-          choice("Topic", names, wanted.topic, (topic) => change({ topic, partition: "" })),
-        ),
+      topics.length > 1 && field("Topic", choice("Topic", names, wanted.topic, chooseTopic)),
       partitions,
-      field(
-        "To",
-        choice("To", TARGETS, wanted.to, (to) => change({ to })),
-      ),
+      field("To", choice("To", TARGETS, wanted.to, chooseTarget)),
       valueField,
-      plan,
     ],
     action: "Reset",
+    isDangerous: true,
     needs: onGroup("read", group.group),
-    async act() {
-      const { moves } = await send("POST", "group", { id: group.group }, body(false));
-      say(moves.length ? "Offsets reset" : "There was nothing to reset");
-    },
+    request: (flow) => send("POST", "group", { id: group.group }, { ...body(), ...flow }),
   });
-  change({});
-}
-
-function planned(moves) {
-  const changed = moves.filter((each) => each.to !== each.committed);
-  if (!changed.length) return [h("p", {}, "The offsets are already there.")];
-  const columns = [
-    { head: "Partition", cell: ({ topic, partition }) => `${topic} ${partition}` },
-    { head: "Current offset", cell: ({ committed }) => count(committed) },
-    { head: "New offset", cell: ({ to }) => count(to) },
-  ];
-  return [
-    h("p", {}, `${plural(changed.length, "partition")} will be reset:`),
-    fixedTable(columns, changed.slice(0, SHOWN_MAX)),
-  ];
 }

@@ -1,8 +1,8 @@
 // Registers a schema: a new one, or the next version of one. It is checked while it is typed.
 
-import { send } from "../shared/api.js";
+import { get, send } from "../shared/api.js";
 import { field, form, verdict } from "../shared/dialogs.js";
-import { choice, h } from "../shared/dom.js";
+import { choice, h, say } from "../shared/dom.js";
 import { go } from "../shared/navigate.js";
 
 export const FORMATS = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
@@ -11,14 +11,27 @@ const NAME_HINT = "by default, the topic name followed by -value or -key";
 
 export const subjectPath = (subject) => `registry/subjects/${encodeURIComponent(subject)}`;
 
+const unlessMissing = (request) =>
+  request.catch((error) => {
+    if (!error.isMissing) throw error;
+  });
+
 export function register(old) {
   let schemaType = old?.schemaType ?? "AVRO";
   const check = verdict(async () => {
     if (!subject() || !text.value) return [true, ""];
     const path = `registry/compatibility/subjects/${encodeURIComponent(subject())}/versions`;
     const found = await send("POST", path, { verbose: true }, body());
-    if (found.is_compatible) return [true, "This can be registered."];
-    return [false, (found.messages ?? []).join("\n")];
+    if (!found.is_compatible) return [false, (found.messages ?? []).join("\n")];
+    const version = await versionOf();
+    if (version) return [true, `This is already version ${version} of ${subject()}.`];
+    const isTaken = !old && (await unlessMissing(get(`${subjectPath(subject())}/versions`)));
+    return [
+      true,
+      isTaken
+        ? `${subject()} exists, so this will be its next version.`
+        : "This can be registered.",
+    ];
   });
   const name = h("input", {
     required: true,
@@ -36,8 +49,11 @@ export function register(old) {
     value: old?.text ?? "",
     oninput: check.update,
   });
-  const subject = () => old?.subject ?? name.value;
+  const subject = () => old?.subject ?? name.value.trim();
   const body = () => ({ schema: text.value, schemaType, references: old?.references });
+
+  const versionOf = async () =>
+    (await unlessMissing(send("POST", subjectPath(subject()), {}, body())))?.version;
 
   const changeFormat = (value) => {
     schemaType = value;
@@ -54,7 +70,10 @@ export function register(old) {
     ],
     action: "Register",
     async act() {
-      await send("POST", `${subjectPath(subject())}/versions`, {}, body());
+      const known = await versionOf();
+      if (!known) await send("POST", `${subjectPath(subject())}/versions`, {}, body());
+      const place = `version ${known ?? (await versionOf())} of ${subject()}`;
+      say(known ? `Nothing was registered: this is already ${place}.` : `Registered ${place}.`);
       go(`/schemas/${encodeURIComponent(subject())}`);
     },
   });

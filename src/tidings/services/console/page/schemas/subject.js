@@ -1,9 +1,10 @@
 // One subject: its schema, the differences between any two versions, and its compatibility level.
 
 import { get, send } from "../shared/api.js";
-import { ask } from "../shared/dialogs.js";
+import { ask } from "../shared/changes.js";
 import { changing, choice, copy, editable, h, menu, say } from "../shared/dom.js";
 import { plural } from "../shared/format.js";
+import { keepFresh } from "../shared/freshness.js";
 import { pretty, prettyText } from "../shared/json.js";
 import { go, remember } from "../shared/navigate.js";
 import { link } from "../shared/table.js";
@@ -19,15 +20,15 @@ const LEVELS = [
   "FULL_TRANSITIVE",
   "NONE",
 ];
+const REFRESH_S = 5;
 const SIGNS = { added: "+ ", removed: "− " };
 
 export async function showSubject(main, signal, subject) {
   const path = subjectPath(subject);
-  const versions = (await get(`${path}/versions`, {}, signal)).reverse();
-  const level = await levelOf(subject, signal);
+  let [versions, levels] = [[], []];
   const query = new URLSearchParams(location.search);
   const wanted = {
-    version: Number(query.get("version")) || versions[0],
+    version: Number(query.get("version")) || 0,
     // The version to compare with, if any.
     since: Number(query.get("since")) || 0,
   };
@@ -72,12 +73,21 @@ export async function showSubject(main, signal, subject) {
           compare,
         ),
       h("button", { class: "quiet", onclick: () => copy(plain(shown)) }, "Copy"),
-      h("label", { class: "beside" }, "Compatibility", level),
+      h("label", { class: "beside" }, "Compatibility", levelChoice(subject, levels)),
     );
   }
 
-  await draw();
-  const versionOnly = () => remove(subject, versions, wanted.version);
+  await keepFresh(signal, REFRESH_S, async () => {
+    const found = [
+      (await get(`${path}/versions`, {}, signal)).reverse(),
+      await levelsOf(subject, signal),
+    ];
+    if (JSON.stringify(found) === JSON.stringify([versions, levels])) return;
+    const showsLatest = wanted.version === (versions[0] ?? 0);
+    [versions, levels] = found;
+    await draw(showsLatest ? { version: versions[0] } : {});
+  });
+  const versionOnly = () => remove(subject, wanted.version);
   main.append(
     h(
       "div",
@@ -94,11 +104,7 @@ export async function showSubject(main, signal, subject) {
           ),
           menu("More actions", "⋯", [
             h("button", { class: "bad", onclick: versionOnly }, "Delete this version…"),
-            h(
-              "button",
-              { class: "bad", onclick: () => remove(subject, versions) },
-              "Delete subject…",
-            ),
+            h("button", { class: "bad", onclick: () => remove(subject) }, "Delete subject…"),
           ]),
         ),
       ),
@@ -131,13 +137,19 @@ function differences(before, after) {
   return h("pre", { class: "changes" }, lines.map(line));
 }
 
-/** The choice of a compatibility level for a subject. */
-async function levelOf(subject, signal) {
-  const config = `registry/config/${encodeURIComponent(subject)}`;
-  const [{ compatibilityLevel: ofAll }, { compatibilityLevel: own }] = await Promise.all([
+const configPath = (subject) => `registry/config/${encodeURIComponent(subject)}`;
+
+/** The default compatibility level, and that of a subject. */
+async function levelsOf(subject, signal) {
+  const found = await Promise.all([
     get("registry/config", {}, signal),
-    get(config, { defaultToGlobal: true }, signal),
+    get(configPath(subject), { defaultToGlobal: true }, signal),
   ]);
+  return found.map((each) => each.compatibilityLevel);
+}
+
+function levelChoice(subject, [ofAll, own]) {
+  const config = configPath(subject);
   const levels = [["", `${ofAll} (default)`], ...LEVELS.map((each) => [each, each])];
   return editable(
     choice("Compatibility", levels, own === ofAll ? "" : own, async (value) => {
@@ -147,20 +159,39 @@ async function levelOf(subject, signal) {
         say(`New versions are checked for ${value || ofAll}`);
       } catch (error) {
         say(error.message, true);
+        // The choice must show the level that applies.
+        go(location.href);
       }
     }),
   );
 }
 
-function remove(subject, versions, version) {
-  const isLast = version === undefined || versions.length === 1;
-  const what = isLast ? `the subject ${subject}` : `version ${version} of ${subject}`;
-  const lost = isLast ? plural(versions.length, "version") : "It";
-  const text = `${lost} will be hidden from all lists. Existing records can still be decoded, because the id is kept.`;
-  ask(`Delete ${what}?`, text, "Delete", async () => {
-    const path = subjectPath(subject);
-    await send("DELETE", isLast ? path : `${path}/versions/${version}`);
-    say(`Deleted ${what}`);
-    go(isLast ? "/schemas" : `/schemas/${encodeURIComponent(subject)}`);
+/** The registry's API has no questions, so the page itself compares the versions. */
+function remove(subject, version) {
+  const path = subjectPath(subject);
+  let isLast;
+  async function request({ confirmed }) {
+    const versions = await get(`${path}/versions`);
+    const lost = versions.filter((each) => each === (version ?? each));
+    if (!lost.length) throw new Error("This version has already been deleted.");
+    const words = [
+      `${lost.length > 1 ? "Versions" : "Version"} ${lost.join(", ")} will be hidden from all lists.`,
+      "Existing records can still be decoded, because the ids are kept.",
+    ];
+    const question = { words, destroys: true, terms: lost.join() };
+    if (!confirmed) return { question };
+    if (confirmed !== question.terms) {
+      const error = new Error("Nothing was deleted, because the subject has other versions now.");
+      throw Object.assign(error, { body: { question } });
+    }
+    isLast = lost.length === versions.length;
+    await send("DELETE", version ? `${path}/versions/${version}` : path);
+    return { done: `Deleted ${plural(lost.length, "version")} of ${subject}.` };
+  }
+  ask({
+    title: version ? `Delete version ${version} of ${subject}?` : `Delete the subject ${subject}?`,
+    action: "Delete",
+    request,
+    onDone: () => go(isLast ? "/schemas" : `/schemas/${encodeURIComponent(subject)}`),
   });
 }

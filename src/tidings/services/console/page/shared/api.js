@@ -4,12 +4,14 @@ import { resolve } from "../root.js";
 
 const CHANGES = { "X-Tidings-Console": "1" };
 
-/** An error by its status: it may be over soon, the user lacks a right, or there is no such thing. */
+/** An error by its status. One that `isPassing` may be over soon. */
 const failure = (text, status) =>
   Object.assign(new Error(text), {
+    status,
     isPassing: status === 503,
     isForbidden: status === 403,
     isMissing: status === 404,
+    isInvalid: [400, 414, 431].includes(status),
   });
 
 async function answer(response) {
@@ -32,7 +34,7 @@ async function ask(path, options) {
   try {
     return await fetch(path, options);
   } catch (error) {
-    if (error.name === "AbortError") throw error;
+    if (options?.signal?.aborted && error.name !== "TimeoutError") throw error;
     throw failure("The console is not responding. Is it still running?", 503);
   }
 }
@@ -61,16 +63,25 @@ export function about() {
   return known;
 }
 
-export async function send(method, path, query, body) {
+export function send(method, path, query, body) {
   const headers = { ...CHANGES, "Content-Type": "application/json" };
   const options = { method, headers, body: body === undefined ? undefined : JSON.stringify(body) };
-  return (await answer(await ask(url(`/api/${path}`, query), options))).json();
+  return change(path, query, options);
+}
+
+/** An error `isUnknown` if the server may have acted. */
+async function change(path, query, options) {
+  try {
+    return await (await answer(await ask(url(`/api/${path}`, query), options))).json();
+  } catch (error) {
+    const isRefusal = error.isFromServer || error.status < 500;
+    throw Object.assign(error, { isUnknown: error.body?.is_unknown ?? !isRefusal });
+  }
 }
 
 /** Post a file as the body of a request. */
-export async function sendFile(path, query, file) {
-  const options = { method: "POST", headers: CHANGES, body: file };
-  return (await answer(await ask(url(`/api/${path}`, query), options))).json();
+export function sendFile(path, query, file, signal) {
+  return change(path, query, { method: "POST", headers: CHANGES, body: file, signal });
 }
 
 /** Yield lists of what a response has on its lines, as they come. */

@@ -1,8 +1,9 @@
 // Configs of a topic: what they mean, and how to set them.
 
 import { get, send, topicPath } from "./api.js";
-import { field, form } from "./dialogs.js";
-import { editable, h, say } from "./dom.js";
+import { changeForm } from "./changes.js";
+import { field } from "./dialogs.js";
+import { editable, h } from "./dom.js";
 import { duration, size } from "./format.js";
 import { table } from "./table.js";
 
@@ -50,8 +51,8 @@ export async function showConfigs(place, signal, topic) {
     return undefined;
   }
   const known = await get("topic-configs", {}, signal);
-  const list = configList(known, (configs) =>
-    send("PATCH", topicPath(topic.name), { id: topic.id }, { configs }),
+  const list = configList(known, (change) =>
+    send("PATCH", topicPath(topic.name), { id: topic.id }, change),
   );
   list.show(topic.configs);
   place.append(list.element);
@@ -118,15 +119,21 @@ function change(config, known, save) {
     { name: config.name, choices: [], ...described, default: config.default },
     config.is_set ? config.value : "",
   );
-  form({
+  function restore() {
+    input.value = "";
+    for (const type of ["input", "change"]) input.dispatchEvent(new Event(type));
+    input.form.requestSubmit();
+  }
+  changeForm({
     title: config.name,
-    fields: [field("Value", input, described?.meaning)],
+    fields: [
+      field("Value", input, described?.meaning),
+      config.is_set &&
+        h("p", {}, h("button", { type: "button", onclick: restore }, "Restore the default")),
+    ],
     action: "Change",
-    async act() {
-      // An empty input stands for the default, as it says.
-      await save({ [config.name]: input.value === "" ? null : input.value });
-      say(`${config.name} is changed`);
-    },
+    // An empty input stands for the default, as it says.
+    request: (flow) => save({ configs: { [config.name]: input.value.trim() || null }, ...flow }),
   });
   input.focus();
   input.select?.();

@@ -1,15 +1,21 @@
-// Forms in dialogs, and questions before something cannot be undone.
+// Forms in dialogs.
 
 import { h, say } from "./dom.js";
 import { changed, settled } from "./navigate.js";
 import { reasonOf } from "./rights.js";
+
+/** What `act` returns if it has changed nothing, and the form goes on. */
+export const STAYS = Symbol("stays");
+
+const DOUBT = "The change may have been made. Check that before you try again.";
 
 /**
  * Show a form in a dialog. What `act` throws is shown, and the dialog stays.
  *
  * `needs` is the right for it, if brokers do not name that themselves. With `staysOpen`, the
  * dialog shows the result of `act` until the user closes it. `onCancel()` returns true to keep the
- * dialog open. `act` never runs while it is running, or after it has succeeded.
+ * dialog open. `act` never runs while it is running, or after it has succeeded. `doubt` follows an
+ * error after which the outcome is unknown. The dialog gets the event `edited` for each input.
  */
 export function form(options) {
   const { title, fields, action, act, needs, isDangerous = false, keep = "Cancel" } = options;
@@ -21,6 +27,8 @@ export function form(options) {
       class: isDangerous ? "danger" : "primary",
       type: "submit",
       title: "Ctrl-Enter",
+      // The second click of a double click must not answer what the first one has asked.
+      onclick: (event) => event.detail > 1 && event.preventDefault(),
     },
     action,
   );
@@ -32,9 +40,13 @@ export function form(options) {
     "form",
     {
       onkeydown(event) {
-        if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey)) return;
-        event.preventDefault();
-        if (!event.repeat) body.requestSubmit(go);
+        if (event.key !== "Enter") return;
+        const isShortcut = event.ctrlKey || event.metaKey;
+        // In a form with a text or a file, an input of one line is not the last to be filled in.
+        const isEarly = event.target.type === "text" && body.querySelector("textarea, [type=file]");
+        if (isShortcut || isEarly || (event.repeat && !event.target.matches("textarea")))
+          event.preventDefault();
+        if (isShortcut && !event.repeat) body.requestSubmit(go);
       },
       async onsubmit(event) {
         event.preventDefault();
@@ -42,15 +54,20 @@ export function form(options) {
         go.disabled = true;
         trouble.textContent = "";
         try {
-          await act();
+          if ((await act()) === STAYS) {
+            go.disabled = false;
+            return;
+          }
           if (options.staysOpen) [go.hidden, stay.textContent] = [true, "Close"];
           else dialog.close();
           changed();
         } catch (error) {
-          trouble.textContent = reasonOf(error, needs);
+          const doubt = error.isUnknown ? (options.doubt ?? DOUBT) : "";
+          trouble.textContent = `${reasonOf(error, needs)}\n${doubt}`.trim();
           trouble.scrollIntoView({ block: "center" });
           if (!dialog.open) say(trouble.textContent, true);
           go.disabled = false;
+          changed();
         }
       },
     },
@@ -60,6 +77,13 @@ export function form(options) {
     h("footer", {}, stay, go),
   );
   const dialog = h("dialog", { onclose, "aria-label": title }, body);
+  function onedit({ type, target }) {
+    // A text field also reports a change when it loses the focus, such as to the button.
+    if (type !== (target.matches("select, [type=file]") ? "change" : "input")) return;
+    trouble.textContent = "";
+    dialog.dispatchEvent(new Event("edited"));
+  }
+  for (const type of ["input", "change"]) dialog.addEventListener(type, onedit, { capture: true });
   function onclose() {
     dialog.remove();
     // The entry of a menu is gone by now: its button stays.
@@ -93,10 +117,4 @@ export function verdict(ask) {
     element.textContent = words;
   }
   return { element, update: settled(update) };
-}
-
-/** Ask before something that cannot be undone. */
-export function ask(title, text, action, act, needs) {
-  const fields = h("p", {}, text);
-  return form({ title, fields, action, act, needs, isDangerous: true, keep: "Keep it" });
 }

@@ -7,7 +7,7 @@ export const IS_READ_ONLY = document.body.hasAttribute("data-read-only");
 
 /** Mark a control that leads to a change: a read-only console hides it. */
 export function changing(control) {
-  if (IS_READ_ONLY) control.hidden = true;
+  control.classList.add("changing");
   return control;
 }
 

@@ -45,7 +45,7 @@ export const milliseconds = (seconds) =>
 const two = (value) => String(value).padStart(2, "0");
 
 export function day(time) {
-  return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())}`;
+  return `${String(time.getFullYear()).padStart(4, "0")}-${two(time.getMonth() + 1)}-${two(time.getDate())}`;
 }
 
 export function clock(time, withMilliseconds = true) {
@@ -78,7 +78,7 @@ export function localTime(ms) {
 
 /** The time of day, after the date if that is not today. */
 export function moment(ms, withMilliseconds = true) {
-  if (ms < 0) return "no time";
+  if (ms === -1) return "no time";
   const time = new Date(ms);
   const text = clock(time, withMilliseconds);
   return day(time) === day(new Date()) ? text : `${day(time)} ${text}`;
@@ -86,7 +86,7 @@ export function moment(ms, withMilliseconds = true) {
 
 /** The date, the time of day and the zone. */
 export const fullTime = (ms) =>
-  ms < 0 ? "none" : `${day(new Date(ms))} ${clock(new Date(ms))} ${offsetName(ms)}`;
+  ms === -1 ? "none" : `${day(new Date(ms))} ${clock(new Date(ms))} ${offsetName(ms)}`;
 
 export function since(ms) {
   const seconds = Math.max(Math.round((Date.now() - ms) / 1000), 0);

@@ -2,7 +2,9 @@
 
 import { h } from "./dom.js";
 import { count } from "./format.js";
-import { go, keepFresh, remember, settled } from "./navigate.js";
+import { keepFresh } from "./freshness.js";
+import { go, remember, settled } from "./navigate.js";
+import { limitedNote } from "./rights.js";
 import { table } from "./table.js";
 
 const REFRESH_S = 5;
@@ -11,10 +13,11 @@ const REFRESH_S = 5;
  * Show a list that can be searched, sorted and continued.
  *
  * `load({ find, sort, from })` returns `{ items, count }`. `nothing` is what to say if there are no
- * items at all, `action` a button, and `links` leads to the other parts of the page.
+ * items at all, `action` a button, and `links` leads to the other parts of the page. `limitedBy`
+ * has the kinds of resources that rights can hide.
  */
 export async function showListing(main, signal, options) {
-  const { title, thing, article = "a", columns, load, nothing, action, links } = options;
+  const { title, thing, article = "a", columns, load, nothing, action, links, limitedBy } = options;
   const query = new URLSearchParams(location.search);
   const usual = columns[0].key;
   const findOne = `Find ${article} ${thing}`;
@@ -74,6 +77,7 @@ export async function showListing(main, signal, options) {
   main.append(
     h("div", { class: "title" }, h("h1", {}, `${title} `, total), action),
     links ?? "",
+    limitedBy ? limitedNote(limitedBy, signal) : "",
     h("div", { class: "tools" }, find),
     list.element,
     empty,
@@ -86,7 +90,6 @@ export async function showListing(main, signal, options) {
   further.observe(more);
   signal.addEventListener("abort", () => further.disconnect());
   if (!matchMedia("(pointer: coarse)").matches) find.focus();
-  await keepFresh(signal, REFRESH_S, async (isChange) => {
-    if (isChange || !isLong) await fill();
-  });
+  const pause = () => isLong && "The list is long. Search or reload to renew it.";
+  await keepFresh(signal, REFRESH_S, fill, pause);
 }

@@ -1,7 +1,6 @@
-// Addresses, pages that stay fresh, and the way through lists with the keyboard.
+// Addresses, and the way through lists with the keyboard.
 
 import { resolve } from "../root.js";
-import { say } from "./dom.js";
 
 /** Open a page of the console. */
 export function go(address) {
@@ -20,40 +19,9 @@ export function remember(query) {
 /** Say that something was changed, so that what is shown is loaded again. */
 export const changed = () => document.dispatchEvent(new Event("changed"));
 
-/** Whether somebody only looks at the page: who selects text or is in a table would lose the place. */
-const isWatched = () =>
-  !document.hidden &&
-  getSelection().isCollapsed &&
-  !document.querySelector("dialog") &&
-  !document.activeElement?.closest("main table, main h2");
-
-/**
- * Do something now, after each change, and every few seconds while the page is open and seen.
- *
- * `work(isChange)` learns whether the user changed something.
- */
-export async function keepFresh(signal, seconds, work) {
-  let timer;
-  const later = () => {
-    clearTimeout(timer);
-    if (!signal.aborted) {
-      timer = setTimeout(() => (isWatched() ? again(false) : later()), seconds * 1000);
-    }
-  };
-  async function again(isChange) {
-    try {
-      await work(isChange);
-    } catch (error) {
-      // What is shown stays, and the next try may go well.
-      if (!signal.aborted) say(error.message, true);
-    }
-    later();
-  }
-  await work(false);
-  document.addEventListener("changed", () => again(true), { signal });
-  signal.addEventListener("abort", () => clearTimeout(timer));
-  later();
-}
+/** Say that a topic has new records. */
+export const produced = (topic) =>
+  document.dispatchEvent(new CustomEvent("produced", { detail: topic }));
 
 /** Move with the arrow keys from a search field through the rows of a list, and back. */
 export function walk(event) {

@@ -49,7 +49,9 @@ export function table(columns, { sorted, onsort, className = "", rows = ROWS } =
       else head.setAttribute("aria-sort", isDown ? "descending" : "ascending");
     });
     const items = column?.by ? sortedBy(shown, column.by, isDown) : shown;
-    body.replaceChildren(...items.slice(0, rows).map((item) => row(columns, item)));
+    keepingFocus(body, () =>
+      body.replaceChildren(...items.slice(0, rows).map((item) => row(columns, item))),
+    );
     foot.hidden = items.length <= rows;
     more.textContent = `Show more of ${count(items.length)}`;
   }
@@ -73,6 +75,19 @@ export function table(columns, { sorted, onsort, className = "", rows = ROWS } =
       draw();
     },
   };
+}
+
+/** Redraw rows, and move the focus to the same control in the row with the same heading. */
+function keepingFocus(body, redraw) {
+  const controlsOf = (line) => [...(line?.querySelectorAll("a, button") ?? [])];
+  const old = body.contains(document.activeElement) && document.activeElement.closest("tr");
+  const [place, line] = old
+    ? [controlsOf(old).indexOf(document.activeElement), old.sectionRowIndex]
+    : [];
+  redraw();
+  if (!old) return;
+  const isSame = (each) => each?.cells[0].textContent === old.cells[0].textContent;
+  controlsOf([body.rows[line], ...body.rows].find(isSame))[place]?.focus({ preventScroll: true });
 }
 
 /** A list that does not change. */

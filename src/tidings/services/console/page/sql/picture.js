@@ -1,40 +1,44 @@
 // Charts a result: lines over a time column, one for each category, or else bars for categories.
+// A note names whatever the charts leave out.
 
 import { chart } from "../groups/chart.js";
 import { h, svg } from "../shared/dom.js";
-import { count } from "../shared/format.js";
+import { count, plural } from "../shared/format.js";
 
-const LINES_MAX = 3;
+const CHARTS_MAX = 3;
 const BARS_MAX = 30;
 const SERIES_MAX = 6;
 
-/** Return pictures of the rows, or none. */
+const CATEGORIES = ["text", "boolean"];
+
+/** Return charts of the rows and their notes, or nothing. */
 export function picture(columns, rows) {
-  const numbers = columns.flatMap(({ type }, place) => (type === "number" ? [place] : []));
-  const time = columns.findIndex(({ type }) => ["time", "date"].includes(type));
-  const category = columns.findIndex(({ type }) => ["text", "boolean"].includes(type));
+  const placesOf = (types) =>
+    columns.flatMap(({ type }, place) => (types.includes(type) ? [place] : []));
+  const [numbers, [time], categories] = [["number"], ["time", "date"], CATEGORIES].map(placesOf);
   // A query that shows records has a picture only by accident.
   const isOfRecords = columns.some(({ name }) => name === "offset");
-  if (isOfRecords || rows.length < 2 || !numbers.length) return [];
-  if (time >= 0 && category >= 0) {
-    const groups = Map.groupBy(rows, (row) => String(row[category] ?? "–"));
-    const series = [...groups]
-      .map(([name, group]) => [name, points(group, time, numbers[0])])
-      .filter(([, found]) => found.length);
-    if (series.length > 1 && series.some(([, found]) => found.length > 1)) {
-      return series.every(([, found]) => hasDistinctTimes(found))
-        ? [seriesChart(columns[numbers[0]].name, series)]
-        : [];
-    }
-  }
-  if (time >= 0) {
-    return numbers
-      .slice(0, LINES_MAX)
-      .flatMap((place) => line(columns[place].name, points(rows, time, place)));
-  }
-  return category >= 0 && rows.length <= BARS_MAX
-    ? [bars(columns[numbers[0]].name, rows, category, numbers[0])]
-    : [];
+  const hasAxis = time !== undefined || categories.length > 0;
+  if (isOfRecords || rows.length < 2 || !numbers.length || !hasAxis) return [];
+  const labelOf = (row) => categories.map((place) => row[place] ?? "–").join(", ");
+  const groups = [...Map.groupBy(rows, labelOf)];
+  const notes = new Set();
+  // A time beside each category, such as its latest, is no axis.
+  const hasLines = time !== undefined && groups.length < rows.length;
+  const charts = numbers.slice(0, CHARTS_MAX).map((place) => {
+    const { name } = columns[place];
+    if (!hasLines)
+      return bars(
+        name,
+        rows.map((row) => [labelOf(row), row[place]]),
+        notes,
+      );
+    const series = groups.map(([label, group]) => [label, points(group, time, place)]);
+    return lines(name, series, rows.length, notes);
+  });
+  const others = numbers.slice(CHARTS_MAX).map((place) => columns[place].name);
+  if (others.length) notes.add(`Only the table shows ${others.join(", ")}.`);
+  return [...charts, notes.size ? h("p", { class: "dim chart-note" }, [...notes].join(" ")) : ""];
 }
 
 function points(rows, time, place) {
@@ -45,54 +49,57 @@ function points(rows, time, place) {
     .sort(([one], [other]) => one - other);
 }
 
-/** A line, if it has one value for each time. */
-function line(name, found) {
-  return found.length > 1 && hasDistinctTimes(found) ? [chart([[name, found]], name)] : [];
-}
-
-const hasDistinctTimes = (found) => new Set(found.map(([at]) => at)).size === found.length;
-
-/** One line for each of the largest series [name, points], on common axes. */
-function seriesChart(label, series) {
+/** One line for each of the largest series [label, points], on common axes. */
+function lines(name, series, rowCount, notes) {
+  const drawable = series.filter(([, found]) => found.length);
+  const missing = rowCount - drawable.reduce((sum, [, found]) => sum + found.length, 0);
+  if (missing)
+    notes.add(`${name} has no point for ${plural(missing, "row")} without a finite value or time.`);
+  if (drawable.some(([, found]) => new Set(found.map(([at]) => at)).size < found.length)) {
+    notes.add(`${name} has no chart, because it has several values for one time.`);
+    return "";
+  }
+  if (drawable.length > SERIES_MAX) {
+    notes.add(`The chart of ${name} has the largest ${SERIES_MAX} of ${drawable.length} series.`);
+  }
   const size = ([, found]) => found.reduce((sum, [, value]) => sum + Math.abs(value), 0);
-  const shown = series.toSorted((one, other) => size(other) - size(one)).slice(0, SERIES_MAX);
-  const omitted = shown.length < series.length;
-  return chart(shown, omitted ? `${label}, the largest ${SERIES_MAX} of ${series.length}` : label);
+  const shown = drawable.toSorted((one, other) => size(other) - size(one)).slice(0, SERIES_MAX);
+  if (!shown.length) return "";
+  return chart(shown, shown.length === 1 && shown[0][0] ? `${name} of ${shown[0][0]}` : name);
 }
 
-function bars(name, rows, category, place) {
-  const highest = Math.max(...rows.map((row) => Number(row[place])), 0) || 1;
+/** A bar for each [label, value]. Negative values extend to the left. */
+function bars(name, items, notes) {
+  if (items.length > BARS_MAX)
+    notes.add(`The bars show the first ${BARS_MAX} of ${count(items.length)} rows.`);
+  const shown = items.slice(0, BARS_MAX);
+  const lengthOf = (value) => (Number.isFinite(Number(value)) ? Number(value) : 0);
+  const lengths = shown.map(([, value]) => lengthOf(value));
+  const lowest = Math.min(...lengths, 0);
+  const scale = 100 / (Math.max(...lengths, 0) - lowest || 1);
+  const bar = (length) =>
+    svg(
+      "svg",
+      { viewBox: "0 0 100 1", preserveAspectRatio: "none", "aria-hidden": "true" },
+      svg("rect", {
+        class: length < 0 ? "negative" : "",
+        x: (Math.min(length, 0) - lowest) * scale,
+        width: Math.abs(length) * scale,
+        height: 1,
+      }),
+    );
+  const row = ([label, value]) =>
+    h(
+      "tr",
+      {},
+      h("th", { scope: "row" }, label),
+      h("td", { class: "bar" }, bar(lengthOf(value))),
+      h("td", {}, typeof value === "string" ? value : count(value)),
+    );
   return h(
     "figure",
     { class: "bars" },
     h("figcaption", {}, name),
-    h(
-      "table",
-      {},
-      h(
-        "tbody",
-        {},
-        rows.map((row) =>
-          h(
-            "tr",
-            {},
-            h("th", { scope: "row" }, String(row[category] ?? "–")),
-            h(
-              "td",
-              { class: "bar" },
-              svg(
-                "svg",
-                { viewBox: "0 0 100 1", preserveAspectRatio: "none", "aria-hidden": "true" },
-                svg("rect", {
-                  width: Math.max((Number(row[place]) / highest) * 100, 0),
-                  height: 1,
-                }),
-              ),
-            ),
-            h("td", {}, count(Number(row[place]))),
-          ),
-        ),
-      ),
-    ),
+    h("table", {}, h("tbody", {}, shown.map(row))),
   );
 }

@@ -2,8 +2,9 @@
 
 import { get, lines } from "../shared/api.js";
 import { h, save, say } from "../shared/dom.js";
-import { count, moment, plural } from "../shared/format.js";
+import { clock, count, day, moment, plural } from "../shared/format.js";
 import { remember } from "../shared/navigate.js";
+import { limitedNote } from "../shared/rights.js";
 import { fixedTable } from "../shared/table.js";
 import { picture } from "./picture.js";
 
@@ -78,7 +79,7 @@ export async function showSql(main, signal) {
     const looked = Object.entries(read).map(
       ([topic, records]) => `${plural(records, "record")} of ${topic}`,
     );
-    progress.textContent = `${isCut ? "The first " : ""}${plural(rows.length, "row")}. Read ${looked.join(" and ") || "no topic"} in ${seconds.toFixed(1)} s. ${warnings.join(" ")}`;
+    progress.textContent = `${isCut ? "The first " : ""}${plural(rows.length, "row")}. Read ${looked.join(" and ") || "no topic"} in ${seconds.toFixed(1)} s, at ${moment(Date.now(), false)}. ${warnings.join(" ")}`;
     const shown = columns.map(({ name, type }, place) => ({
       head: name,
       kind: type === "number" ? "number" : "text",
@@ -120,6 +121,7 @@ export async function showSql(main, signal) {
 
   main.append(
     h("div", { class: "title" }, h("h1", {}, "SQL")),
+    limitedNote(["topic"], signal),
     h(
       "div",
       { class: "asking" },
@@ -233,6 +235,8 @@ function comparable(value, type) {
 
 function formatCell(value, type) {
   if (value === null) return "–";
-  if (type === "time") return h("time", { datetime: value }, moment(Date.parse(value)));
+  const time = new Date(type === "time" ? value : Number.NaN);
+  // Values such as infinity stay as they are.
+  if (time.getFullYear() > 0) return h("time", { datetime: value }, `${day(time)} ${clock(time)}`);
   return typeof value === "object" ? JSON.stringify(value) : String(value);
 }

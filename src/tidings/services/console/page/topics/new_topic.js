@@ -22,7 +22,7 @@ export async function createTopic() {
   const rows = h("div", { class: "configs" });
 
   const wanted = (isTry) => ({
-    name: name.value,
+    name: name.value.trim(),
     partitions: Number(partitions.value) || -1,
     configs: Object.fromEntries(
       [...inputs].map(([key, input]) => [key, input.value]).filter(([, value]) => value !== ""),
@@ -32,8 +32,8 @@ export async function createTopic() {
 
   const check = verdict(async () => {
     if (!name.value) return [true, ""];
-    const { refusal } = await send("POST", "topics", {}, wanted(true));
-    return [!refusal, refusal ?? "This topic can be created."];
+    const { refusal, words } = await send("POST", "topics", {}, wanted(true));
+    return [!refusal, refusal ?? ["This topic can be created.", ...words].join(" ")];
   });
 
   function add(key) {
@@ -58,8 +58,8 @@ export async function createTopic() {
     action: "Create topic",
     async act() {
       await send("POST", "topics", {}, wanted(false));
-      go(`/topics/${encodeURIComponent(name.value)}`);
+      go(`/topics/${encodeURIComponent(name.value.trim())}`);
     },
   });
-  dialog.addEventListener("input", check.update);
+  dialog.addEventListener("edited", check.update);
 }

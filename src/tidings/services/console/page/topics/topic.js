@@ -6,9 +6,9 @@ import { get, topicPath } from "../shared/api.js";
 import { showConfigs } from "../shared/configs.js";
 import { h } from "../shared/dom.js";
 import { count, duration, plural, rate, size } from "../shared/format.js";
-import { keepFresh } from "../shared/navigate.js";
+import { keepFresh } from "../shared/freshness.js";
 import { partLinks } from "../shared/parts.js";
-import { onTopic, withRight } from "../shared/rights.js";
+import { limitedNote, onTopic, withRight } from "../shared/rights.js";
 import { table } from "../shared/table.js";
 import { showTable } from "./iceberg.js";
 import { showRecords } from "./records/records.js";
@@ -90,7 +90,7 @@ async function showReaders(place, signal, topic) {
     { head: "State", kind: "text", cell: ({ state }) => stateOf(state), by: ({ state }) => state },
     { head: "Lag", cell: (group) => lagOf(group), by: ({ lag }) => lag },
   ]);
-  place.append(list.element, note);
+  place.append(limitedNote(["group"], signal), list.element, note);
   return async () => {
     const found = await get(topicPath(topic.name, "/groups"), {}, signal);
     list.show(found.groups);

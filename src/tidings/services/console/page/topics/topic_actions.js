@@ -1,9 +1,10 @@
 // What can be done to a topic as a whole.
 
 import { send, topicPath } from "../shared/api.js";
-import { ask, field, form } from "../shared/dialogs.js";
-import { changing, choice, h, menu, say } from "../shared/dom.js";
-import { hourAgo, localTime, plural, zoneName } from "../shared/format.js";
+import { ask } from "../shared/changes.js";
+import { field, form } from "../shared/dialogs.js";
+import { changing, choice, h, menu } from "../shared/dom.js";
+import { hourAgo, localTime, zoneName } from "../shared/format.js";
 import { go } from "../shared/navigate.js";
 import { onTopic } from "../shared/rights.js";
 import { produce } from "./sending/produce.js";
@@ -50,18 +51,12 @@ function addPartitions(topic) {
 }
 
 function deleteRecords(topic) {
-  const note = h("p", {});
   const time = h("input", { type: "datetime-local", step: 1, value: localTime(hourAgo()) });
   const ofTime = field("Time", time, zoneName());
-  let isAll = true;
 
   function choose(which) {
-    isAll = which === "all";
-    ofTime.hidden = isAll;
-    time.required = !isAll;
-    note.textContent = isAll
-      ? `${plural(topic.records, "record")} will be deleted. The topic is kept.`
-      : "Each partition will start at its first record at or after this time.";
+    ofTime.hidden = which === "all";
+    time.required = !ofTime.hidden;
   }
 
   choose("all");
@@ -69,32 +64,32 @@ function deleteRecords(topic) {
     ["all", "all records"],
     ["time", "records before a time"],
   ];
-  form({
+  ask({
     title: `Delete records from ${topic.name}?`,
-    fields: [field("Delete", choice("Delete", choices, "all", choose)), ofTime, note],
+    fields: [field("Delete", choice("Delete", choices, "all", choose)), ofTime],
     action: "Delete records",
     needs: onTopic("delete", topic.name),
-    isDangerous: true,
     keep: "Keep them",
-    async act() {
-      const before = isAll ? "" : new Date(time.value).getTime();
-      await send("DELETE", topicPath(topic.name, "/records"), { id: topic.id, before });
-      go(`/topics/${encodeURIComponent(topic.name)}`);
+    request(flow) {
+      const before = ofTime.hidden ? null : new Date(time.value).getTime();
+      if (Number.isNaN(before)) throw new Error("Enter a valid time.");
+      return send(
+        "DELETE",
+        topicPath(topic.name, "/records"),
+        { id: topic.id },
+        { before, ...flow },
+      );
     },
+    onDone: () => go(`/topics/${encodeURIComponent(topic.name)}`),
   });
 }
 
-function remove(topic) {
-  const text = `${plural(topic.records, "record")} and all committed offsets for the topic will be deleted.`;
-  ask(
-    `Delete the topic ${topic.name}?`,
-    text,
-    "Delete topic",
-    async () => {
-      await send("DELETE", topicPath(topic.name), { id: topic.id });
-      say(`Deleted ${topic.name}`);
-      go("/topics");
-    },
-    onTopic("delete", topic.name),
-  );
+function remove({ name, id }) {
+  ask({
+    title: `Delete the topic ${name}?`,
+    action: "Delete topic",
+    needs: onTopic("delete", name),
+    request: (flow) => send("DELETE", topicPath(name), { id }, flow),
+    onDone: () => go("/topics"),
+  });
 }

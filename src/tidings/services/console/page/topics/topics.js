@@ -19,6 +19,7 @@ export const showTopics = (main, signal) =>
   showListing(main, signal, {
     title: "Topics",
     thing: "topic",
+    limitedBy: ["topic"],
     columns: COLUMNS,
     async load(wanted) {
       const found = await get("topics", wanted, signal);

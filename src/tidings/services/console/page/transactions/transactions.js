@@ -2,17 +2,18 @@
 
 import { some } from "../groups/groups.js";
 import { get, send } from "../shared/api.js";
-import { ask } from "../shared/dialogs.js";
-import { changing, h, say } from "../shared/dom.js";
+import { ask } from "../shared/changes.js";
+import { changing, h } from "../shared/dom.js";
 import { count, since } from "../shared/format.js";
-import { keepFresh } from "../shared/navigate.js";
+import { keepFresh } from "../shared/freshness.js";
+import { limitedNote } from "../shared/rights.js";
 import { table } from "../shared/table.js";
 
 const REFRESH_S = 3;
 
 export async function showTransactions(main, signal) {
   const total = h("small", {});
-  const nothing = h("p", { hidden: true }, "No transaction is open.");
+  const nothing = h("p", {});
   const list = table([
     {
       head: "Transactional id",
@@ -33,11 +34,14 @@ export async function showTransactions(main, signal) {
     total.textContent = count(found.count);
     list.show(found.transactions);
     list.element.hidden = !found.count;
-    nothing.hidden = found.count > 0;
+    const shown = found.transactions.length;
+    if (!found.count) nothing.textContent = "No open transaction was found.";
+    else nothing.textContent = shown < found.count ? `These are the first ${shown}.` : "";
   }
 
   main.append(
     h("div", { class: "title" }, h("h1", {}, "Open transactions ", total)),
+    limitedNote(["transactional-id"], signal),
     list.element,
     nothing,
   );
@@ -52,10 +56,9 @@ function placesOf({ partitions }) {
 }
 
 function abort({ transactional_id: id }) {
-  const text =
-    "read_committed consumers will never see its records, and its producer will be fenced.";
-  ask(`Abort the transaction of ${id}?`, text, "Abort transaction", async () => {
-    await send("DELETE", "transactions", { id });
-    say("Transaction aborted");
+  ask({
+    title: `Abort the transaction of ${id}?`,
+    action: "Abort transaction",
+    request: (flow) => send("DELETE", "transactions", { id }, flow),
   });
 }

@@ -1,10 +1,10 @@
 // The tools above the records of a topic: what to find, where to begin, and downloads.
 
-import { rangesOf, topicPath, url } from "../../shared/api.js";
-import { changing, choice, h, menu } from "../../shared/dom.js";
+import { changing, choice, h } from "../../shared/dom.js";
 import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "../../shared/format.js";
 import { settled } from "../../shared/navigate.js";
 import { resend } from "../sending/resend.js";
+import { downloads } from "./downloads.js";
 import { fieldList } from "./fields.js";
 
 const ORDERS = [
@@ -42,7 +42,7 @@ export const askedOf = (wanted) => ({
 /**
  * Return the element with the tools, and `fit()`, which shows those that `wanted` needs.
  *
- * `change(changes)` gets what the user wants now, and `download()` saves what is shown.
+ * `change(changes)` gets what the user wants now, and `shown()` returns the visible records.
  */
 export function recordTools(topic, wanted, { change, live, shown }) {
   const fields = fieldList("fields");
@@ -128,7 +128,17 @@ export function recordTools(topic, wanted, { change, live, shown }) {
       offset,
       partition,
       committed,
-      h("span", { class: "end" }, live, send, downloads(topic, wanted, shown)),
+      h(
+        "span",
+        { class: "end" },
+        live,
+        send,
+        downloads(topic, {
+          selection: () => selectionOf(wanted),
+          query: () => askedOf(wanted),
+          shown,
+        }),
+      ),
     ),
     fit,
     /** Offer what some of these records have. */
@@ -143,20 +153,4 @@ function selectionOf({ find, filter, order, partition }) {
   if (find || filter) return "All that match";
   if (["time", "offset"].includes(order)) return "All from this position";
   return partition ? "All records of the partition" : "All records";
-}
-
-function downloads(topic, wanted, shown) {
-  const link = (text) => h("a", { class: "button", download: true }, text);
-  const [these, all, decoded] = ["These records", "", ""].map(link);
-  return menu("Download", "Download", [these, all, decoded], () => {
-    const name = selectionOf(wanted);
-    all.textContent = name;
-    decoded.textContent = `${name}, decoded for reading`;
-    const address = (more) =>
-      url(`/api/${topicPath(topic.name, "/records.jsonl")}`, { ...askedOf(wanted), ...more });
-    these.hidden = !shown().length;
-    these.href = address({ rest: rangesOf(shown()) });
-    all.href = address();
-    decoded.href = address({ decode: 1 });
-  });
 }

@@ -5,9 +5,10 @@ import { count, moment, plural } from "../../shared/format.js";
 import { remember } from "../../shared/navigate.js";
 import { onTopic, reasonOf } from "../../shared/rights.js";
 import { ledgerNotices } from "../sending/notices.js";
+import { follow } from "./live.js";
 import { recordList } from "./record_list.js";
 import { askedOf, recordTools } from "./record_tools.js";
-import { follow, search } from "./search.js";
+import { search } from "./search.js";
 
 const PAGE = 50;
 
@@ -28,7 +29,7 @@ export async function showRecords(place, signal, topic) {
     live,
     shown: list.records,
   });
-  let isLive = false;
+  let [isLive, begunMs] = [false, 0];
   let running = new AbortController();
   signal.addEventListener("abort", () => running.abort());
 
@@ -48,7 +49,8 @@ export async function showRecords(place, signal, topic) {
 
   /** Stop what is going on, and begin with an empty list. */
   function begin(nowLive) {
-    isLive = nowLive;
+    [isLive, begunMs] = [nowLive, Date.now()];
+    live.classList.toggle("paused", isLive);
     live.setAttribute("aria-pressed", isLive);
     running.abort();
     running = new AbortController();
@@ -58,7 +60,7 @@ export async function showRecords(place, signal, topic) {
   }
 
   function start() {
-    return look(begin(false), "", 0);
+    return look(begin(false), undefined, 0);
   }
 
   function add(records, isFirst) {
@@ -66,7 +68,7 @@ export async function showRecords(place, signal, topic) {
     if (records.length) tools.learn(records);
   }
 
-  /** Look for a page of records, until somebody stops it. */
+  /** Look for a page of records, until somebody stops it. `rest` is "" once nothing is left. */
   async function look(mine, rest, lookedBefore) {
     const enough = list.records().length + PAGE;
     const stopping = new AbortController();
@@ -81,7 +83,7 @@ export async function showRecords(place, signal, topic) {
         if (mine.aborted) return;
         last = step;
         add(step.records, false);
-        progress.textContent = describeProgress(last, lookedBefore, "…");
+        progress.textContent = describeProgress(last, lookedBefore, true);
         if (list.records().length >= enough) break;
       }
     } catch (error) {
@@ -93,13 +95,9 @@ export async function showRecords(place, signal, topic) {
       }
     }
     if (mine.aborted) return;
-    progress.textContent = describeProgress(
-      last,
-      lookedBefore,
-      last.rest ? "." : ". The search is complete.",
-    );
+    progress.textContent = describeProgress(last, lookedBefore, false);
     if (last.warnings) progress.append(" ", h("span", { class: "bad" }, last.warnings.join(" ")));
-    more.hidden = !last.rest;
+    more.hidden = last.rest === "";
     if (isChoosy()) more.textContent = "Continue";
     else more.textContent = wanted.order === "newest" ? "Older records" : "Newer records";
     more.onclick = () => look(mine, last.rest, lookedBefore + last.looked);
@@ -110,38 +108,47 @@ export async function showRecords(place, signal, topic) {
     progress.replaceChildren(h("span", { class: "bad" }, reason));
   }
 
-  function describeProgress({ looked, reached, rest }, lookedBefore, end) {
+  function describeProgress({ looked, reached, rest }, lookedBefore, isRunning) {
     const found = list.records().length;
+    const age = `As of ${moment(begunMs, false)}; Live shows newer records.`;
     if (!isChoosy()) {
-      if (found) return "";
-      return end === "…" ? "Searching…" : "There are no records here.";
+      if (isRunning) return "Searching…";
+      return found || rest !== "" ? age : `There are no records here. ${age}`;
     }
     const direction = wanted.order === "newest" ? "back to" : "up to";
     const until = rest && reached ? `, ${direction} ${moment(reached, false)}` : "";
-    return `${plural(found, "record")} found. Scanned ${count(lookedBefore + looked)}${until}${end}`;
+    const scanned = `Scanned ${count(lookedBefore + looked)}${until}`;
+    const records = plural(found, "record");
+    if (isRunning) return `${records} found so far. ${scanned}…`;
+    if (rest === "") return `${records} found. ${scanned}. The search is complete. ${age}`;
+    return `${records} found so far. ${scanned}. There may be more. ${age}`;
   }
 
   /** Show new records as they come. */
   async function watch() {
     const mine = begin(true);
-    let [came, missed, warning] = [0, 0, ""];
-    progress.textContent = "Waiting for new records…";
+    progress.textContent = "Connecting…";
     try {
-      for await (const { records, skipped, warnings } of follow(topic, askedOf(wanted), mine)) {
+      for await (const { records, text, trouble, isCurrent } of follow(
+        topic,
+        askedOf(wanted),
+        mine,
+      )) {
+        if (mine.aborted) return;
         add(records, true);
-        came += records.length;
-        missed += skipped;
-        const others = missed ? `, and ${count(missed)} that arrived too fast to show` : "";
-        warning = warnings.at(-1) ?? warning;
-        if (came || warning) progress.textContent = `${plural(came, "new record")}${others}`;
-        if (warning) progress.append(". ", h("span", { class: "bad" }, warning));
+        live.classList.toggle("paused", !isCurrent);
+        if (progress.textContent === `${text} ${trouble}`) continue;
+        progress.replaceChildren(`${text} `, h("span", { class: "bad" }, trouble));
       }
     } catch (error) {
-      if (!mine.aborted) fail(error);
+      if (mine.aborted) return;
+      live.classList.add("paused");
+      fail(error);
     }
   }
 
-  document.addEventListener("produced", () => isLive || start(), { signal });
+  const onProduced = ({ detail }) => detail === topic.name && !isLive && start();
+  document.addEventListener("produced", onProduced, { signal });
   const notices = await ledgerNotices(topic, signal, list.mark);
   if (signal.aborted) return;
   place.append(notices, tools.element, progress, list.element, more);

@@ -1,4 +1,4 @@
-// Asks for records: those of a search, as they are found, or new ones, as they come.
+// Asks for the records of a search, as they are found.
 
 import { lines, topicPath } from "../../shared/api.js";
 
@@ -34,15 +34,4 @@ export async function* search(topic, query, rest, signal) {
     if (!last.rest) return;
     before += last.looked_at;
   }
-}
-
-/** Yield `{ records, skipped, warnings }` as new records come, newest first. */
-export async function* follow(topic, query, signal) {
-  const asked = { ...query, order: "live" };
-  for await (const some of lines(topicPath(topic.name, "/records"), asked, signal)) {
-    const skipped = some.reduce((sum, line) => sum + (line.skipped ?? 0), 0);
-    const warnings = some.flatMap((line) => line.warnings ?? []);
-    yield { records: some.filter(isRecord).reverse(), skipped, warnings };
-  }
-  throw new Error("The connection ended.");
 }

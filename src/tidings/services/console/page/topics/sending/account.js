@@ -3,6 +3,7 @@
 import { form } from "../../shared/dialogs.js";
 import { checkbox, h } from "../../shared/dom.js";
 import { count, plural } from "../../shared/format.js";
+import { produced } from "../../shared/navigate.js";
 import { DELETED, IN_DOUBT, LEFT_OUT, NOT_SENT, REFUSED, SENT } from "./ledger.js";
 import {
   countOf,
@@ -53,7 +54,7 @@ export function sendingForm({ topic, title, fields = [], action, start, onSent, 
       isRunning = false;
       repeats.set(false);
       show();
-      document.dispatchEvent(new Event("produced"));
+      produced(sending?.query.to);
     }
     if (!isFinished(sending)) throw new Error("Stopped. You can continue now, or later.");
     if (countOf(sending, SENT) === sending.total) onSent?.(sending);
@@ -84,6 +85,7 @@ export function sendingForm({ topic, title, fields = [], action, start, onSent, 
     action,
     act,
     staysOpen: true,
+    doubt: "",
     onCancel() {
       // The first click waits for the answer to the last request. The second does not.
       const waits = isRunning && !stopping.signal.aborted;

@@ -1,17 +1,20 @@
 // A ledger says which offsets a user has sent from a topic, in this browser. It has no content of
 // any record.
 //
-// - `destinations` maps a topic to the sets of offsets that were `sent` there, or are `inDoubt`.
+// - `destinations` maps a topic to the sets of offsets that were `sent` there, or are `inDoubt`,
+//   and to the `id` that the topic had then.
 // - `sendings` maps the ids of the unfinished sendings to their accounts.
 //
 // Ledgers are in IndexedDB, because localStorage cannot read and write atomically across tabs.
 
 import { ROOT } from "../../root.js";
-import { about } from "../../shared/api.js";
+import { about, get, topicPath } from "../../shared/api.js";
 import { split, union } from "./ranges.js";
 
 export const [SENT, IN_DOUBT, REFUSED, NOT_SENT] = ["sent", "possibly sent", "refused", "not sent"];
 export const [DELETED, LEFT_OUT] = ["deleted before sending", "left to another sending"];
+
+export const REMEMBERED = `Only this browser knows what you have sent, and only at ${location.host}.`;
 
 /** The edited records of this page's sendings, by the sending's id. They are never stored. */
 export const corrections = new Map();
@@ -97,6 +100,21 @@ export function watch(topic, signal, show) {
   return read();
 }
 
+/** Forget what was sent to an earlier topic with the name `to`. Fails if there is no such topic. */
+export async function checkDestination(topic, to) {
+  const { id } = await get(topicPath(to));
+  const known = await transact(topic, "readonly", (ledger) => ledger.destinations.get(to));
+  if (known && known.id !== id) await update(topic, (ledger) => identify(ledger, to, id));
+  return id;
+}
+
+/** Note the current id of a destination. */
+export function identify({ destinations }, to, id) {
+  const known = destinations.get(to);
+  const isSame = known && (known.id ?? id) === id;
+  destinations.set(to, isSame ? { ...known, id } : { sent: [], inDoubt: [], id });
+}
+
 export const rangesWith = (outcome, runs) =>
   runs.filter((run) => run[3] === outcome).map((run) => run.slice(0, 3));
 
@@ -116,6 +134,7 @@ export function remember(ledger, { query, isCopy }, { sent = [], inDoubt = [] })
   if (isCopy) return;
   const before = ledger.destinations.get(query.to) ?? { sent: [], inDoubt: [] };
   ledger.destinations.set(query.to, {
+    ...before,
     sent: union(before.sent, sent),
     inDoubt: union(before.inDoubt, inDoubt),
   });

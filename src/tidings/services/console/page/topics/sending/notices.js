@@ -1,10 +1,18 @@
 // What the page of a topic shows of its ledger: unfinished sendings, and which records were sent.
 
-import { ask } from "../../shared/dialogs.js";
+import { form } from "../../shared/dialogs.js";
 import { changing, h } from "../../shared/dom.js";
 import { moment, plural } from "../../shared/format.js";
 import { sendingForm, summaryOf } from "./account.js";
-import { IN_DOUBT, offsetsOf, SENT, update, watch } from "./ledger.js";
+import {
+  checkDestination,
+  IN_DOUBT,
+  offsetsOf,
+  REMEMBERED,
+  SENT,
+  update,
+  watch,
+} from "./ledger.js";
 import { adoptOldAccounts } from "./old_accounts.js";
 import { has, sizeOf } from "./ranges.js";
 import { dismiss, lacksCorrection } from "./sendings.js";
@@ -16,6 +24,7 @@ import { dismiss, lacksCorrection } from "./sendings.js";
  */
 export async function ledgerNotices(topic, signal, onMarks) {
   const element = h("div", {});
+  const checked = new Set();
   await adoptOldAccounts(topic);
   await watch(topic, signal, (ledger) => {
     const sendings = [...ledger.sendings.values()];
@@ -23,6 +32,11 @@ export async function ledgerNotices(topic, signal, onMarks) {
       ...ledger.destinations.keys(),
       ...sendings.map(({ query }) => query.to),
     ]);
+    for (const to of names) {
+      // A destination that cannot be described keeps its marks.
+      if (!checked.has(to)) checkDestination(topic, to).catch(() => {});
+      checked.add(to);
+    }
     const sets = [...names].flatMap((to) => {
       const { sent, inDoubt } = offsetsOf(ledger, to);
       return [
@@ -53,16 +67,18 @@ function notice(topic, sending) {
 function totals(topic, sets) {
   const counts = sets.map(({ offsets, words }) => `${plural(sizeOf(offsets), "record")} ${words}`);
   const forget = () =>
-    ask(
-      `Forget what was sent from ${topic.name}?`,
-      "The next sending will include these records again.",
-      "Forget",
-      () => update(topic, (ledger) => ledger.destinations.clear()),
-    );
+    form({
+      title: `Forget what was sent from ${topic.name}?`,
+      fields: h("p", {}, "The next sending will include these records again."),
+      action: "Forget",
+      isDangerous: true,
+      keep: "Keep it",
+      act: () => update(topic, (ledger) => ledger.destinations.clear()),
+    });
   return h(
     "p",
     { class: "totals" },
-    `${counts.join(", ")}. Only this browser knows what you have sent. `,
+    `${counts.join(", ")}. ${REMEMBERED} `,
     h("button", { class: "quiet", onclick: forget }, "Forget…"),
   );
 }

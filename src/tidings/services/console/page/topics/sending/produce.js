@@ -3,6 +3,7 @@
 import { get, recordLine, send, topicPath } from "../../shared/api.js";
 import { field, form } from "../../shared/dialogs.js";
 import { choice, h, say } from "../../shared/dom.js";
+import { produced } from "../../shared/navigate.js";
 import { onTopic } from "../../shared/rights.js";
 import { sendingForm } from "./account.js";
 import { contentInput } from "./content_input.js";
@@ -20,11 +21,12 @@ export async function produce(topic) {
     fields: [inputs.content, inputs.placement],
     action: "Produce",
     needs: onTopic("write", topic),
+    doubt: "The record may have been stored. Look for it first, or it may be stored twice.",
     async act() {
       const query = await inputs.partitioner.query(topic);
       await send("POST", topicPath(topic, "/records"), query, inputs.entered());
       say("Record stored");
-      document.dispatchEvent(new Event("produced"));
+      produced(topic);
     },
   });
 }

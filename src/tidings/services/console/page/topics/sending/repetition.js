@@ -2,7 +2,8 @@
 
 import { checkbox, h } from "../../shared/dom.js";
 import { plural } from "../../shared/format.js";
-import { offsetsOf, watch } from "./ledger.js";
+import { settled } from "../../shared/navigate.js";
+import { checkDestination, offsetsOf, REMEMBERED, watch } from "./ledger.js";
 import { sizeOf, split } from "./ranges.js";
 
 /**
@@ -21,8 +22,9 @@ export function repetitionChoice(topic, signal, onchange) {
     { class: "repetition", hidden: true },
     fact,
     Object.values(boxes).map((box) => box.element),
-    h("small", { class: "dim" }, "Only this browser knows what you have sent."),
   );
+  // The user may still be typing. The start of the sending reports the error.
+  const checkSoon = settled(() => to && checkDestination(topic, to).catch(() => {}));
 
   function show() {
     if (!ledger || !ranges) return;
@@ -48,8 +50,9 @@ export function repetitionChoice(topic, signal, onchange) {
     show();
   });
   return {
-    element,
+    element: [element, h("small", { class: "dim" }, REMEMBERED)],
     use(newTo, newRanges) {
+      checkSoon();
       if (newTo !== to) for (const box of Object.values(boxes)) box.set(false);
       [to, ranges] = [newTo, newRanges];
       show();

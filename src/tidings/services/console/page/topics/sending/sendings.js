@@ -10,9 +10,11 @@
 
 import { send, topicPath } from "../../shared/api.js";
 import {
+  checkDestination,
   corrections,
   doubtsIn,
   IN_DOUBT,
+  identify,
   LEFT_OUT,
   NOT_SENT,
   offsetsOf,
@@ -78,7 +80,9 @@ export async function begin(topic, steps, { to, partitioning, again, isCopy, edi
     // The request without a complete answer, if any.
     request: null,
   };
+  const destinationId = await checkDestination(topic, to);
   await update(topic, (ledger) => {
+    identify(ledger, to, destinationId);
     if (offsetsOf(ledger, to).sent.length >= RANGES_MAX) {
       throw new Error(
         "This browser remembers too many sent offsets. Use Forget above the records.",

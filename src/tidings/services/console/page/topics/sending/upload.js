@@ -1,14 +1,17 @@
 // Uploads a CSV, JSON or Parquet file to a topic, after a preview of its records.
 
-import { get, sendFile, topicPath } from "../../shared/api.js";
+import { get, send, sendFile, topicPath } from "../../shared/api.js";
 import { field, form } from "../../shared/dialogs.js";
 import { checkbox, choice, h, say } from "../../shared/dom.js";
-import { plural, size } from "../../shared/format.js";
-import { settled } from "../../shared/navigate.js";
+import { count, plural, size } from "../../shared/format.js";
+import { sleep } from "../../shared/freshness.js";
+import { produced, settled } from "../../shared/navigate.js";
 import { onTopic } from "../../shared/rights.js";
 import { headerRemoval, partitionerChoice } from "./destination.js";
 
 const BYTES_MAX = 32 * 1024 * 1024;
+
+const PROGRESS_MS = 300;
 
 const FORMATS = [
   ["", "Detected"],
@@ -49,6 +52,7 @@ export async function upload(topic) {
   let hasChosenRemoval = false;
   let newest = 0;
   let previewed;
+  let running;
   partitioner.use(topic);
 
   const set = (name) => (value) => {
@@ -63,12 +67,17 @@ export async function upload(topic) {
       ...properties,
     });
 
-  function post(more) {
+  function post(more, signal) {
     const [chosen] = file.files;
     if (chosen.size > BYTES_MAX) {
       throw new Error(`The file is larger than ${size(BYTES_MAX)}. Use tidings produce --file.`);
     }
-    return sendFile(topicPath(topic, "/upload"), { ...query, name: chosen.name, ...more }, chosen);
+    return sendFile(
+      topicPath(topic, "/upload"),
+      { ...query, name: chosen.name, ...more },
+      chosen,
+      signal,
+    );
   }
 
   function changeFile() {
@@ -81,22 +90,39 @@ export async function upload(topic) {
     dialog.querySelector("[name=resume_at]").value = position;
   }
 
-  async function load() {
+  /** Show the progress of an upload until it ends, and pass on the wish to stop it. */
+  async function watch(load) {
+    while (running === load) {
+      const asked = load.isStopped
+        ? send("DELETE", "upload", { id: load.id })
+        : get("upload", { id: load.id });
+      const progress = await asked.catch(() => null);
+      if (running === load && progress?.total) {
+        summary.textContent = `${count(progress.stored)} of ${plural(progress.total, "record")} stored…`;
+      }
+      await sleep(PROGRESS_MS);
+    }
+  }
+
+  async function load({ id, closing }) {
     await previewed;
     const choices = {
+      id,
       ...(await partitioner.query(topic)),
       removes_headers: Number(removal.isOn()),
       skips_refused: Number(skips.isOn()),
     };
+    if (running.isStopped) throw new Error("Stopped before any record was sent.");
+    summary.textContent = "Checking the file…";
+    watch(running);
     try {
-      return await post(choices);
+      return await post(choices, closing.signal);
     } catch (error) {
+      summary.textContent = "";
       // Another click must not send the stored records again.
       if (error.body?.resume_at !== undefined) {
         resumeAt(error.body.resume_at);
         dialog.querySelector("details").open = true;
-      } else if (error.isPassing && !error.isFromServer) {
-        error.message += " Some of the records may have been stored.";
       }
       throw error;
     }
@@ -120,6 +146,8 @@ export async function upload(topic) {
     summary.className = `verdict ${result.error ? "bad" : "good"}`;
     summary.textContent =
       result.error ?? [`${plural(result.records, "record")}.`, ...result.notes].join(" ");
+    // The error names the option that decides.
+    if (result.error?.includes(" --")) dialog.querySelector("details").open = true;
     sample.replaceChildren(h("code", {}, result.rows.join("\n")));
     sample.hidden = !result.rows.length;
     removal.list(result.failure_headers ?? []);
@@ -156,13 +184,33 @@ export async function upload(topic) {
     action: "Upload",
     needs: onTopic("write", topic),
     staysOpen: true,
+    doubt: "Some of the records may have been stored.",
+    onCancel() {
+      // The first click waits for the number of stored records. The second does not.
+      if (!running || running.isStopped) return false;
+      running.isStopped = true;
+      return true;
+    },
     async act() {
-      const { records, skipped, warnings = [] } = await load();
+      running = {
+        id: crypto.getRandomValues(new Uint32Array(3)).join("-"),
+        closing: new AbortController(),
+      };
+      const {
+        records,
+        skipped,
+        warnings = [],
+      } = await load(running).finally(() => {
+        running = undefined;
+        produced(topic);
+      });
       say(`${plural(records, "record")} stored`);
-      document.dispatchEvent(new Event("produced"));
       const remarks = [...skipped, ...warnings];
       if (remarks.length) summary.textContent = remarks.join("\n");
       else dialog.close();
     },
   });
+  dialog.addEventListener("close", () =>
+    running?.closing.abort(new Error("The upload was stopped.")),
+  );
 }
