@@ -42,8 +42,8 @@ $(VENV)/.done: requirements/dev.lock pyproject.toml $(COMPILED)
 	$(call install_checkout,all requirements/dev.lock)
 
 define install_checkout
-@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and sys.version.split()[0] \
-  + " is too old: Tidings needs Python 3.11 or newer. Name one: make PYTHON=python3.13 …")'
+@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 14) and sys.version.split()[0] \
+  + " is too old: Tidings needs Python 3.14 or newer. Name one: make PYTHON=python3.14 …")'
 @$(PYTHON) requirements/install.py $(VENV) $(1)
 @touch $@
 endef
@@ -155,10 +155,10 @@ kubernetes: setup  ## Roll out the example manifests under Java clients, on a pr
 EXTRAS := etcd oauth postgres registry s3 # the extras in the image without tables
 
 UV ?= $(BIN)/uv
-LOCK = $(UV) pip compile --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header --quiet
+LOCK = $(UV) pip compile --universal --python-version 3.14 $(OPTIONS) --generate-hashes --no-emit-index-url --no-header --quiet
 LIKE_DEV := --constraint requirements/dev.lock
 
-lock:  ## Update requirements/*.lock.
+lock:  ## Update requirements/*.lock; OPTIONS=--upgrade takes the latest releases.
 	@test -x $(UV) || $(MAKE) --no-print-directory setup
 	$(LOCK) --group dev pyproject.toml --output-file requirements/dev.lock
 	$(LOCK) $(EXTRAS:%=--extra %) --group build $(LIKE_DEV) pyproject.toml --output-file requirements/run.lock

@@ -39,8 +39,8 @@ DIRECTIVES = {
     "binding": False,
 }
 
-LIMITED_API = "0x030B0000"
-"""Python 3.11: one wheel serves it and all later versions."""
+LIMITED_API = "0x030E0000"
+"""Python 3.14: one wheel serves it and all later versions."""
 
 REASON_LENGTH_MAX = 2000
 
@@ -86,7 +86,7 @@ class CompileHook(BuildHookInterface):
         if version != "editable":
             build_data["force_include"][str(built)] = f"tidings/{BUILT}"
             build_data["pure_python"] = False
-            build_data["tag"] = f"cp311-abi3-{next(sys_tags()).platform}"
+            build_data["tag"] = f"cp314-abi3-{next(sys_tags()).platform}"
 
 
 class BuildFailed(Exception):
@@ -102,7 +102,8 @@ def default_compiler() -> list[str]:
         # auditwheel derives the platform tag from the C library that a module is linked to.
         link += ["-Wl,--no-as-needed", "-lc"]
     headers = [f"-I{sysconfig.get_path(name)}" for name in ("include", "platinclude")]
-    return [*compiler, "-O2", "-DNDEBUG", *headers, *shared, *link]
+    # This is C23, by the name that both GCC and Apple's Clang know.
+    return [*compiler, "-std=gnu2x", "-O2", "-DNDEBUG", *headers, *shared, *link]
 
 
 def build(package: Path, built: Path, compiler: list[str]) -> None:

@@ -154,7 +154,7 @@ async def _measure(
                 guard = tasks.create_task(stop_at_limit(timeout))
                 result = await read(broker.address, backlog)
                 guard.cancel()
-        except* (TimeoutError, Unavailable):
+        except* TimeoutError, Unavailable:
             pass
     if result is None:
         return [f"unfinished after {usage.cpu_s:.0f}"]

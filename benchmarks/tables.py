@@ -51,7 +51,7 @@ class Broker:
         self.address = ready["address"]
         self.client = AdminClient({"bootstrap.servers": self.address})
 
-    def __enter__(self) -> "Broker":
+    def __enter__(self) -> Broker:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -8,9 +8,9 @@
 #   docker build -f examples/Dockerfile --build-arg TABLES=true -t tidings .
 # The Iceberg catalog is then on port 8181.
 ARG TABLES=false
-# Debian-based images with Python 3.11 or newer. The first also needs a C compiler.
-ARG BUILD_IMAGE=python:3.13
-ARG BASE_IMAGE=python:3.13-slim
+# Debian-based images with Python 3.14 or newer. The first also needs a C compiler.
+ARG BUILD_IMAGE=python:3.14
+ARG BASE_IMAGE=python:3.14-slim
 
 FROM $BUILD_IMAGE AS build
 COPY requirements/run.lock /locks/

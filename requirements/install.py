@@ -227,8 +227,8 @@ def pip_install(pip: list[str], pins: list[Pin], from_source: list[str]) -> str 
 
 def missing_wheel_remedy(python: tuple[int, int], system: str, processor: str) -> str:
     """Suggest an older Python only on the platforms where it has all wheels."""
-    if python > (3, 13) and (system, processor) in _PLATFORMS_WITH_WHEELS:
-        return "use an older Python: make clean run PYTHON=python3.13"
+    if python > (3, 14) and (system, processor) in _PLATFORMS_WITH_WHEELS:
+        return "use an older Python: make clean run PYTHON=python3.14"
     return "install compilers for C and Rust, and build it from source: make setup"
 
 

@@ -163,7 +163,7 @@ def test_pip_installs_behind_a_company_certificate(project):
 
 
 def test_pip_installs_beside_extra_indexes_that_are_unreachable_or_have_other_builds(project):
-    project.publish("extra", "tiny", {"tiny.py": "other"}, tag="py311.py3-none-any")
+    project.publish("extra", "tiny", {"tiny.py": "other"}, tag="py314.py3-none-any")
     extra = f"extra-index-url = http://127.0.0.1:{free_port()} {project.serve('extra')}"
     line = project.last_installer(extra)
     assert line == "Installing with pip, because pip's configuration has extra-index-url"

@@ -40,7 +40,7 @@ def test_run_ends_with_each_cause_and_its_remedy(tmp_path):
         "    1 skipped: kcat is not installed (test_servers.py)",
         "      -> Install it. On Debian: sudo tests/support/servers/install_from_debian",
         "    1 skipped: go is not installed (test_servers.py)",
-        "      -> Install Go 1.26 or newer.",
+        "      -> Install Go 1.27 or newer.",
     ]
     assert (ROOT / skip_summary.DEBIAN_INSTALLER).exists()
 

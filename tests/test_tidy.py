@@ -268,12 +268,6 @@ def test_no_file_has_unfinished_work_markers() -> None:
     assert [path for path in paths if UNFINISHED.search(path.read_text())] == []
 
 
-def test_no_pattern_repeats_a_group_possessively() -> None:
-    """Python mismatches `(?:…)*+` before 3.11.5. The atomic group `(?>(?:…)*)` is equivalent."""
-    possessive = re.compile(r"(?<!\()\)(?:[*+?]|\{[0-9,]+\})\+")
-    assert [path for path in MODULES if possessive.search(path.read_text())] == []
-
-
 def test_helpers_are_separate_from_tests() -> None:
     misplaced = [
         path

@@ -68,7 +68,7 @@ class RunningBroker:
     """When each topic was created, by the clock of the file times."""
 
     @classmethod
-    def of(cls, broker: brokers.Broker, folder: Path) -> "RunningBroker":
+    def of(cls, broker: brokers.Broker, folder: Path) -> RunningBroker:
         """Create an instance for a started broker, whose data is in `folder`."""
         return cls(broker.address, broker.process.pid, folder)
 

@@ -26,7 +26,7 @@ class Request(NamedTuple):
     values: Mapping[str, Any]
 
 
-Bursts = Generator[Sequence[Request], Sequence[Entity], None]
+Bursts = Generator[Sequence[Request], Sequence[Entity]]
 """Yields bursts of requests to send at once, and receives the responses to each burst."""
 
 Workload = Callable[[UUID], Bursts]

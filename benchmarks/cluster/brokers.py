@@ -60,7 +60,7 @@ class Brokers:
     def _lists_all_brokers(self, url: str) -> bool:
         try:
             samples = read_page(url).get("tidings_cluster_brokers", [])
-        except (OSError, TidingsError):  # The broker is still starting.
+        except OSError, TidingsError:  # The broker is still starting.
             return False
         return [sample.value for sample in samples] == [len(self._metrics_urls)]
 

@@ -56,7 +56,7 @@ def _kill_once(brokers: Brokers) -> tuple[float, float]:
 
 
 async def _produce_after_kill(
-    brokers: Brokers, victim: Tidings, survivor: Tidings, topic: str, client: "_Client"
+    brokers: Brokers, victim: Tidings, survivor: Tidings, topic: str, client: _Client
 ) -> float:
     """Kill a broker; return the seconds until another one acknowledges a record."""
     host, _, port = survivor.address.rpartition(":")

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 import measures
 from harness import processes
@@ -20,8 +19,6 @@ APPEND_UTILIZATION = "fraction of time with an append in flight"
 
 SATURATION_THRESHOLD = 0.9
 """The utilization at which a resource counts as saturated."""
-
-Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +94,7 @@ def _cpu_s(stack: Stack, brokers: Brokers) -> dict[str, float]:
     return {"brokers": cpu_s(brokers.servers), **stack.cpu_s()}
 
 
-def difference(after: Mapping[Key, float], before: Mapping[Key, float]) -> dict[Key, float]:
+def difference[Key](after: Mapping[Key, float], before: Mapping[Key, float]) -> dict[Key, float]:
     """Return the increase of each counter between two samples. A new counter starts at 0."""
     return {key: value - before.get(key, 0.0) for key, value in after.items()}
 

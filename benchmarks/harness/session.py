@@ -6,7 +6,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TypeVar
 
 from confluent_kafka import KafkaException
 
@@ -14,8 +13,6 @@ from harness import processes
 from tests.support.servers import databases, dependencies
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
-
-T = TypeVar("T")
 
 
 class MeasurementError(Exception):
@@ -44,7 +41,7 @@ class Session:
         self.failed: list[str] = []
         """The subject of each failed measurement."""
 
-    def turns(self, title: str, subjects: Sequence[T]) -> Iterator[T]:
+    def turns[T](self, title: str, subjects: Sequence[T]) -> Iterator[T]:
         """Yield each subject once in every round."""
         for number in range(self._rounds):
             for subject in subjects:

@@ -122,7 +122,7 @@ def _alias(name: str, module: ModuleType) -> str:
         return f"{name} ({', '.join(f'{each.value} {each.name.lower()}' for each in members)})"
     if kind is None or isinstance(kind, type) or name in ("Slot", "Offset"):
         return name
-    meant = re.sub(r"(\w+\.)+", "", str(kind))
+    meant = re.sub(r"(\w+\.)+", "", str(getattr(kind, "__value__", kind)))
     return re.sub(r"\w+", lambda found: _alias(found[0], module), meant)
 
 

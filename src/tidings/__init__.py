@@ -18,6 +18,8 @@ with `core` and reaches its `stores` through `ports`. `store_wrappers` wraps any
 - `image` has the container image's programs, and `kafka_config` reads Kafka's configuration.
 """
 
+from __future__ import annotations
+
 from tidings import compiled as compiled  # It must come before the modules that it replaces.
 
 TYPE_CHECKING = False  # as typing has it, which need not be imported for it
@@ -32,8 +34,8 @@ __version__ = "0.7.0"
 
 
 def open(  # noqa: A001 -- as of gzip and tarfile; nobody imports it by itself
-    path_or_url: "str | os.PathLike[str]",
-) -> "AbstractAsyncContextManager[EmbeddedLog]":
+    path_or_url: str | os.PathLike[str],
+) -> AbstractAsyncContextManager[EmbeddedLog]:
     """Open a log inside this process: `async with tidings.open("data") as log: …`.
 
     `path_or_url` is `"memory:"`, or the path or `file:` URL of a data folder. See

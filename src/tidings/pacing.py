@@ -14,11 +14,8 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from itertools import islice
 from operator import length_hint
-from typing import TypeVar
 
 from tidings.core.steps import ENTRIES_PER_STEP, Steps
-
-T = TypeVar("T")
 
 STEPS_PER_TURN = 20
 """The maximum steps per event loop iteration. A step may take a few hundred microseconds."""
@@ -34,7 +31,7 @@ With a single iteration, every stage of a request would wait for one step.
 """
 
 
-def slices(items: Iterable[T]) -> AsyncIterator[Sequence[T]]:
+def slices[T](items: Iterable[T]) -> AsyncIterator[Sequence[T]]:
     """Yield lists of up to `ITEMS_PER_SLICE` items, and let other tasks run between them.
 
     The last list is always shorter than that, and may be empty.
@@ -42,7 +39,7 @@ def slices(items: Iterable[T]) -> AsyncIterator[Sequence[T]]:
     return _Slices(iter(items))
 
 
-class _Slices(AsyncIterator[Sequence[T]]):
+class _Slices[T](AsyncIterator[Sequence[T]]):
     """See `slices`. Not a generator, because asyncio tracks every asynchronous generator."""
 
     __slots__ = ("_remaining", "_size")
@@ -84,7 +81,7 @@ class Pace:
             self._done = 0
             await asyncio.sleep(0)
 
-    async def over(self, items: Iterable[T]) -> AsyncIterator[T]:
+    async def over[T](self, items: Iterable[T]) -> AsyncIterator[T]:
         """Iterate over `items`, counting each item as a step."""
         for item in items:
             yield item
@@ -103,7 +100,7 @@ async def pause_after(entry_count: int) -> None:
         await asyncio.sleep(0)
 
 
-async def with_pauses(
+async def with_pauses[T](
     steps: Steps[T], pause: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
 ) -> T:
     """Run a computation, and pause between its steps. The default is one loop iteration."""
@@ -116,7 +113,7 @@ async def with_pauses(
         await pause()
 
 
-async def run_concurrently(
+async def run_concurrently[T](
     items: Iterable[T], action: Callable[[T], Awaitable[object]], concurrent_max: int
 ) -> None:
     """Process items with bounded concurrency; raise the first error without its ExceptionGroup."""

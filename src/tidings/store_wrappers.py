@@ -16,7 +16,7 @@ rather than a call, and passes no hook.
 from collections.abc import Callable, Coroutine, Sequence
 from enum import StrEnum
 from functools import partial
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import (
@@ -33,10 +33,8 @@ from tidings.ports import (
 )
 from tidings.types import Slot
 
-T = TypeVar("T")
-
-Pending = Coroutine[Any, Any, T]
-Send = Callable[[], Coroutine[Any, Any, T]]
+type Pending[T] = Coroutine[Any, Any, T]
+type Send[T] = Callable[[], Coroutine[Any, Any, T]]
 
 AnyAppendOutcome = AppendOutcome | BlobsLost
 
@@ -67,7 +65,7 @@ class Call(StrEnum):
         """Whether the call may change the contents of the store."""
         return self in (Call.APPEND, Call.TRIM, Call.SWAP, Call.LOAD, Call.PUT, Call.DELETE)
 
-    def without_response(self, reason: str, send: Send[T]) -> T:
+    def without_response[T](self, reason: str, send: Send[T]) -> T:
         """Return or raise what the port prescribes for a call of this kind that has timed out."""
         del send  # It gives the type of the result.
         if self is Call.APPEND:
@@ -78,11 +76,11 @@ class Call(StrEnum):
 class Around(Protocol):
     """The hook that every call passes."""
 
-    def __call__(self, call: Call, send: Send[T]) -> Pending[T]:
+    def __call__[T](self, call: Call, send: Send[T]) -> Pending[T]:
         """Make a call with `send`, and return its result."""
 
 
-def _directly(call: Call, send: Send[T]) -> Pending[T]:
+def _directly[T](call: Call, send: Send[T]) -> Pending[T]:
     del call
     return send()
 
@@ -126,7 +124,7 @@ class OrderStoreWrapper:
         del swap
         return send()
 
-    def around_trim(self, below: Slot, send: Send[T]) -> Pending[T]:
+    def around_trim[T](self, below: Slot, send: Send[T]) -> Pending[T]:
         """Trim, with or without a swap. If `send` returns False, nothing was trimmed."""
         del below
         return send()

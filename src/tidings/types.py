@@ -1,6 +1,6 @@
 """Basic types that every layer shares."""
 
-from typing import Any, NamedTuple, NewType, TypeAlias
+from typing import Any, NamedTuple, NewType
 
 Slot = NewType("Slot", int)
 """A position in the journal: 0, 1, 2, … Filled once, never changed."""
@@ -16,5 +16,5 @@ class TopicPartition(NamedTuple):
     partition: int
 
 
-Json: TypeAlias = Any
+type Json = Any
 """Any JSON value."""

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-import urllib.request
 from datetime import UTC, datetime
 from random import Random
 
@@ -164,16 +163,14 @@ def test_follower_waits_for_an_open_transaction_and_says_so(kafka):
 
 def test_live_view_of_committed_records_gets_a_transaction_when_it_commits(kafka, console):
     producer = transactional(kafka, "slow")
-    url = f"{console.url}/api/topics/orders/records?order=live&committed=1"
-    with urllib.request.urlopen(url, timeout=30) as response:
-        shown = (line for line in map(json.loads, response) if "offset" in line)
-        response.readline()
-        send(producer, 1)
-        append(kafka, 2, partition=1)
-        assert next(shown)["partition"] == 1
-        producer.commit_transaction()
-        append(kafka, 3)
-        assert next(shown)["offset"] == 0
+    live = console.live("orders", committed=1)
+    send(producer, 1)
+    append(kafka, 2, partition=1)
+    assert [record["partition"] for record in live()["records"]] == [1]
+    producer.commit_transaction()
+    append(kafka, 3)
+    shown = [(record["partition"], record["offset"]) for record in live()["records"]]
+    assert (0, 0) in shown
 
 
 def test_time_range_selects_by_each_timestamp(kafka, run, tmp_path):

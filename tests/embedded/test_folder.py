@@ -189,8 +189,8 @@ def test_append_with_commit_is_exactly_once_across_kills(tmp_path: Path) -> None
 
 def test_importing_tidings_loads_only_the_finder_of_compiled_modules() -> None:
     program = (
-        "import sys, importlib.machinery, zlib; before = set(sys.modules); import tidings; "
-        "print(sorted(set(sys.modules) - before))"
+        "import __future__, sys, importlib.machinery, warnings, zlib; before = set(sys.modules); "
+        "import tidings; print(sorted(set(sys.modules) - before))"
     )
     result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True

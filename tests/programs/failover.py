@@ -75,7 +75,7 @@ class Load:
                 self._producer.produce(topic, key.ljust(VALUE_BYTES), key, 0, self._on_delivery)
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Load"]:
+    def running(self) -> Iterator[Load]:
         thread = threading.Thread(target=self._run)
         thread.start()
         try:

@@ -20,7 +20,6 @@ import click
 from tests import ROOT
 from tests.programs.downgrade import cluster_downgrade, folder_downgrade
 from tests.programs.failover import lagging_replica
-from tests.support.archives import extract_all
 from tests.support.cluster.operator import (
     NO_SERVICES,
     Records,
@@ -194,7 +193,7 @@ def old_and_new(
     """Yield a broker of an earlier release and one of this version, and their stores."""
     archive = subprocess.check_output(["git", "archive", release, "src"], cwd=ROOT)
     with tarfile.open(fileobj=BytesIO(archive)) as files:
-        extract_all(files, folder / release)
+        files.extractall(folder / release)
     with databases.s3() as s3, contextlib.ExitStack() as stack:
         stores = ["--order", order, "--blobs", databases.s3_url(s3.address)]
         old, new = (cluster_member(stack, [*NO_SERVICES, *stores]) for _ in range(2))

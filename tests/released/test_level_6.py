@@ -13,7 +13,6 @@ import pytest
 from confluent_kafka import Consumer, Producer, ShareConsumer
 
 import tidings
-from tests.support.archives import extract_all
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.testing import broker
 
@@ -23,7 +22,7 @@ ARCHIVE = Path(__file__).with_name("level_6.tar.xz")
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     with tarfile.open(ARCHIVE) as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     return tmp_path / "folder"
 
 

@@ -12,7 +12,6 @@ import pytest
 from click.testing import CliRunner
 
 import tidings
-from tests.support.archives import extract_all
 from tidings.cli import main
 from tidings.client.connection import connect
 from tidings.core.levels import EXACT_LEVEL, NEWEST_LEVEL
@@ -46,7 +45,7 @@ async def leave(address, members):
 
 def test_level_7_group_is_amended_and_survives_verify_and_copy(tmp_path: Path) -> None:
     with tarfile.open(Path(__file__).with_name("level_7.tar.xz")) as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     folder, copy = tmp_path / "folder", tmp_path / "copy"
     level, document = asyncio.run(read(folder))
     members = decode_group(document).members

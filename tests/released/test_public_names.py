@@ -42,6 +42,8 @@ REMOVED_NAMES = {
     "tidings.engine.log.Log.save_group(level)",
     "tidings.engine.log.Log.successors",
     "tidings.engine.log.Log.upload_keys",
+    "tidings.testing.loop.T",
+    "tidings.testing.loop.Ts",
 }
 """The names that the next release removes on purpose. A documented one needs an upgrade step."""
 

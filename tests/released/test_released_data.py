@@ -14,7 +14,6 @@ import msgspec
 import pytest
 
 import tidings
-from tests.support.archives import extract_all
 from tidings.core.checkpoint import (
     decode_checkpoint,
     encode_checkpoint,
@@ -52,7 +51,7 @@ CHECKPOINT = (
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     with tarfile.open(ARCHIVE) as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     return tmp_path
 
 

@@ -146,16 +146,12 @@ def test_request_in_progress_gets_no_record_after_access_has_ended(ready, how, t
     visit = Visit(ready, f"waiting-{how}", tmp_path)
     records = f"{visit.consumer('waiting')}/records"
     assert reveals(visit.request(("rest_proxy", "GET", records))[1], CONTENT)
-    with (
-        closing(visit.begin("rest_proxy", "GET", f"{records}?timeout=30000")) as poll,
-        closing(
-            visit.begin("console", "GET", f"/api/topics/{visit.name}/records?order=live")
-        ) as live,
-    ):
-        stream = live.getresponse()
-        assert "error" not in json.loads(stream.readline())
+    live = f"/api/topics/{visit.name}/live"
+    position = json.loads(visit.request(("console", "GET", live))[1])["position"]
+    with closing(visit.begin("rest_proxy", "GET", f"{records}?timeout=30000")) as poll:
         visit.end(how)
         visit.admin("produce", visit.name, text=LATER)
         assert not reveals(poll.getresponse().read(), LATER)
-        while "error" not in json.loads(line := stream.readline()):
-            assert not reveals(line, LATER)
+    status, body = visit.request(("console", "GET", f"{live}?position={position}"))
+    assert status in (401, 403)
+    assert not reveals(body, LATER)

@@ -2,7 +2,6 @@
 
 import random
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from tidings.deployment.standalone import in_memory
 from tidings.embedded import EmbeddedLog
@@ -12,10 +11,8 @@ from tidings.testing.loop import run
 
 NOW_MS = EPOCH_MS
 
-T = TypeVar("T")
 
-
-def with_log(scenario: Callable[[EmbeddedLog], Awaitable[T]]) -> T:
+def with_log[T](scenario: Callable[[EmbeddedLog], Awaitable[T]]) -> T:
     """Run a function on a new log, and return its result."""
 
     async def main() -> T:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from random import Random
-from typing import TypeVar
 
 import msgspec
 
@@ -26,8 +25,6 @@ from tidings.simulator.faults.copy_faults import CopyEndpoint, CopyFaults, Memor
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.types import Offset, TopicPartition
-
-T = TypeVar("T")
 
 SMALL_PAGES = PageFormat(12, 1000, 10**6, has_segments=True)
 SETTINGS = Settings(
@@ -104,14 +101,14 @@ class MigrationSimulation:
             self.logs.remove(log)
             self.stop_errors.append(repr(group))
 
-    async def retry(self, call: Callable[[Log], Awaitable[T]]) -> T:
+    async def retry[T](self, call: Callable[[Log], Awaitable[T]]) -> T:
         """Retry a request until a node responds, as an idempotent client does."""
         while True:
             if self.logs:
                 try:
                     async with asyncio.timeout(WAIT_TIMEOUT_S):
                         return await call(self.rng.choice(self.logs))
-                except (TimeoutError, Unavailable, Indeterminate):
+                except TimeoutError, Unavailable, Indeterminate:
                     pass
             await asyncio.sleep(0.05)
 

@@ -14,14 +14,14 @@ Skip = tuple[str, str]
 DEBIAN_INSTALLER = "tests/support/servers/install_from_debian"
 
 REMEDIES = {
-    r"^go is not installed": "Install Go 1.26 or newer.",
+    r"^go is not installed": "Install Go 1.27 or newer.",
     r"^micromamba is not installed": "Install micromamba, which fetches servers from conda-forge.",
     r"^systemd is not installed": "Install systemd. It need not run.",
     r"^initdb failed": "Set POSTGRES_BIN to the `bin` folder of a working PostgreSQL.",
     r"… failed|did not finish": "Check the package registry; `pytest -rs` has details.",
     r"is (not )?installed": f"Install it. On Debian: sudo {DEBIAN_INSTALLER}",
     r"\broot\b|^cannot (create|mount)|privileges": "Run as root; a container needs --privileged.",
-    r"C extension": "Install a C compiler, then run `make clean setup`.",
+    r"C extension|not compiled": "Install a C compiler, then run `make clean setup`.",
     r"could not import|make setup": "Run `make setup`.",
     r"^IPv6": "Enable IPv6 on the loopback interface.",
 }

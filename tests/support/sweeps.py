@@ -3,14 +3,11 @@
 import os
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
-from typing import TypeVar
-
-T = TypeVar("T")
 
 IS_SWEEPING = os.environ.get("TIDINGS_TEST_SWEEPS") == "1"
 
 
-def sample(short: T, *, sweep: T) -> T:
+def sample[T](short: T, *, sweep: T) -> T:
     """Return a count or a list of cases. `short` must reach every behavior that the test names."""
     return sweep if IS_SWEEPING else short
 

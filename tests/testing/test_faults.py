@@ -46,7 +46,7 @@ def kafka(module_broker: RunningBroker) -> Iterator[RunningBroker]:
         CLIENTS.pop().close()
 
 
-CLIENTS: list["Client"] = []
+CLIENTS: list[Client] = []
 """The clients of the current test."""
 
 

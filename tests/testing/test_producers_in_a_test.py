@@ -3,7 +3,7 @@
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import aiokafka
 import kafka
@@ -20,8 +20,6 @@ TOPIC = "orders"
 WAIT_TIMEOUT_S = 60.0
 RECORD_COUNT = 20
 """The number of records sent at once, each in its own request if the client allows."""
-
-T = TypeVar("T")
 
 
 class Sender(Protocol):
@@ -112,7 +110,7 @@ class Aiokafka:
         self._thread.join()
         self._loop.close()
 
-    def _run(self, function: Callable[[], Awaitable[T]]) -> T:
+    def _run[T](self, function: Callable[[], Awaitable[T]]) -> T:
         async def run() -> T:
             return await function()
 

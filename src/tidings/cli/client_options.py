@@ -5,7 +5,6 @@ import sys
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from difflib import get_close_matches
-from typing import TypeVar
 
 import click
 from click.core import ParameterSource
@@ -20,8 +19,6 @@ from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
 from tidings.inputs.addresses import Address
 from tidings.system.memory_limit import reuse_freed_buffers
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 INTERRUPTED = 130
 """The exit status after Ctrl-C, as in shells."""
@@ -43,7 +40,7 @@ def or_of_group(context: click.Context, parameter: click.Parameter, value: objec
     return group.params[name] if is_given else value
 
 
-def broker_option(command: _Command) -> _Command:
+def broker_option[Command: Callable[..., object]](command: Command) -> Command:
     """Add `--broker` and the TLS and login options to a command or group."""
     option = click.option(
         "-b",
@@ -62,7 +59,7 @@ def broker_option(command: _Command) -> _Command:
     return option(connection_options(command))
 
 
-def json_option(command: _Command) -> _Command:
+def json_option[Command: Callable[..., object]](command: Command) -> Command:
     """Add `--json` to a command or group."""
     option = click.option(
         "--json", "as_json", is_flag=True, callback=or_of_group, help="Print JSON."

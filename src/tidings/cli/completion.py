@@ -5,7 +5,6 @@ The shell runs the command with the options that were typed so far.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TypeVar
 
 import click
 
@@ -14,8 +13,6 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster, join
 from tidings.client.errors import BrokerRefused
 from tidings.errors import TidingsError
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 TIMEOUT_S = 2.0
 """The timeout for listing names. The shell is blocked meanwhile."""
@@ -27,25 +24,25 @@ class LiveArgument(click.Argument):
     """An argument whose completions come from the cluster, and so cannot be in the outline."""
 
 
-def topic_argument(command: _Command) -> _Command:
+def topic_argument[Command: Callable[..., object]](command: Command) -> Command:
     """Add a TOPIC argument with shell completion."""
     return _live_argument("topic", admin.topics)(command)
 
 
-def topics_argument(command: _Command) -> _Command:
+def topics_argument[Command: Callable[..., object]](command: Command) -> Command:
     """Add a variadic TOPIC argument with shell completion."""
     argument = _live_argument("topics", admin.topics, metavar="TOPIC...", nargs=-1, required=True)
     return argument(command)
 
 
-def group_argument(command: _Command) -> _Command:
+def group_argument[Command: Callable[..., object]](command: Command) -> Command:
     """Add a GROUP argument with shell completion."""
     return _live_argument("group", admin.groups)(command)
 
 
-def _live_argument(
+def _live_argument[Command: Callable[..., object]](
     name: str, names: _Names, **attributes: object
-) -> Callable[[_Command], _Command]:
+) -> Callable[[Command], Command]:
     def complete(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
         del parameter
         with context:
@@ -53,7 +50,7 @@ def _live_argument(
                 return []
             try:
                 candidates = asyncio.run(_fetch_names(context, names))
-            except (TidingsError, BrokerRefused, click.ClickException, TimeoutError, OSError):
+            except TidingsError, BrokerRefused, click.ClickException, TimeoutError, OSError:
                 return []  # completion cannot display errors
         return [name for name in candidates if name.startswith(begun)]
 

@@ -1,14 +1,11 @@
 """Options that the challenge commands share."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
 
 from tidings.challenge.node.designs import MODULES
 from tidings.cli.settings.values import Duration
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 POSITIVE = click.IntRange(min=1)
 NOT_NEGATIVE = click.FloatRange(min=0)
@@ -16,7 +13,7 @@ SECONDS = Duration()
 SECONDS_ABOVE_ZERO = Duration(min_open=True)
 
 
-def design_option(command: _Command) -> _Command:
+def design_option[Command: Callable[..., object]](command: Command) -> Command:
     """Add `--design`, which selects a built-in node design."""
     option = click.option(
         "--design",

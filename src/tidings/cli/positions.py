@@ -66,7 +66,7 @@ def _before_now(text: str) -> Position | None:
         return None
     try:
         return datetime.fromtimestamp(SystemClock().now_ms() / 1000 - float(ago_s), UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "beginning"
 
 

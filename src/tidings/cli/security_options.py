@@ -7,7 +7,6 @@ so commands need not pass them on.
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 import click
 from click.core import ParameterSource
@@ -29,8 +28,6 @@ from tidings.client.security import (
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import Address, read_addresses
 
-_Command = TypeVar("_Command", bound=Callable[..., object])
-
 PASSWORD_VARIABLE = "TIDINGS_PASSWORD"  # noqa: S105 -- its name
 """The environment variable for the password. An option would be visible in the process list."""
 
@@ -50,14 +47,16 @@ def _keep(context: click.Context, parameter: click.Parameter, value: object) -> 
         context.meta.setdefault(_KEPT, {})[parameter.name] = value
 
 
-def connection_options(command: _Command) -> _Command:
+def connection_options[Command: Callable[..., object]](command: Command) -> Command:
     """Add the TLS and login options to a command or group."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command
 
 
-def command_config_option(*other_names: str) -> Callable[[_Command], _Command]:
+def command_config_option[Command: Callable[..., object]](
+    *other_names: str,
+) -> Callable[[Command], Command]:
     """Return the `--command-config` option."""
     return click.option(
         "--command-config",

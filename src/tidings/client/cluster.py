@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -27,8 +27,6 @@ _LEADER_CHANGED = (
     ErrorCode.unknown_topic_or_partition,
 )
 """The errors returned by a broker that is no longer, or not yet, the leader of a partition."""
-
-T = TypeVar("T")
 
 
 class Broker(NamedTuple):
@@ -121,7 +119,7 @@ class Cluster:
             raise UnknownTopicOrPartition(f"{topic} has no partition {partition}")
         return {partition: leaders[partition]}
 
-    async def on_leaders(
+    async def on_leaders[T](
         self,
         topic: str,
         leaders: Mapping[int, int],
@@ -239,7 +237,7 @@ class Cluster:
             connection.close()
 
 
-async def with_retries(ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
+async def with_retries[T](ask: Callable[[], Awaitable[T]], retriable: Iterable[ErrorCode]) -> T:
     """Call `ask`, retrying while the broker returns a transient error listed in `retriable`."""
     codes = list(retriable)
     loop = asyncio.get_running_loop()

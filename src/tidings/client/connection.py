@@ -218,7 +218,7 @@ class Connection:
                 f"{self.address} sent a malformed {module} response: {error}"
             ) from error
 
-    async def __aenter__(self) -> "Connection":
+    async def __aenter__(self) -> Connection:
         return self
 
     async def __aexit__(

@@ -346,7 +346,7 @@ def decoded_runs(
             if size_bytes >= RUN_BYTES and columns.offsets:
                 yield columns
                 columns, size_bytes = RecordColumns(), 0
-    except (InvalidRequest, OldFormat):
+    except InvalidRequest, OldFormat:
         if columns.offsets:
             yield columns
         raise

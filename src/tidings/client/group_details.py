@@ -211,7 +211,7 @@ def assigned(data: bytes) -> list[PartitionKey]:
             (count,) = _COUNT.unpack(cursor.take(_COUNT.size))
             numbers = struct.unpack(f">{count}i", cursor.take(4 * count))
             partitions += [(topic, number) for number in numbers]
-    except (InvalidRequest, struct.error, UnicodeDecodeError):
+    except InvalidRequest, struct.error, UnicodeDecodeError:
         return []
     return partitions
 

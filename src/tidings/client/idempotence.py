@@ -71,5 +71,5 @@ async def new_producer(connection: Connection) -> Stamp:
 
     try:
         return await with_retries(request, _NOT_READY)
-    except (BrokerRefused, InvalidRequest):
+    except BrokerRefused, InvalidRequest:
         return NO_PRODUCER  # Some services lack idempotence, and older ones require a right for it.

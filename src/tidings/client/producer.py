@@ -193,7 +193,7 @@ class Producer:
         return groups, sizes
 
     async def _skip_oversized(
-        self, groups: Mapping[int, list[int]], sizes: Sequence[int], delivery: "_Delivery"
+        self, groups: Mapping[int, list[int]], sizes: Sequence[int], delivery: _Delivery
     ) -> None:
         large = [
             (index, number)
@@ -218,7 +218,7 @@ class Producer:
                     return BrokerRefused(place, ErrorCode.message_too_large, text)
         return None
 
-    async def _deliver(self, queues: Mapping[int, "_Queue"], delivery: "_Delivery") -> None:
+    async def _deliver(self, queues: Mapping[int, _Queue], delivery: _Delivery) -> None:
         """Send the queues, and retry the ones that a temporary error interrupted."""
         loop = asyncio.get_running_loop()
         until_s = None
@@ -251,7 +251,7 @@ class Producer:
                         return True
         return False
 
-    async def _drain(self, leader: int, queues: dict[int, "_Queue"], delivery: "_Delivery") -> None:
+    async def _drain(self, leader: int, queues: dict[int, _Queue], delivery: _Delivery) -> None:
         """Send requests with one batch for each partition until no queue can continue."""
         while batches := {
             number: queue.batches.popleft()
@@ -268,7 +268,7 @@ class Producer:
                 self._settle(response, batches[response.index], queues[response.index], delivery)
 
     async def _produce(
-        self, leader: int, batches: Mapping[int, list[int]], delivery: "_Delivery"
+        self, leader: int, batches: Mapping[int, list[int]], delivery: _Delivery
     ) -> Sequence[Entity]:
         connection = await self._cluster.broker(leader)
         if not connection.is_open:
@@ -298,7 +298,7 @@ class Producer:
         return list(response.responses[0].partition_responses)
 
     def _settle(
-        self, response: Entity, batch: list[int], queue: "_Queue", delivery: "_Delivery"
+        self, response: Entity, batch: list[int], queue: _Queue, delivery: _Delivery
     ) -> None:
         number, code = response.index, response.error_code
         if code == ErrorCode.none:
@@ -326,8 +326,8 @@ class Producer:
         self,
         number: int,
         batch: list[int],
-        queue: "_Queue",
-        delivery: "_Delivery",
+        queue: _Queue,
+        delivery: _Delivery,
         error: ProduceError,
     ) -> None:
         """Record a batch's error, and put the batch back if sending it again is safe."""

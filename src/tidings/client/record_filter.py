@@ -273,7 +273,7 @@ def parse_value(data: bytes | None) -> object:
     if data is not None and data.lstrip()[:1] in (b"{", b"["):
         try:
             return msgspec.json.decode(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
         # The slower parser of queries also accepts NaN, and numbers of any size.
         with suppress(ValueError):

@@ -149,7 +149,7 @@ def printed_line(record: ConsumedRecord, key: Json, value: Json) -> PrintedLine:
 def _contents(column: Sequence[Json]) -> list[Json]:
     try:
         return [*map(bytes.decode, column)]
-    except (TypeError, UnicodeDecodeError):
+    except TypeError, UnicodeDecodeError:
         return [None if data is None else content(data) for data in column]
 
 
@@ -199,7 +199,7 @@ def is_record_line(line: bytes) -> bool:
     try:
         _decode_line(line := with_base64(line))
         names = msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys()
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return any(names >= fields for fields in _TELLING_FIELDS)
 
@@ -261,7 +261,7 @@ def source_of(line: bytes) -> Source | None:
     """Return where a committed record was read, even if the rest of its line is invalid."""
     try:
         place = msgspec.json.decode(with_base64(line), type=_Place)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if place.partition is None or place.offset is None or place.offset < 0 or place.transaction:
         return None

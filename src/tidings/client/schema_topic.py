@@ -29,9 +29,8 @@ class SchemaTopic:
         """
         try:
             await self._read_new(cluster)
-        except (BrokerRefused, ExceptionGroup) as failure:
-            # Before Python 3.11.4, `except*` would wrap the error that is raised here in a group.
-            for error in failure.exceptions if isinstance(failure, ExceptionGroup) else [failure]:
+        except* Exception as failure:  # noqa: BLE001 -- any other error is raised again
+            for error in failure.exceptions:
                 if not isinstance(error, BrokerRefused) or error.code not in _NO_SCHEMAS:
                     raise error from None
 

@@ -55,8 +55,8 @@ class RegisteredSchemas:
         self._expirations += 1
 
     async def prepare(
-        self, cluster: Cluster, origin: "Origin", data: bytes | None, header: bytes | None = None
-    ) -> "SchemaVersion | None":
+        self, cluster: Cluster, origin: Origin, data: bytes | None, header: bytes | None = None
+    ) -> SchemaVersion | None:
         """Load and parse the schema of a key or value; return None if it has no registered schema.
 
         Any binary record can appear to start with a schema id, so new schemas are loaded only once
@@ -96,7 +96,7 @@ class RegisteredSchemas:
         return schema
 
     async def prepare_all(
-        self, cluster: Cluster, origins: Iterable["Origin"], records: RecordColumns
+        self, cluster: Cluster, origins: Iterable[Origin], records: RecordColumns
     ) -> None:
         """Call `prepare` once for each schema that the keys and values of some records may have."""
         from tidings.data.schemas.decoding import schema_header  # noqa: PLC0415 -- slow to import
@@ -113,24 +113,24 @@ class RegisteredSchemas:
                 await self.prepare(cluster, origin, data, header)
 
     def _writer_schema(
-        self, origin: "Origin", data: bytes, header: bytes | None
-    ) -> "SchemaVersion | None":
+        self, origin: Origin, data: bytes, header: bytes | None
+    ) -> SchemaVersion | None:
         unframed = self.decoder.unframe(origin, data, header)
         return None if unframed is None else unframed[0].schema
 
-    async def load(self, schema: "SchemaVersion") -> "ParsedSchema":
+    async def load(self, schema: SchemaVersion) -> ParsedSchema:
         """Call `parsed` in a thread."""
         async with self._lock:
             return await asyncio.get_running_loop().run_in_executor(None, self.parsed, schema)
 
-    def parsed(self, schema: "SchemaVersion") -> "ParsedSchema":
+    def parsed(self, schema: SchemaVersion) -> ParsedSchema:
         """Return a parsed schema, or raise InvalidRequest if it is invalid."""
         parsed = self.decoder.parsed(schema)
         if parsed is None:
             raise InvalidRequest(f"version {schema.version} of {schema.subject} cannot be parsed")
         return parsed
 
-    def version(self, subject: str, version: int | None = None) -> "SchemaVersion | None":
+    def version(self, subject: str, version: int | None = None) -> SchemaVersion | None:
         """Return a version of a subject, by default the latest."""
         if version is not None:
             return self._topic.catalog.version(subject, version)
@@ -139,7 +139,7 @@ class RegisteredSchemas:
 
     def encoder(
         self, subject: str, version: int | None = None, message: str | None = None
-    ) -> "SchemaEncoder":
+    ) -> SchemaEncoder:
         """Return an encoder for a version of a subject, by default the latest.
 
         Raises:

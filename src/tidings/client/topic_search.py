@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
@@ -37,22 +37,18 @@ MANY_BYTES = 4 * PARTITION_BYTES_MAX
 MATCHES_MAX = 1000
 """The maximum number of matches per window. The rest of the window is searched again later."""
 
-T = TypeVar("T")
 
-KeptT_co = TypeVar("KeptT_co", covariant=True)
-
-
-class Filter(Protocol[KeptT_co]):
+class Filter[T](Protocol):
     """A record filter. Its methods are called from worker threads."""
 
     def finder(self, *, is_exact: bool) -> Finder | None:
         """See `RecordFilter.finder`."""
 
-    def keep(self, record: ConsumedRecord) -> KeptT_co | None:
+    def keep(self, record: ConsumedRecord) -> T | None:
         """Return the selected part of a record, or None if it does not match."""
 
 
-class Match(NamedTuple, Generic[T]):
+class Match[T](NamedTuple):
     """A matching record."""
 
     partition: int
@@ -61,7 +57,7 @@ class Match(NamedTuple, Generic[T]):
     kept: T
 
 
-class _Filtered(NamedTuple, Generic[T]):
+class _Filtered[T](NamedTuple):
     """The result of searching the fetched data of one partition."""
 
     matches: list[Match[T]]
@@ -76,7 +72,7 @@ class _Filtered(NamedTuple, Generic[T]):
 
 
 @dataclass
-class _Partition(Generic[T]):
+class _Partition[T]:
     """The progress of the search in a partition."""
 
     number: int
@@ -88,7 +84,7 @@ class _Partition(Generic[T]):
     ready: deque[Match[T]] = field(default_factory=deque)
 
 
-class TopicSearch(Generic[T]):
+class TopicSearch[T]:
     """A search through a topic."""
 
     def __init__(
@@ -267,7 +263,7 @@ def _offset_count(spans: Mapping[int, range]) -> int:
     return sum(max(span.stop - span.start, 0) for span in spans.values())
 
 
-async def matches_in(
+async def matches_in[T](
     cluster: Cluster,
     topic: str,
     leaders: Mapping[int, int],
@@ -334,7 +330,7 @@ class _AtOffsets(NamedTuple):
         return record if record.offset in self.offsets[record.partition] else None
 
 
-def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
+def _sift[T](fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     """Search the fetched batches for matching records with offsets in `window`."""
     number, data = fetched.partition, fetched.data
     matches: list[Match[T]] = []
@@ -365,5 +361,5 @@ def _sift(fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     return _Filtered(matches, looked_at, times, end_of(data))
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     return await asyncio.get_running_loop().run_in_executor(None, work)

@@ -64,7 +64,7 @@ class ClusterSource:
         """See `Source`."""
         try:
             configs = await admin.topic_configs(self._cluster, topic) or {}
-        except (BrokerRefused, InvalidRequest):
+        except BrokerRefused, InvalidRequest:
             configs = {}  # Some services that speak Kafka's protocol do not describe configs.
         return ColumnConfigs(configs.get(TYPES_CONFIG, ""), configs.get(FORMATS_CONFIG, ""))
 

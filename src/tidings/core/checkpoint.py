@@ -16,7 +16,7 @@ import io
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
-from typing import Any, SupportsBytes, TypeVar
+from typing import Any, SupportsBytes
 
 import msgspec
 from msgspec.structs import asdict, astuple, replace
@@ -42,9 +42,6 @@ from tidings.core.topics import Topic, Topics
 from tidings.core.transactions import TransactionalProducer
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class PartitionState(msgspec.Struct, frozen=True, array_like=True):
@@ -311,7 +308,7 @@ def _blocks(pieces: Iterable[bytes | None]) -> Iterator[bytes]:
     yield bytes(block)
 
 
-def _chunks(rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
+def _chunks[K, V](rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
     items = iter(rows.items())
     while chunk := dict(islice(items, ENCODED_AT_ONCE)):
         yield chunk

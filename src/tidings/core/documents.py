@@ -8,14 +8,11 @@ bytes 6-    body      MessagePack; structures are arrays, so fields may only be 
 
 import zlib
 from enum import Enum
-from typing import TypeVar
 
 import msgspec
 
 from tidings.core.levels import FIRST_LEVEL, NEWEST_LEVEL
 from tidings.errors import Corrupt
-
-T = TypeVar("T")
 
 HEADER_BYTES = 6
 VERSION = 1
@@ -75,7 +72,7 @@ checksum = zlib.crc32
 """Returns the checksum of some bytes, given the checksum of the preceding bytes."""
 
 
-def decode(kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def decode[T](kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
     """Return the body of a stored document.
 
     Raises:
@@ -97,7 +94,7 @@ def is_intact(kind: DocumentKind, data: bytes) -> bool:
     return header(kind, data[1], checksum(body, data[1] - 1)) == data[:HEADER_BYTES]
 
 
-def decode_body(kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def decode_body[T](kind: DocumentKind, data: bytes, decoder: msgspec.msgpack.Decoder[T]) -> T:
     """Decode the body of a document whose frame has already been validated.
 
     Raises:

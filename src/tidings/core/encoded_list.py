@@ -6,17 +6,15 @@ as long as finding where they begin, and would hold the event loop for milliseco
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar, overload
+from typing import overload
 
 import msgspec
 
 from tidings.core.documents import array_header
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class EncodedList(Sequence[T]):
+class EncodedList[T](Sequence[T]):
     """A read-only sequence of MessagePack values. A slice is decoded at once, into a list."""
 
     items: list[msgspec.Raw]

@@ -24,7 +24,7 @@ class SectionBlobs(NamedTuple):
     subtrees: list[SectionRef]
 
     @classmethod
-    def of(cls, page: int, part: PageSection) -> "SectionBlobs":
+    def of(cls, page: int, part: PageSection) -> SectionBlobs:
         """Summarize a section."""
         last_offsets = {
             entry.where.name: entry.last_offset

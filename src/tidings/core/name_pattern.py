@@ -13,7 +13,6 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from functools import cache, lru_cache
 from operator import or_
-from typing import TypeAlias
 
 import msgspec
 
@@ -37,7 +36,7 @@ class InvalidPattern(ValueError):
     """A pattern was rejected; the message has the reason."""
 
 
-CharacterSet: TypeAlias = int
+type CharacterSet = int
 """A set of characters, one bit for each."""
 
 _OTHER = "\x80"
@@ -130,15 +129,15 @@ class _Edge(msgspec.Struct, frozen=True):
 
 
 class _Sequence(msgspec.Struct, frozen=True):
-    parts: tuple["_Node", ...]
+    parts: tuple[_Node, ...]
 
 
 class _Choice(msgspec.Struct, frozen=True):
-    parts: tuple["_Node", ...]
+    parts: tuple[_Node, ...]
 
 
 class _Repeat(msgspec.Struct, frozen=True):
-    part: "_Node"
+    part: _Node
     least: int
     most: int | None
 
@@ -364,7 +363,7 @@ def _character(code: int) -> str:
 
 # Automata -------------------------------------------------------------------------------------
 
-States: TypeAlias = int
+type States = int
 """A set of positions in a pattern, one bit for each."""
 
 
@@ -432,7 +431,7 @@ class _Places:
                     waiting.append(following)
         return reached
 
-    def table(self) -> "NamePattern":
+    def table(self) -> NamePattern:
         """Return the deterministic automaton: the next state for each state and character."""
         # A word boundary is known only once the next character is, so a state holds the positions
         # for both cases. Few patterns need that.

@@ -34,7 +34,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import msgspec
 
@@ -45,8 +45,6 @@ from tidings.core.entry import NO_CHECKSUM, InBlob
 from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST, Steps, release
 from tidings.errors import Corrupt
 from tidings.types import Offset, Slot, TopicPartition
-
-T = TypeVar("T")
 
 MIB = 1024 * 1024
 
@@ -107,7 +105,7 @@ class IndexEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     end_bytes: int
     """The cumulative size of this batch and all earlier batches."""
 
-    def at(self, where: InBlob) -> "IndexEntry":
+    def at(self, where: InBlob) -> IndexEntry:
         """Return a copy with another location. Naming the fields is faster than `replace`."""
         return IndexEntry(
             self.base_offset,
@@ -132,7 +130,7 @@ class SectionRef(msgspec.Struct, frozen=True, array_like=True, gc=False):
     weight: int
     """Number of sections in the tree."""
 
-    def refers_to(self, section: "Section") -> bool:
+    def refers_to(self, section: Section) -> bool:
         """Whether a section is the root. Below format level 9, a page may be another journal's."""
         last = section.entries[-1]
         totals = last.last_offset, last.highest_ms, last.end_bytes
@@ -442,7 +440,7 @@ def decode_whole_section(stored: msgspec.Raw) -> Section:
     return _decode_with(_whole_section_decoder, stored)
 
 
-def _decode_with(decoder: "msgspec.msgpack.Decoder[T]", data: bytes | msgspec.Raw) -> T:
+def _decode_with[T](decoder: msgspec.msgpack.Decoder[T], data: bytes | msgspec.Raw) -> T:
     try:
         return decoder.decode(data)
     except msgspec.MsgspecError as error:

@@ -63,7 +63,7 @@ def _operation(raw: msgspec.Raw) -> Operation:
     try:
         values = _rounded(msgspec.msgpack.decode(raw))
         operation: Operation = msgspec.convert(values, Operation, strict=False)
-    except (msgspec.MsgspecError, UnicodeDecodeError, TypeError):
+    except msgspec.MsgspecError, UnicodeDecodeError, TypeError:
         return NOTHING
     return operation
 

@@ -187,7 +187,7 @@ class _Run(msgspec.Struct):
         """Whether these offsets are finished, and do not count as in flight."""
         return not self.count and self.state is RecordState.ARCHIVED
 
-    def is_like(self, other: "_Run") -> bool:
+    def is_like(self, other: _Run) -> bool:
         return (self.state, self.count, self.owner, self.until_ms, self.cause) == (
             other.state,
             other.count,

@@ -1,11 +1,9 @@
 """Long computations that their caller can interrupt, so that they do not hold an event loop."""
 
 from collections.abc import Generator
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
-T = TypeVar("T")
-
-Steps: TypeAlias = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A computation that yields between its steps, and then returns its result."""
 
 ENTRIES_PER_STEP = 512
@@ -26,7 +24,7 @@ def release(*lists: list[Any]) -> Steps[None]:
         del remaining[-ENTRIES_PER_STEP:]
 
 
-def run_steps(steps: Steps[T]) -> T:
+def run_steps[T](steps: Steps[T]) -> T:
     """Take all steps, and return the result."""
     while True:
         try:

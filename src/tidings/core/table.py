@@ -5,18 +5,15 @@ Copying a dictionary with a million rows would block the event loop for tens of 
 
 from collections.abc import Mapping, Sequence
 from itertools import islice
-from typing import Generic, TypeAlias, TypeVar
-
-V = TypeVar("V")
 
 CHUNK_ROWS_MAX = 200
 """The maximum number of rows in a chunk. Encoding or scanning one takes under a millisecond."""
 
-Snapshot: TypeAlias = Sequence[Mapping[str, V]]
+type Snapshot[V] = Sequence[Mapping[str, V]]
 """The rows of a table in chunks, in insertion order. Later changes do not affect it."""
 
 
-class Table(Generic[V]):
+class Table[V]:
     """Rows by name, also stored in copy-on-write chunks that snapshots share."""
 
     def __init__(self, rows: dict[str, V] | None = None) -> None:

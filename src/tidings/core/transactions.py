@@ -61,7 +61,7 @@ class Status(Enum):
 
 
 _OPEN = Status.OPEN
-"""Python 3.11 looks up an enum's member ten times as slowly as a global."""
+"""Looking up an enum's member takes twice as long as looking up a global."""
 
 
 class TransactionalProducer(msgspec.Struct, frozen=True, array_like=True):

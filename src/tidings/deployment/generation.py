@@ -67,17 +67,17 @@ class Generation(msgspec.Struct, frozen=True):
         """Return the request with this nonce, or None."""
         return next((request for request in self.requests if request.nonce == nonce), None)
 
-    def with_request(self, request: ProofRequest) -> "Generation":
+    def with_request(self, request: ProofRequest) -> Generation:
         """Add a request, or replace the one with the same nonce."""
         requests = (*self.without_request(request.nonce).requests, request)
         return msgspec.structs.replace(self, requests=requests[-REQUESTS_MAX:])
 
-    def without_request(self, nonce: str) -> "Generation":
+    def without_request(self, nonce: str) -> Generation:
         """Remove a request, if it is there."""
         requests = tuple(request for request in self.requests if request.nonce != nonce)
         return msgspec.structs.replace(self, requests=requests)
 
-    def with_addresses(self, blobs: tuple[str, ...], order: tuple[str, ...]) -> "Generation":
+    def with_addresses(self, blobs: tuple[str, ...], order: tuple[str, ...]) -> Generation:
         """Add addresses of the blob store and of the order store."""
         return msgspec.structs.replace(
             self,
@@ -85,7 +85,7 @@ class Generation(msgspec.Struct, frozen=True):
             order_addresses=tuple(dict.fromkeys(self.order_addresses + order))[-ADDRESSES_MAX:],
         )
 
-    def continued_as(self, new_id: str, blobs: str = "") -> "Generation":
+    def continued_as(self, new_id: str, blobs: str = "") -> Generation:
         """Return this generation or its successor, which keeps addresses only of the same store."""
         kept = self.blob_addresses if blobs in self.blob_addresses else ()
         successor = Generation(new_id, self.id, kept, self.order_addresses, self.requests)

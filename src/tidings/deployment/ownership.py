@@ -40,7 +40,7 @@ class Owner(msgspec.Struct, frozen=True):
     """The addresses of the order store whose brokers may delete blobs."""
 
     @classmethod
-    def at(cls, cluster_id: str, location: ClusterLocation) -> "Owner":
+    def at(cls, cluster_id: str, location: ClusterLocation) -> Owner:
         """Return the owner for a cluster's stores. That of a data folder has only the id."""
         return cls(cluster_id, without_credentials(location.blobs), location.order_addresses)
 
@@ -54,7 +54,7 @@ class Owner(msgspec.Struct, frozen=True):
         order = f" (order store at {', '.join(self.order)})" if self.order else ""
         return f"cluster {self.cluster_id}{order}"
 
-    def has_path_of(self, other: "Owner") -> bool:
+    def has_path_of(self, other: Owner) -> bool:
         """Whether both blob stores have the same bucket and path, or the same database name."""
 
         def path(url: str) -> str:
@@ -84,7 +84,7 @@ class StorePair(NamedTuple):
     @classmethod
     def at(
         cls, order: OrderStore, blobs: BlobStore, cluster_id: str, location: ClusterLocation
-    ) -> "StorePair":
+    ) -> StorePair:
         """Return the stores that were opened at a location."""
         return cls(order, blobs, Owner.at(cluster_id, location), location.blob_address)
 

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -34,8 +34,6 @@ from tidings.deployment.registrations import CELL as BROKERS_CELL
 from tidings.deployment.registrations import decode_brokers
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import BlobStore
-
-T = TypeVar("T")
 
 POLL_INTERVAL_S = 1.0
 """How often a broker looks for requests and for a new generation."""
@@ -258,7 +256,7 @@ class Inquiry:
                 self._request = None
 
 
-async def _within_timeout(request: Awaitable[T]) -> T:
+async def _within_timeout[T](request: Awaitable[T]) -> T:
     """Wait for one request to the blob store."""
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):

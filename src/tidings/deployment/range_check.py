@@ -18,5 +18,5 @@ async def check_ranges(blobs: BlobStore, name: str, timeout_s: float) -> bool:
             return await blobs.get_range(name, 1, 1) is not None
     except RangeIgnored as error:
         raise WrongBlobStore(str(error)) from error
-    except (Unavailable, TimeoutError):
+    except Unavailable, TimeoutError:
         return False

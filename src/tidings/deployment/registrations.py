@@ -63,7 +63,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     """The first two numbers of the broker's version."""
 
     @classmethod
-    def unregistered(cls, node_id: int, newest_level: int) -> "Registration":
+    def unregistered(cls, node_id: int, newest_level: int) -> Registration:
         """Return the placeholder registration for a broker that is permanently gone.
 
         Like any registration without a heartbeat, it is eventually deleted. `newest_level` must be

@@ -65,7 +65,7 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
 
     def with_brokers(
         self, brokers: Sequence[BrokerOptions], initial: Mapping[str, str]
-    ) -> "StoredRetention":
+    ) -> StoredRetention:
         """Return the contents for other brokers. `initial` stands in for missing values."""
         values = {**initial, **self.values}
         for name in _customized(values, brokers):

@@ -3,14 +3,12 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import AccessDenied
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 PAUSE_S = 1.0
 """The pause between attempts."""
@@ -19,7 +17,7 @@ LOG_INTERVAL_S = 60.0
 """The interval between log messages about unavailable stores."""
 
 
-async def wait_for_stores(
+async def wait_for_stores[T](
     step: Callable[[], Awaitable[T]], on_wait: Callable[[str], None] | None = None
 ) -> T:
     """Repeat a step of the start until no store fails, and return its result.

@@ -115,7 +115,7 @@ def header_pairs(headers: Headers) -> tuple[Header, ...]:
     items = headers.items() if isinstance(headers, Mapping) else headers
     try:
         pairs = tuple((key, value) for key, value in items)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise InvalidRequest(
             f"headers must be a dictionary or (key, value) pairs, not {headers!r:.60}"
         ) from None

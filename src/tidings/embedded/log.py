@@ -1,10 +1,12 @@
 """`EmbeddedLog`: the in-process API for topics, records and consumer groups."""
 
+from __future__ import annotations
+
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Literal, TypeAlias
+from typing import TYPE_CHECKING, Literal
 
 from msgspec.structs import replace
 
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
 
     from tidings.topics.schema_validation import SchemaValidator
 
-Start: TypeAlias = Literal["beginning", "end"] | int | Mapping[int, int]
+type Start = Literal["beginning", "end"] | int | Mapping[int, int]
 """Where to start reading: "beginning", "end", an offset (if a single partition is read), or offsets
 by partition. Omitted partitions are read from the beginning.
 """
@@ -481,7 +483,7 @@ class EmbeddedLog:
         start: Start | datetime = "beginning",
         end: Start | datetime = "end",
         committed: bool = True,
-    ) -> "pyarrow.Table":
+    ) -> pyarrow.Table:
         """Return records as an in-memory Arrow table, for use with DuckDB, Polars or pandas.
 
         Its columns are partition, offset, time, key, headers and value. If all values are JSON
@@ -511,7 +513,7 @@ class EmbeddedLog:
 
     async def sql(
         self, query: str, parameters: Sequence[object] | Mapping[str, object] | None = None
-    ) -> "pyarrow.Table":
+    ) -> pyarrow.Table:
         """Run a DuckDB query in which topics are tables, and return the result.
 
             await log.sql("select value.status, count(*) from orders group by 1")

@@ -69,7 +69,7 @@ class Reading(AsyncIterator[Record]):
         self._start_times_ms = dict(start_times_ms or {})
         self._ready: Iterator[Record] = iter(())
 
-    def __aiter__(self) -> "Reading":
+    def __aiter__(self) -> Reading:
         """See `AsyncIterator`."""
         return self
 

@@ -2,15 +2,15 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from types import TracebackType
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import Headers, NewRecord, Record
 from tidings.errors import InvalidRequest
 
-CompressionName: TypeAlias = Literal["none", "gzip", "snappy", "lz4", "zstd"]
+type CompressionName = Literal["none", "gzip", "snappy", "lz4", "zstd"]
 
-Commit: TypeAlias = tuple[str, Record | Sequence[Record]]
+type Commit = tuple[str, Record | Sequence[Record]]
 """A consumer group, and one or more records that it has processed."""
 
 
@@ -79,7 +79,7 @@ class Transaction:
         if not self._is_open:
             raise InvalidRequest("use a transaction inside `async with log.transaction() as …`")
 
-    async def __aenter__(self) -> "Transaction":
+    async def __aenter__(self) -> Transaction:
         """Start the transaction."""
         self._is_open = True
         return self

@@ -14,7 +14,6 @@ import math
 from collections.abc import Awaitable, Callable
 from itertools import count
 from random import Random
-from typing import TypeVar
 
 from tidings.engine.settings import Settings
 from tidings.errors import Indeterminate, Unavailable
@@ -25,8 +24,6 @@ from tidings.store_wrappers import (
     Pending,
     Send,
 )
-
-T = TypeVar("T")
 
 MayRetry = Callable[[int, Exception], bool]
 """Given the number of failed attempts and the last error, returns whether to try again."""
@@ -41,7 +38,7 @@ class Retries:
         self.failure_count = 0
         """The number of failed attempts of all calls, including puts that a hedge has overtaken."""
 
-    async def call(
+    async def call[T](
         self,
         request: Callable[[], Awaitable[T]],
         may_retry: MayRetry = lambda *_: True,
@@ -72,7 +69,7 @@ class Retries:
                     raise
             await backoff.pause(is_hurried)
 
-    def around(self, call: Call, send: Send[T]) -> Pending[T]:
+    def around[T](self, call: Call, send: Send[T]) -> Pending[T]:
         """Retry a call to a wrapped store, unless it is an append, which its caller must settle."""
         return send() if call is Call.APPEND else self.call(send)
 

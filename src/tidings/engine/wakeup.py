@@ -8,7 +8,6 @@ class Wakeup:
     """Like `asyncio.Event`, but a wait needs no coroutine, and a timeout no timer of its own."""
 
     def __init__(self) -> None:
-        # Looked up at the first wait, because Python 3.11 makes a system call for each lookup.
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_set = False
         # Waiters that were cancelled stay here until the next `set`.

@@ -47,7 +47,7 @@ class Format(NamedTuple):
     """The encoding of a key, value or header."""
 
     name: str
-    inner: "Format | None" = None
+    inner: Format | None = None
     """The format of the key inside a window. By default it is read as any other key."""
     subject: str = ""
     """`SUBJECT` or `SUBJECT@VERSION`. Only the registry knows whether a name has an @ itself."""

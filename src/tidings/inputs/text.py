@@ -124,7 +124,7 @@ class _ChunkStream(io.RawIOBase):
         """See `io.RawIOBase`."""
         return True
 
-    def readinto(self, buffer: "bytearray | memoryview") -> int:  # type: ignore[override]
+    def readinto(self, buffer: bytearray | memoryview) -> int:  # type: ignore[override]
         """See `io.RawIOBase`."""
         data = self._rest or next(self._chunks, b"")
         count = min(len(buffer), len(data))

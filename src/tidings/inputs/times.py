@@ -59,7 +59,7 @@ def read_time(text: str, zone: tzinfo | None = None) -> datetime | None:
         return None
     try:
         return in_utc(datetime.fromisoformat(text), zone)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return None
 
 

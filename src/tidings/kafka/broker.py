@@ -107,7 +107,7 @@ class Broker:
     catalog: str = ""
     """The address of the Iceberg catalog; empty if there is none."""
 
-    more_metrics: list[Callable[[], Iterable["Family"]]] = field(default_factory=list)
+    more_metrics: list[Callable[[], Iterable[Family]]] = field(default_factory=list)
     """Callbacks that return the metrics of the hosted services."""
 
     refused_replicas: int = 0
@@ -168,9 +168,9 @@ class Broker:
     """All brokers of the cluster, including this one."""
 
     _slow_until_s: float = field(init=False, default=0.0)
-    _users: "Users | None" = field(init=False, default=None)
-    _passwords: "Passwords | None" = field(init=False, default=None)
-    _schema_validator: "SchemaValidator | None" = field(init=False, default=None)
+    _users: Users | None = field(init=False, default=None)
+    _passwords: Passwords | None = field(init=False, default=None)
+    _schema_validator: SchemaValidator | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
         settings = self.settings
@@ -237,7 +237,7 @@ class Broker:
         self.fast_paths.update(configs.overridden)
 
     @property
-    def users(self) -> "Users":
+    def users(self) -> Users:
         """The users who authenticate with a password."""
         if self._users is None:
             # Imported lazily, so that a broker without security starts faster.
@@ -247,7 +247,7 @@ class Broker:
         return self._users
 
     @property
-    def passwords(self) -> "Passwords":
+    def passwords(self) -> Passwords:
         """The passwords of the users."""
         if self._passwords is None:
             # Imported lazily: see above.
@@ -257,7 +257,7 @@ class Broker:
         return self._passwords
 
     @property
-    def schema_validator(self) -> "SchemaValidator":
+    def schema_validator(self) -> SchemaValidator:
         """Checks the records of the topics that require registered schemas."""
         if self._schema_validator is None:
             # Imported lazily: see above.

@@ -7,9 +7,7 @@ declaration, as they are from a `ConfigDef` in Kafka.
 import dataclasses
 from collections.abc import Callable
 from enum import Enum
-from typing import Any, NamedTuple, TypedDict, TypeVar, Unpack
-
-_T = TypeVar("_T")
+from typing import Any, NamedTuple, TypedDict, Unpack
 
 INT_MAX = 2**31 - 1
 LONG_MAX = 2**63 - 1
@@ -92,9 +90,9 @@ class Declaration(NamedTuple):
         return units.get(self.field.rpartition("_")[2], Unit.NONE)
 
 
-def setting(
-    default: _T, meaning: str = "", *, fast: bool = False, **details: Unpack[Details]
-) -> _T:
+def setting[T](
+    default: T, meaning: str = "", *, fast: bool = False, **details: Unpack[Details]
+) -> T:
     """Declare a field that users can set.
 
     Args:
@@ -108,7 +106,7 @@ def setting(
     return dataclasses.field(default=default, metadata=metadata)
 
 
-def assembled(default: _T, *, fast: bool = False, compare: bool = True) -> _T:
+def assembled[T](default: T, *, fast: bool = False, compare: bool = True) -> T:
     """Declare a field without an option of its own. `fast` is as for `setting`."""
     return dataclasses.field(default=default, compare=compare, metadata={_IS_FAST: fast})
 

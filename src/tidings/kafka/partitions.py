@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
-from typing import TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -13,8 +12,6 @@ from tidings.core.state import State
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
-
-T = TypeVar("T")
 
 NO_LEADER_EPOCH = -1
 NO_TOPIC_ID = bytes(16)
@@ -59,7 +56,7 @@ def topic_of_id(state: State, topic_id: bytes) -> NamedTopic:
     return NamedTopic(name, topic_id, ErrorCode.unknown_topic_or_partition)
 
 
-def by_topic(
+def by_topic[T](
     topics: Iterable[NamedTopic], results: Iterable[T]
 ) -> Iterator[tuple[NamedTopic, list[T]]]:
     """Group per-partition results by topic, in request order.

@@ -49,7 +49,7 @@ _FIELDS = {TIME: "retention_ms", SIZE: "retention_bytes", OFFSETS: "offsets_rete
 class RetentionDefaults:
     """Keeps one broker's retention defaults in line with the cell."""
 
-    def __init__(self, broker: Broker, presence: "Presence | None") -> None:
+    def __init__(self, broker: Broker, presence: Presence | None) -> None:
         """`presence` is None for a single broker."""
         self._broker = broker
         self._explicit = _explicit_options(broker.settings)

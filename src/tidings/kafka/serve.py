@@ -111,7 +111,7 @@ class Ready(msgspec.Struct, frozen=True):
     metrics: WebAddress | None
     parts: Mapping[str, WebAddress]
     """The address of each service, by name."""
-    place: "Path | ClusterLocation | None"
+    place: Path | ClusterLocation | None
     """The data folder, the shared stores, or None for memory."""
     stop: Callable[[], None]
     """Stops the broker, as SIGTERM does. Call it from the broker's event loop."""
@@ -119,7 +119,7 @@ class Ready(msgspec.Struct, frozen=True):
 
 def run(
     settings: BrokerSettings,
-    place: "Path | ClusterLocation | None",
+    place: Path | ClusterLocation | None,
     *,
     on_ready: Callable[[Ready], None],
     parts: Sequence[WebPart] = (),
@@ -164,7 +164,7 @@ def _log_limitations(settings: BrokerSettings) -> None:
 
 async def _open_and_serve(
     settings: BrokerSettings,
-    place: "Path | ClusterLocation | None",
+    place: Path | ClusterLocation | None,
     parts: Sequence[WebPart],
     on_ready: Callable[[Ready], None],
     between: Interceptor | None,
@@ -197,10 +197,10 @@ async def _open_and_serve(
 
 async def _serve_place(
     settings: BrokerSettings,
-    place: "Path | ClusterLocation | None",
+    place: Path | ClusterLocation | None,
     going: Callable[..., Coroutine[Any, Any, None]],
-    stop: "StopSignal",
-    startup: "StartupServer | None",
+    stop: StopSignal,
+    startup: StartupServer | None,
     *,
     listen: Listen,
 ) -> None:
@@ -240,7 +240,7 @@ async def _serve_place(
         await going(stores, settings, join_cluster=partial(join, stores, place, on_wait=on_wait))
 
 
-async def _stop_when_wanted(folder: Path, stop: "StopSignal") -> None:
+async def _stop_when_wanted(folder: Path, stop: StopSignal) -> None:
     """Stop the broker once `tidings copy` has copied nearly all of its data folder."""
     loop = asyncio.get_running_loop()
     is_requested = False
@@ -256,11 +256,11 @@ async def serve(
     settings: BrokerSettings,
     *,
     on_ready: OnReady,
-    stop: "StopSignal",
+    stop: StopSignal,
     listen: Listen,
     join_cluster: JoinCluster = alone,
     between: Interceptor | None = None,
-    startup: "StartupServer | None" = None,
+    startup: StartupServer | None = None,
 ) -> None:
     """Serve until the stop signal, then give in-flight requests a short time to finish.
 
@@ -286,7 +286,7 @@ async def serve(
 
 def _serving_logged(
     start: _Start, storage: Storage, settings: BrokerSettings, listening: Sequence[Listening]
-) -> AbstractAsyncContextManager["Serving"]:
+) -> AbstractAsyncContextManager[Serving]:
     """Like `serving`, but log failures of the blob store."""
     blobs = CountedBlobStore(storage.blobs, StoreMetrics(time.perf_counter, SystemClock().now_ms))
     logged = Stores(storage.order, blobs, storage.cluster_id)
@@ -295,12 +295,12 @@ def _serving_logged(
 
 @asynccontextmanager
 async def _serving_counted(
-    startup: "StartupServer",
+    startup: StartupServer,
     start: _Start,
     storage: Storage,
     settings: BrokerSettings,
     listening: Sequence[Listening],
-) -> AsyncIterator["Serving"]:
+) -> AsyncIterator[Serving]:
     """Like `serving`, but with metrics."""
     from tidings.kafka.metrics.service import Metrics  # noqa: PLC0415 -- for a faster start
 

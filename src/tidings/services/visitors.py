@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from starlette.types import Scope
 
@@ -11,8 +11,6 @@ from tidings.web.users import User
 
 VISITORS_MAX = 50
 """The maximum number of visitors with cached state. The least recently seen is evicted."""
-
-T = TypeVar("T")
 
 
 class Visitor(NamedTuple):
@@ -35,7 +33,7 @@ def visitor_of(scope: Scope) -> Visitor:
     return Visitor(scope["client"][0] if scope["client"] else "", user_of(scope))
 
 
-class PerVisitor(Generic[T]):
+class PerVisitor[T]:
     """Holds a separate value for each visitor."""
 
     def __init__(self, make: Callable[[], T]) -> None:

@@ -132,7 +132,7 @@ class Batch:
     is_interrupted: bool = False
     """Whether Ctrl-C interrupted the batch before all runs were done."""
 
-    def add(self, other: "Batch") -> None:
+    def add(self, other: Batch) -> None:
         """Add the results of another batch."""
         self.run_count += other.run_count
         self.operation_count += other.operation_count

@@ -10,7 +10,7 @@ group.
 import asyncio
 from collections.abc import Sequence
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from kio.schema.errors import ErrorCode
 
@@ -52,8 +52,6 @@ QUEUE_S: Final = 600.0
 """Without faults, the queue is drained within this time."""
 
 MOMENT_S: Final = 0.5
-
-T = TypeVar("T")
 
 
 def draw_groups(seed: int) -> Plan:

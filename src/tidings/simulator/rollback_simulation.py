@@ -299,7 +299,7 @@ async def _check(world: RollbackWorld, node: RestartingNode, topics: Sequence[st
             try:
                 async with asyncio.timeout(READ_S):
                     result = None if node.log is None else await _read(node.log, name)
-            except (TidingsError, TimeoutError):
+            except TidingsError, TimeoutError:
                 result = None
             if result is not None:
                 break

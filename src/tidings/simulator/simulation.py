@@ -32,7 +32,7 @@ from tidings.simulator.judges.audit import digest
 from tidings.simulator.judges.reference import NodeState, Reference
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
-from tidings.simulator.world import N, World
+from tidings.simulator.world import SimNode, World
 from tidings.testing.loop import SimLoop, new_loop
 
 CONVERGE_S: Final = 30.0
@@ -172,7 +172,7 @@ ExtraTasks = Callable[[asyncio.TaskGroup], Sequence[asyncio.Task[None]]]
 """Starts additional tasks for the fault phase."""
 
 
-async def trouble(world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> None:
+async def trouble[N: SimNode](world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> None:
     """Inject the plan's faults for its time limit, and then end them."""
     plan = world.plan
     async with asyncio.TaskGroup() as tasks:
@@ -191,7 +191,7 @@ async def trouble(world: World[N], extra_tasks: ExtraTasks = lambda _: ()) -> No
     world.heal()
 
 
-async def main_phase(
+async def main_phase[N: SimNode](
     world: World[N], clients: Clients[N], extra_tasks: ExtraTasks = lambda _: ()
 ) -> None:
     """Run the client workload under the plan's faults."""
@@ -203,7 +203,7 @@ async def main_phase(
         clients.is_over = True
 
 
-async def prove_service(world: World[N], clients: Clients[N]) -> None:
+async def prove_service[N: SimNode](world: World[N], clients: Clients[N]) -> None:
     """Check that every node accepts a record, and wait until all delayed calls have arrived."""
     async with asyncio.TaskGroup() as proofs:
         for node in world.nodes:
@@ -216,7 +216,7 @@ async def prove_service(world: World[N], clients: Clients[N]) -> None:
     )
 
 
-async def read_everywhere(world: World[N], clients: Clients[N]) -> Records:
+async def read_everywhere[N: SimNode](world: World[N], clients: Clients[N]) -> Records:
     """Read all records through every node, and return them.
 
     Raises:
@@ -241,7 +241,7 @@ def check_same(reader: str, actual: Records, expected: Records) -> None:
         assert not differing, f"{reader} has different records in {key} at {differing}"
 
 
-async def converge(world: World[N], judge: type[Reference] = Reference) -> None:
+async def converge[N: SimNode](world: World[N], judge: type[Reference] = Reference) -> None:
     """Wait until all nodes have folded the current journal, and compare their states.
 
     Without gossip and with tiny pages, one node's garbage collection may keep creating garbage for

@@ -148,7 +148,7 @@ async def run_slowness(plan: SlownessPlan, outcome: Outcome) -> None:
 
 
 async def _slow_down(
-    world: ClusterWorld, plan: SlownessPlan, producers: list["_Producer"], rng: Random
+    world: ClusterWorld, plan: SlownessPlan, producers: list[_Producer], rng: Random
 ) -> None:
     delays_s = {"order": plan.order_delay_s, "blob": plan.blob_delay_s}
     for store, delay_s in delays_s.items():
@@ -183,7 +183,7 @@ async def _restart(world: ClusterWorld, broker: SimBroker, after_s: float) -> No
 
 
 async def _judge_waits(
-    world: ClusterWorld, producers: list["_Producer"], duration_s: float, wait_s_max: float
+    world: ClusterWorld, producers: list[_Producer], duration_s: float, wait_s_max: float
 ) -> None:
     """Check for `duration_s` that no partition waits too long, counted from now at the earliest."""
     begun_s = world.loop.time()

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from random import Random
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log
@@ -67,9 +67,6 @@ class SimNode:
         return self.life
 
 
-N = TypeVar("N", bound=SimNode)
-
-
 class Links:
     """The network between nodes."""
 
@@ -81,7 +78,7 @@ class Links:
         """Deliver held-back messages over repaired links. By default, cut links lose messages."""
 
 
-class World(ABC, Generic[N]):
+class World[N: SimNode](ABC):
     """The nodes, their network and their stores."""
 
     network: Links

@@ -4,20 +4,18 @@ import logging
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_files import COLLECTION_BYTES_MAX, read_config_bytes
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 CHECK_INTERVAL_S = 1.0
 """The minimum time between two reads of the files."""
 
 
-class Renewed(Generic[T]):
+class Renewed[T]:
     """A client, or another value, that is built again when the files that it depends on change."""
 
     def __init__(

@@ -14,13 +14,11 @@ import os
 import time
 from collections.abc import Callable
 from threading import Event, Thread
-from typing import TypeVar
 
 from tidings.stores.threads import CLOSE_TIMEOUT_S, TIMEOUT_S
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 FAST_S = 0.002
 """The latency above which a write counts as slow."""
@@ -67,7 +65,7 @@ class DirectWrites:
         """Whether the next write may run on the loop's thread."""
         return not self._probation
 
-    def timed(self, write: Callable[[], T]) -> T:
+    def timed[T](self, write: Callable[[], T]) -> T:
         """Call `write` on any thread, and record its duration. Calls must not overlap."""
         start_s = self._now_s()
         try:
@@ -80,7 +78,7 @@ class DirectWrites:
             elif self._probation:
                 self._probation -= 1
 
-    def watched(self, write: Callable[[], T]) -> T:
+    def watched[T](self, write: Callable[[], T]) -> T:
         """Like `timed`, but for the event loop thread. The process exits if `write` hangs."""
         self._current = next(self._numbers)
         try:

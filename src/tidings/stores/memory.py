@@ -4,7 +4,7 @@ Several nodes may share one pair of stores. The data is lost when the process ex
 """
 
 from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from tidings.errors import Corrupt
 from tidings.ports import (
@@ -22,13 +22,11 @@ from tidings.ports import (
 )
 from tidings.types import Slot
 
-T = TypeVar("T")
-
 ENTRY_BYTES_MAX = 1024 * 1024
 INLINE_BYTES_MAX = 16 * 1024
 
 
-def at_once(call: Coroutine[Any, Any, T]) -> T:
+def at_once[T](call: Coroutine[Any, Any, T]) -> T:
     """Return the result of a coroutine that never waits. It may pause with `asyncio.sleep(0)`."""
     try:
         while call.send(None) is None:

@@ -9,13 +9,12 @@ import logging
 from collections.abc import Awaitable, Callable
 from queue import SimpleQueue
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from tidings.errors import Indeterminate, Unavailable
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 WAITING_MAX = 1024
 """The maximum number of queued and running calls; further ones are rejected."""
@@ -30,7 +29,7 @@ BACKGROUND_SHARE = 0.25
 """The fraction of the time for which a background job may keep a thread and the disk busy."""
 
 
-async def in_background(step: Awaitable[T]) -> T:
+async def in_background[T](step: Awaitable[T]) -> T:
     """Await one step of a background job, and then pause in proportion to its duration."""
     loop = asyncio.get_running_loop()
     begun_s = loop.time()
@@ -64,7 +63,7 @@ class Threads:
             # A daemon, so that a hung disk cannot prevent the process from exiting.
             Thread(target=self._work, args=(ended,), name=f"{name} {number}", daemon=True).start()
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         """Run `function` on a thread, and return its result or raise its exception.
 
         After a cancellation or a timeout, the function may still run.
@@ -149,7 +148,7 @@ class Threads:
             # Its caller has given up, and later calls need the thread.
             logger.exception("%s failed after a call", self._afterwards)
 
-    def _carry_out(self, function: Callable[[], T], future: asyncio.Future[T]) -> None:
+    def _carry_out[T](self, function: Callable[[], T], future: asyncio.Future[T]) -> None:
         try:
             # Skip the call if its caller gave up before it started.
             result = None if future.done() else function()
@@ -170,7 +169,7 @@ class Threads:
 
     # On the loop again --------------------------------------------------------------------------
 
-    def _settle(self, future: asyncio.Future[T], result: T, failure: Exception | None) -> None:
+    def _settle[T](self, future: asyncio.Future[T], result: T, failure: Exception | None) -> None:
         """Deliver a call's result or exception to the caller."""
         self._waiting.pop(future, None)
         if future.done():

@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
-from typing import IO, Self, TypeVar
+from typing import IO, Self
 
 import msgspec
 
@@ -26,8 +26,6 @@ WRITE_BYTES_MAX = 1024 * 1024
 _LENGTH = struct.Struct(">I")
 
 _INHERITED = ("PATH", "LD_LIBRARY_PATH", "PYTHONHOME", "SYSTEMROOT", "TMPDIR", "TEMP", "TMP")
-
-T = TypeVar("T")
 
 
 class ChildExited(Exception):
@@ -66,7 +64,7 @@ class Channel:
         except OSError as error:
             raise ChildExited from error
 
-    def receive(self, decoder: msgspec.msgpack.Decoder[T]) -> T:
+    def receive[T](self, decoder: msgspec.msgpack.Decoder[T]) -> T:
         """Return the next message, or raise ChildExited."""
         (size,) = _LENGTH.unpack(self._read(_LENGTH.size))
         return decoder.decode(self._read(size))
@@ -129,7 +127,7 @@ class Child:
         except (OSError, RuntimeError) as error:  # uvloop raises the latter for a closed pipe
             raise ChildExited from error
 
-    async def receive(self, decoder: msgspec.msgpack.Decoder[T], size_bytes_max: int) -> T:
+    async def receive[T](self, decoder: msgspec.msgpack.Decoder[T], size_bytes_max: int) -> T:
         """Return the next message, or raise ChildExited or MessageTooLarge."""
         try:
             (size,) = _LENGTH.unpack(await self._incoming.readexactly(_LENGTH.size))

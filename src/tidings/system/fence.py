@@ -23,12 +23,9 @@ from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache, partial
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tidings.system.local_ports import is_same_host
-
-T = TypeVar("T")
-
 
 CONNECT_TIMEOUT_S = 10
 
@@ -327,7 +324,7 @@ def _answer(
         targets = _inspected(pid, lambda: list(_targets(pid, calls[number], arguments)))
     except PermissionError:
         targets = [Hidden(pid)]
-    except (OSError, ValueError, OverflowError, struct.error):  # The call fails by itself.
+    except OSError, ValueError, OverflowError, struct.error:  # The call fails by itself.
         targets = []
     code, flags = 0, _CONTINUE
     for target in targets:
@@ -365,7 +362,7 @@ def _intercept(
     return ours, server
 
 
-def _inspected(pid: int, read: Callable[[], T]) -> T:
+def _inspected[T](pid: int, read: Callable[[], T]) -> T:
     """Read a process's files in /proc. Without CAP_SYS_PTRACE, root has to do that as its user."""
     with suppress(PermissionError):
         return read()

@@ -138,7 +138,7 @@ else:
                     if os.WSTOPSIG(status) != signal.SIGSTOP:  # Its sender will continue it.
                         self._loop.call_soon_threadsafe(self._handle_stop, os.WSTOPSIG(status))
                         time.sleep(TERMINAL_RETRY_S)
-            except (ChildProcessError, RuntimeError):  # `stop` has taken over.
+            except ChildProcessError, RuntimeError:  # `stop` has taken over.
                 return 1
             finally:
                 self._had_terminal = _move_terminal(pid, os.getpgrp())

@@ -111,5 +111,5 @@ def is_same_host(first: str, second: str) -> bool:
 def _addresses_of(host: str) -> frozenset[str]:
     try:
         return frozenset(str(entry[4][0]) for entry in socket.getaddrinfo(host, None))
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return frozenset([host])

@@ -23,7 +23,7 @@ class LoopbackPair:
         host, port = self.sockets[0].getsockname()
         return host, port
 
-    def dup(self) -> "LoopbackPair":
+    def dup(self) -> LoopbackPair:
         """Duplicate both sockets."""
         return LoopbackPair(*(member.dup() for member in self.sockets))
 

@@ -25,7 +25,7 @@ def read_memory_limit() -> int | None:
     """Return the lowest limit of this process's cgroup and its parents, in bytes, or None."""
     try:
         limits = [limit for file in _limit_files() if (limit := _read_limit(file)) is not None]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None  # This is not Linux, or a sandbox hides the files.
     return min(limits, default=None)
 
@@ -76,6 +76,6 @@ def _lines(name: str) -> list[str]:
 def _read_limit(file: Path) -> int | None:
     try:
         limit = int(file.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None  # The root has no such file, and version 2 shows `max` if there is no limit.
     return limit if limit < _UNLIMITED else None

@@ -58,6 +58,6 @@ else:
                 return
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
-            except (ValueError, OSError):
+            except ValueError, OSError:
                 continue
             return

@@ -16,6 +16,8 @@ hooks in `pytest_promises`.
 **Virtual time**: an event loop in `loop`, and its `clock`.
 """
 
+from __future__ import annotations
+
 TYPE_CHECKING = False  # like typing.TYPE_CHECKING, without importing typing
 
 if TYPE_CHECKING:
@@ -28,15 +30,15 @@ if TYPE_CHECKING:
 
 def broker(
     *,
-    data: "str | os.PathLike[str] | None" = None,
+    data: str | os.PathLike[str] | None = None,
     partitions: int = 1,
     auto_create_topics: bool = True,
     port: int = 0,
     node_id: int = 1,
     host: str = "127.0.0.1",
     advertised_host: str | None = None,
-    security: "Security | str | None" = None,
-) -> "AbstractContextManager[RunningBroker]":
+    security: Security | str | None = None,
+) -> AbstractContextManager[RunningBroker]:
     """Run a real Kafka-compatible broker in this process until the block ends.
 
     It has its own thread and event loop, so several can run side by side. It stores its data in

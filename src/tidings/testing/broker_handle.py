@@ -1,5 +1,7 @@
 """The methods with which a test controls its broker: security, records, resets and faults."""
 
+from __future__ import annotations
+
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
@@ -39,9 +41,7 @@ class BrokerHandle:
     `api` is the name of a Kafka API: Produce, Fetch, OffsetCommit, JoinGroup, ….
     """
 
-    def __init__(
-        self, thread: BrokerThread, host: str, secure: "SecureBroker | None" = None
-    ) -> None:
+    def __init__(self, thread: BrokerThread, host: str, secure: SecureBroker | None = None) -> None:
         """Wrap a running broker that clients reach at `host`."""
         self._thread = thread
         self._secure = secure
@@ -67,7 +67,7 @@ class BrokerHandle:
 
     # Security -----------------------------------------------------------------------------------
 
-    def client(self, user: str | None = None, *, password: str | None = None) -> "ClientSettings":
+    def client(self, user: str | None = None, *, password: str | None = None) -> ClientSettings:
         """Return a user's client settings for each library. `password` overrides the real one.
 
         Without a user, the client presents no certificate, which is only possible with `SSL`.
@@ -144,7 +144,7 @@ class BrokerHandle:
             self._security.expire_tokens(expired=False)
 
     @property
-    def _security(self) -> "SecureBroker":
+    def _security(self) -> SecureBroker:
         if self._secure is None:
             raise InvalidRequest("this broker has no security: start it with broker(security=…)")
         return self._secure

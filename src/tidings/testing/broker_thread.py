@@ -20,7 +20,7 @@ from contextlib import (
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
@@ -55,7 +55,6 @@ from tidings.testing.schema_registry import RegistryAddress, SchemaRegistry
 TIMEOUT_S = 30.0
 """How long a caller waits for the broker before the call fails."""
 
-T = TypeVar("T")
 
 logger = logging.getLogger(__name__)
 
@@ -156,12 +155,12 @@ class BrokerThread:
             self._thread.join(TIMEOUT_S)
         self._raise_if_crashed()
 
-    def with_log(self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
+    def with_log[T](self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the log, in the broker's thread; return its result."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._log), self._loop).result(TIMEOUT_S)
 
-    def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
+    def with_broker[T](self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the broker, in its thread; return its result."""
         self._raise_if_crashed()
         return asyncio.run_coroutine_threadsafe(work(self._broker), self._loop).result(TIMEOUT_S)

@@ -51,7 +51,7 @@ class Fault:
         kind: FaultKind,
         api: str,
         times: int,
-        end: Callable[["Fault"], None],
+        end: Callable[[Fault], None],
         *,
         seconds: float = 0.0,
         code: ErrorCode = ErrorCode.none,
@@ -99,7 +99,7 @@ class Fault:
             self._hits += 1
             self._changed.notify_all()
 
-    def __enter__(self) -> "Fault":
+    def __enter__(self) -> Fault:
         return self
 
     def __exit__(

@@ -1,7 +1,5 @@
 """Store wrappers that simulate a full disk: writes fail, and reads still work."""
 
-from typing import TypeVar
-
 from tidings.deployment.standalone import Storage, Stores
 from tidings.errors import Unavailable
 from tidings.store_wrappers import (
@@ -10,8 +8,6 @@ from tidings.store_wrappers import (
     OrderStoreWrapper,
     Send,
 )
-
-T = TypeVar("T")
 
 _FULL = "the disk is full (a test filled it)"
 
@@ -22,7 +18,7 @@ class Disk:
     def __init__(self) -> None:
         self.is_full = False
 
-    async def call(self, call: Call, send: Send[T]) -> T:
+    async def call[T](self, call: Call, send: Send[T]) -> T:
         """Make a call to a store. Raise Unavailable if it needs space, and the disk is full."""
         if self.is_full and call.is_write and call not in (Call.TRIM, Call.DELETE):
             raise Unavailable(_FULL)

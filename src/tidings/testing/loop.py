@@ -13,12 +13,9 @@ import heapq
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from types import CoroutineType
-from typing import Any, Final, TypeVar, TypeVarTuple, Unpack, cast
+from typing import Any, Final, cast
 
 import msgspec
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 Context = dict[str, Any]
 
@@ -39,7 +36,7 @@ class DeadlockError(RuntimeError):
     """No callback is ready and no timer is set, but the awaited future is not done."""
 
 
-class SimTask(asyncio.Task[T]):
+class SimTask[T](asyncio.Task[T]):
     """A task that hashes by its number, so that sets of tasks have a reproducible order."""
 
     def __init__(
@@ -51,7 +48,6 @@ class SimTask(asyncio.Task[T]):
         name: str,
         context: contextvars.Context | None,
     ) -> None:
-        # Set first, because Python before 3.12 adds a task to a set in its constructor.
         self._number = number
         super().__init__(coro, loop=loop, name=name, context=context)
 
@@ -108,7 +104,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         """Return the virtual time in seconds since the loop was created."""
         return self._now
 
-    def run_until_complete(self, future: Generator[Any, None, T] | Awaitable[T]) -> T:
+    def run_until_complete[T](self, future: Generator[Any, None, T] | Awaitable[T]) -> T:
         """Run until `future` is done and return its result.
 
         Raises:
@@ -133,7 +129,7 @@ class SimLoop(asyncio.AbstractEventLoop):
             raise RuntimeError(f"unhandled errors in the event loop: {self.unhandled}")
         return target.result()
 
-    def _run_until_done(self, target: asyncio.Future[T]) -> None:
+    def _run_until_done[T](self, target: asyncio.Future[T]) -> None:
         ready = self._ready
         while not target.done():
             handle = ready.popleft() if ready else self._next_timer()
@@ -147,7 +143,7 @@ class SimLoop(asyncio.AbstractEventLoop):
                 continue
             try:
                 handle.variables.run(handle.do, *handle.arguments)
-            except (SystemExit, KeyboardInterrupt):
+            except SystemExit, KeyboardInterrupt:
                 raise
             except BaseException as error:  # noqa: BLE001 -- reported to the exception handler
                 self.call_exception_handler({"message": repr(handle), "exception": error})
@@ -183,9 +179,9 @@ class SimLoop(asyncio.AbstractEventLoop):
 
     # The event loop interface ------------------------------------------------------------------
 
-    def call_soon(
+    def call_soon[*Ts](
         self,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
@@ -195,10 +191,10 @@ class SimLoop(asyncio.AbstractEventLoop):
         self._ready.append(handle)
         return handle  # type: ignore[return-value]  # see SimHandle
 
-    def call_later(
+    def call_later[*Ts](
         self,
         delay: float,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
@@ -210,10 +206,10 @@ class SimLoop(asyncio.AbstractEventLoop):
         heapq.heappush(self._timers, (self._now + delay, self._timer_count, timer))
         return timer  # type: ignore[return-value]  # see SimHandle
 
-    def call_at(
+    def call_at[*Ts](
         self,
         when: float,
-        callback: Callable[[Unpack[Ts]], object],
+        callback: Callable[[*Ts], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.TimerHandle:
@@ -228,7 +224,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         """Return a future of this loop."""
         return asyncio.Future(loop=self)
 
-    def create_task(
+    def create_task[T](
         self,
         coro: Generator[Any, None, T] | Coroutine[Any, Any, T],
         *,
@@ -239,7 +235,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         """Return a task of this loop that runs `coro`."""
         self._task_count += 1
         number = self._task_count
-        # Since Python 3.12 tasks reject generators, and nothing here passes one.
+        # Tasks reject generators, and nothing here passes one.
         coroutine = cast("Coroutine[Any, Any, T]", coro)
         task: SimTask[T] = SimTask(
             coroutine, number=number, loop=self, name=name or f"task-{number}", context=context
@@ -290,7 +286,7 @@ def new_loop() -> SimLoop:
     return SimLoop()  # type: ignore[abstract]  # typeshed marks them as abstract
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """Run `main` in virtual time, cancel any remaining tasks, and return its result."""
     loop = new_loop()
     try:

@@ -4,6 +4,8 @@ Every pytest session loads this module, even one that has nothing to do with Kaf
 nothing before a test needs a broker, and loads the hooks only into a pytest that supports them.
 """
 
+from __future__ import annotations
+
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +19,7 @@ _IS_SUPPORTED = hasattr(pytest, "StashKey")  # since pytest 7.0
 if _IS_SUPPORTED:
     pytest_plugins = ["tidings.testing.pytest_promises"]
 
-    SHARED_BROKER: "pytest.StashKey[tuple[RunningBroker, Mapping[str, Any]]]" = pytest.StashKey()
+    SHARED_BROKER: pytest.StashKey[tuple[RunningBroker, Mapping[str, Any]]] = pytest.StashKey()
     """The broker of `kafka_broker`, and the options with which it was started."""
 
 
@@ -29,8 +31,8 @@ def kafka_broker_options() -> Mapping[str, Any]:
 
 @pytest.fixture(scope="session")
 def kafka_broker(
-    pytestconfig: "pytest.Config", kafka_broker_options: Mapping[str, Any]
-) -> "Iterator[RunningBroker]":
+    pytestconfig: pytest.Config, kafka_broker_options: Mapping[str, Any]
+) -> Iterator[RunningBroker]:
     """A real broker that all tests share. With pytest-xdist, each worker has its own."""
     if not _IS_SUPPORTED:
         pytest.fail(f"Tidings needs pytest 7 or newer, not {pytest.__version__}.", pytrace=False)
@@ -43,7 +45,7 @@ def kafka_broker(
 
 
 @pytest.fixture
-def fresh_kafka(kafka_broker: "RunningBroker") -> "Iterator[RunningBroker]":
+def fresh_kafka(kafka_broker: RunningBroker) -> Iterator[RunningBroker]:
     """The shared broker, reset so that no topics, groups, clients or faults remain."""
     kafka_broker.reset()
     yield kafka_broker

@@ -1,5 +1,7 @@
 """The pytest hooks around a test with a broker. `tidings.testing.pytest_plugin` loads them."""
 
+from __future__ import annotations
+
 import functools
 import inspect
 from collections.abc import Iterator
@@ -53,7 +55,7 @@ class _Judge:
                 broker.judge()
 
 
-def _brokers_of(item: pytest.Item) -> "list[RunningBroker]":
+def _brokers_of(item: pytest.Item) -> list[RunningBroker]:
     """Return the shared broker, which a test may get in any way, and brokers of other fixtures."""
     shared, _ = item.config.stash.get(SHARED_BROKER, (None, None))
     values = (shared, *getattr(item, "funcargs", {}).values())

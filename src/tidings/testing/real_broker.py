@@ -3,6 +3,8 @@
 This is the only module of `tidings.testing` that imports `tidings.trouble`.
 """
 
+from __future__ import annotations
+
 import asyncio
 import os
 import sys
@@ -31,7 +33,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def running_broker(options: Options) -> Iterator["RunningBroker"]:
+def running_broker(options: Options) -> Iterator[RunningBroker]:
     """Run a broker until the block ends; see `tidings.testing.broker`."""
     with started(options, TroubleThread) as (thread, host, secure), ACTIVE_BROKERS.running(thread):
         running = RunningBroker(thread, host, secure)
@@ -79,8 +81,8 @@ class RunningBroker(BrokerHandle):
 
     def expect(
         self,
-        source: "SourceOrSink | Sequence[SourceOrSink]",
-        sink: "SourceOrSink | Sequence[SourceOrSink] | None" = None,
+        source: SourceOrSink | Sequence[SourceOrSink],
+        sink: SourceOrSink | Sequence[SourceOrSink] | None = None,
         key: str | Sequence[str] | None = None,
         *,
         sink_key: str | Sequence[str] | None = None,
@@ -176,7 +178,7 @@ class RunningBroker(BrokerHandle):
             else sys.modules["trio"].to_thread.run_sync(judge)
         )
 
-    def take_promises(self) -> "list[Promise]":
+    def take_promises(self) -> list[Promise]:
         """Remove and return the promises that have not been judged."""
         promises, self._thread.promises = self._thread.promises, []
         return promises

@@ -1,5 +1,7 @@
 """Lets a test suite in any language empty its broker, with one HTTP request."""
 
+from __future__ import annotations
+
 import asyncio
 import secrets
 from functools import partial
@@ -42,7 +44,7 @@ class ResetEndpoint:
         async with serving(self._socket, self._application):
             await asyncio.get_running_loop().create_future()
 
-    def _application(self) -> "ASGIApp":
+    def _application(self) -> ASGIApp:
         from starlette.requests import Request  # noqa: PLC0415 -- on the first request
         from starlette.responses import PlainTextResponse, Response  # noqa: PLC0415
         from starlette.routing import Route, Router  # noqa: PLC0415

@@ -1,5 +1,7 @@
 """The schema registry of a test broker. It keeps its address when the broker restarts."""
 
+from __future__ import annotations
+
 import asyncio
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
@@ -68,7 +70,7 @@ class SchemaRegistry:
         ):
             await asyncio.get_running_loop().create_future()
 
-    def _application(self) -> "ASGIApp":
+    def _application(self) -> ASGIApp:
         from starlette.responses import PlainTextResponse  # noqa: PLC0415 -- on the first request
 
         from tidings.services.registry.application import registry_application  # noqa: PLC0415
@@ -77,13 +79,13 @@ class SchemaRegistry:
         status = HTTPStatus.SERVICE_UNAVAILABLE
         unavailable = PlainTextResponse(status.phrase, status)
 
-        async def with_rejections(scope: "Scope", receive: "Receive", send: "Send") -> None:
+        async def with_rejections(scope: Scope, receive: Receive, send: Send) -> None:
             is_down = scope["type"] == "http" and self._is_rejected(scope["method"], scope["path"])
             await (unavailable if is_down else registry)(scope, receive, send)
 
         return with_rejections
 
-    async def handle(self, request: "Request", *, may_change: bool = True) -> "Reply":
+    async def handle(self, request: Request, *, may_change: bool = True) -> Reply:
         """See `RegistryService`."""
         try:
             return await self._current_service().handle(request, may_change=may_change)
@@ -92,7 +94,7 @@ class SchemaRegistry:
                 raise Unavailable(FAKE_FILES_REMEDY) from error
             raise
 
-    def _current_service(self) -> "RegistryService":
+    def _current_service(self) -> RegistryService:
         from tidings.services.registry.service import RegistryService  # noqa: PLC0415 -- see above
 
         broker = self._current_broker()

@@ -1,5 +1,7 @@
 """Security for a test broker: its users, and their client settings."""
 
+from __future__ import annotations
+
 import re
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -165,7 +167,7 @@ class SecureBroker:
         """Set the password that a user's client settings contain."""
         self._passwords[user] = password
 
-    def client(self, servers: str, user: str | None, password: str | None) -> "ClientSettings":
+    def client(self, servers: str, user: str | None, password: str | None) -> ClientSettings:
         """Return a user's client settings for the broker at `servers`."""
         if user is None and self.protocol.has_login:
             raise InvalidRequest("this broker requires a login: pass a user name")
@@ -210,7 +212,7 @@ def _operation(text: str) -> Operation:
     raise InvalidRequest(f"unknown operation {text!r}: use READ, WRITE, CREATE, …")
 
 
-def new_authority(folder: Path) -> "Authority":
+def new_authority(folder: Path) -> Authority:
     """Return a certificate authority that keeps its files in a folder.
 
     Raises:

@@ -1,10 +1,12 @@
 """Starts a test broker, with settings that suit tests."""
 
+from __future__ import annotations
+
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import reachable_host, read_host
@@ -38,9 +40,6 @@ no partitions, and may not check again for minutes.
 """
 
 
-ThreadT = TypeVar("ThreadT", bound=BrokerThread)
-
-
 class Options(NamedTuple):
     """The arguments of `tidings.testing.broker`."""
 
@@ -51,13 +50,13 @@ class Options(NamedTuple):
     node_id: int
     host: str
     advertised_host: str | None
-    security: "Security | str | None"
+    security: Security | str | None
 
 
 @contextmanager
-def started(
+def started[ThreadT: BrokerThread](
     options: Options, new_thread: Callable[[BrokerSettings, Path | None], ThreadT]
-) -> "Iterator[tuple[ThreadT, str, SecureBroker | None]]":
+) -> Iterator[tuple[ThreadT, str, SecureBroker | None]]:
     """Run a broker until the block ends; yield the arguments for its `BrokerHandle`."""
     _check_ranges(options.port, options.node_id)
     advertised = None if options.advertised_host is None else read_host(options.advertised_host)

@@ -93,7 +93,7 @@ async def first_at_each(
 
 async def _candidates(
     log: Log, name: TopicPartition, from_ms: Callable[[], int]
-) -> AsyncGenerator[Sequence[RecordBatch], None]:
+) -> AsyncGenerator[Sequence[RecordBatch]]:
     """Yield the batches whose bound is at least `from_ms()`, in order, up to the current end."""
     start, end = 0, log.state.end_offset(name)
     while start < end and (first := await log.batch_for_time(name, from_ms(), start)):

@@ -132,5 +132,5 @@ class SchemaValidator:
         parsed = self._decoder.parsed(schema)
         try:
             return parsed.record_type(payload).name if parsed else ""
-        except (ValueError, LookupError):  # The payload names a type that the schema lacks.
+        except ValueError, LookupError:  # The payload names a type that the schema lacks.
             return ""

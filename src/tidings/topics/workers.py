@@ -3,9 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Protocol
 
 THREADS_MAX = 2
 """The thread pool size. Excess work is queued, and its requests count against the memory limit."""
@@ -14,7 +12,7 @@ THREADS_MAX = 2
 class Workers(Protocol):
     """An executor for CPU-bound work."""
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Run `work`, and return its result or raise its exception."""
 
     def close(self) -> None:
@@ -27,7 +25,7 @@ class WorkerThreads:
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(THREADS_MAX, "worker")
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """See `Workers`."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
@@ -39,7 +37,7 @@ class WorkerThreads:
 class NoThreads:
     """Runs the work inline, for simulations, which have no threads."""
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """See `Workers`."""
         return work()
 

@@ -5,7 +5,7 @@ The members without a body are those of the test broker's `BrokerThread`. The ot
 
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from tidings.embedded import EmbeddedLog
 from tidings.kafka.broker import Broker, Turn
@@ -16,8 +16,6 @@ from tidings.trouble.history import Event, Recorder, stored_events
 from tidings.trouble.injection.injector import Setup, Trouble
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.planning.seeds import Opportunity
-
-T = TypeVar("T")
 
 
 class HostedBroker(Protocol):
@@ -37,10 +35,10 @@ class HostedBroker(Protocol):
         Open connections are closed, unless their clients are quarantined.
         """
 
-    def with_log(self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
+    def with_log[T](self, work: Callable[[EmbeddedLog], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the log, in the broker's thread; return its result."""
 
-    def with_broker(self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
+    def with_broker[T](self, work: Callable[[Broker], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine function with the broker, in its thread; return its result."""
 
     def call(self, function: Callable[[], None]) -> None:

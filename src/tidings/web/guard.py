@@ -171,7 +171,7 @@ def credentials_of(authorization: str) -> User | None:
         return None
     try:
         name, colon, password = b64decode(credentials, validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return None
     return User(name, password) if colon else None
 

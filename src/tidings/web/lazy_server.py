@@ -46,7 +46,7 @@ async def serving(
     `names`. With `tls`, the application is served over HTTPS.
     """
 
-    def load() -> "HttpServer":
+    def load() -> HttpServer:
         from tidings.web.guard import Guard  # noqa: PLC0415 -- only when a client asks
         from tidings.web.server import HttpServer  # noqa: PLC0415
 
@@ -64,7 +64,7 @@ async def serving(
 
 
 async def _serve(
-    listening: ServerSocket, load: Callable[[], "HttpServer"], tls: ssl.SSLContext | None
+    listening: ServerSocket, load: Callable[[], HttpServer], tls: ssl.SSLContext | None
 ) -> None:
     await _first_client(listening)
     try:

@@ -98,7 +98,7 @@ class HttpServer:
             await lifespan.shutdown()
 
     @staticmethod
-    async def _run_open(listening: socket.socket, connection: "MakeConnection") -> None:
+    async def _run_open(listening: socket.socket, connection: MakeConnection) -> None:
         loop = asyncio.get_running_loop()
         server = await loop.create_server(connection, sock=listening)
         try:
@@ -107,7 +107,7 @@ class HttpServer:
             server.close()
 
     async def _run_encrypted(
-        self, listening: socket.socket, connection: "MakeConnection", tls: ssl.SSLContext
+        self, listening: socket.socket, connection: MakeConnection, tls: ssl.SSLContext
     ) -> None:
         """Serve over TLS. If too many handshakes are in progress, the oldest one is aborted."""
         loop = asyncio.get_running_loop()
@@ -166,7 +166,7 @@ class _Connection(H11Protocol):
         state: ServerState,
         lifespan_state: dict[str, Any],
         loop: asyncio.AbstractEventLoop,
-        waiting: dict["_Connection", None],
+        waiting: dict[_Connection, None],
     ) -> None:
         super().__init__(config, state, lifespan_state, loop)
         self._waiting = waiting

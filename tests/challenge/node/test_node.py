@@ -444,7 +444,7 @@ def expected_reply_id(line: bytes) -> int | None:
     """Return the `in_reply_to` that the node must send for `line`, or None if no reply is due."""
     try:
         message = msgspec.json.decode(line)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
     match message:
         case {"src": str(source), "dest": "n1", "body": {"msg_id": int(msg_id), **body}}:

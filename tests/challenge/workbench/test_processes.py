@@ -1,11 +1,12 @@
 """Misbehaving node processes are reported and cleaned up."""
 
 import asyncio
-import os
-import select
 import sys
+import time
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests import ROOT
@@ -68,14 +69,14 @@ def failure_of(store: Path, command: tuple[str, ...]) -> str:
 
 def exits_soon(pid: int) -> bool:
     """Return whether the process exits within ten seconds."""
-    try:
-        descriptor = os.pidfd_open(pid)
-    except ProcessLookupError:
-        return True
-    try:
-        return bool(select.select([descriptor], [], [], 10)[0])
-    finally:
-        os.close(descriptor)
+    with suppress(psutil.NoSuchProcess):
+        for _ in range(1000):
+            # An orphan stays a zombie in a container whose first process reaps nothing.
+            if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE:
+                return True
+            time.sleep(0.01)
+        return False
+    return True
 
 
 def test_immediate_exit_is_reported_with_stderr(tmp_path: Path) -> None:
@@ -145,7 +146,7 @@ def test_exec_failure_is_reported(tmp_path: Path, text: str, mode: int) -> None:
     assert "--bin must name an executable file" in failure
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="requires pidfd_open")
+@pytest.mark.skipif(sys.platform != "linux", reason="relies on the signals of Linux")
 def test_node_ignoring_sigterm_is_killed_with_its_children(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -166,7 +167,7 @@ def test_node_ignoring_sigterm_is_killed_with_its_children(
     assert all(exits_soon(pid) for pid in pids)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="requires pidfd_open")
+@pytest.mark.skipif(sys.platform != "linux", reason="relies on the signals of Linux")
 def test_children_are_killed_when_their_node_exits(tmp_path: Path) -> None:
     command = shell_node(tmp_path, "sleep 1000 &", f"echo $! > {tmp_path}/pids", "exit 1")
     assert "exited unexpectedly with status 1" in failure_of(tmp_path, command)

@@ -4,10 +4,8 @@ import json
 import re
 import subprocess
 import sys
-import urllib.request
 from decimal import Decimal
 from random import Random
-from urllib.parse import urlencode
 
 import pytest
 
@@ -251,10 +249,8 @@ def test_console_follows_the_rule_in_queries_searches_and_live(orders):
             exact in console.lines("orders", filter="value.total > 11", order="oldest")[1]["error"]
         )
         assert len(console.lines("orders", filter=f"{exact} value.total > 11")[0]) == 2
-        query = urlencode({"order": "live", "filter": "value.total > 11"})
-        with urllib.request.urlopen(f"{console.url}/api/topics/orders/records?{query}") as live:
-            live.readline()
-            orders.append("orders", [b"junk", b'{"total": 30}'])
-            lines = map(json.loads, live)
-            assert next(line for line in lines if "offset" in line)["offset"] == 4
-            assert "at offset 3" in next(lines)["warnings"][0]
+        live = console.live("orders", filter="value.total > 11")
+        orders.append("orders", [b"junk", b'{"total": 30}'])
+        found = live()
+        assert [record["offset"] for record in found["records"]] == [4]
+        assert "at offset 3" in found["problems"][0]

@@ -98,7 +98,7 @@ def test_damaged_section_is_joined_or_refused_without_a_crash(data):
     def totals(section):
         try:
             entries = list(decode_section(section).entries)
-        except (Corrupt, UnicodeDecodeError):
+        except Corrupt, UnicodeDecodeError:
             return None
         return entries and (sum(entry.where.size_bytes for entry in entries), entries[-1].end_bytes)
 

@@ -24,7 +24,7 @@ POLL_S = 0.1
 class Broker:
     """A broker with its own path to the store. Its peer connections never close."""
 
-    def __init__(self, store: MemoryOrderStore, brokers: list["Broker"]) -> None:
+    def __init__(self, store: MemoryOrderStore, brokers: list[Broker]) -> None:
         self._store = store
         self._brokers = brokers
         self.round_trip_s = 0.0

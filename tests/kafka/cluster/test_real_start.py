@@ -28,7 +28,7 @@ def server() -> Iterator[databases.Server]:
 
 
 @contextmanager
-def started_broker(store: str, *options: str) -> Iterator["subprocess.Popen[str]"]:
+def started_broker(store: str, *options: str) -> Iterator[subprocess.Popen[str]]:
     """Start a broker without waiting for it."""
     command = [sys.executable, "-m", "tidings", "serve", "--port", "0", "--store", store]
     command += options
@@ -42,7 +42,7 @@ def started_broker(store: str, *options: str) -> Iterator["subprocess.Popen[str]
 
 
 @contextmanager
-def waiting_broker(server: databases.Server, *options: str) -> Iterator["subprocess.Popen[str]"]:
+def waiting_broker(server: databases.Server, *options: str) -> Iterator[subprocess.Popen[str]]:
     """Start a broker while its store is down; yield it once it logs that it is waiting."""
     server.kill()
     with started_broker(databases.postgres_url(server.address), *options) as broker:

@@ -144,10 +144,8 @@ async def test_commit_with_the_previous_epoch_is_valid_for_a_retained_partition(
             offsets = [
                 {"name": topic, "partitions": [{"partition_index": 0, "committed_offset": 1}]}
             ]
-            assert (
-                await producer.commit_offset(1, **member, generation_id=epoch, topics=offsets)
-                is code
-            )
+            fields = {**member, "generation_id_or_member_epoch": epoch}
+            assert await producer.commit_offset(1, **fields, topics=offsets) is code
 
 
 @on_virtual_time

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -24,8 +24,6 @@ from tidings.topics import append_rules
 from tidings.topics.append_rules import COMPRESSED_ON_LOOP_BYTES_MAX
 from tidings.types import Offset, TopicPartition
 
-T = TypeVar("T")
-
 NEWS = TopicPartition("news", 0)
 LARGE = batch_of([SampleRecord(value=bytes(BYTES_ON_LOOP_MAX))], attributes=Compression.ZSTD)
 PART = Random(1).randbytes(COMPRESSED_ON_LOOP_BYTES_MAX // 2)
@@ -38,7 +36,7 @@ class SlowWorkers:
     def __init__(self) -> None:
         self.calls = 0
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         self.calls += 1
         await asyncio.sleep(1)
         return work()

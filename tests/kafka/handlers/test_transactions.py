@@ -452,7 +452,7 @@ def test_txn_offset_commit_of_an_unknown_member_is_rejected() -> None:
     async def scenario(broker: Broker) -> None:
         client = TransactionalProducer(broker)
         await client.init()
-        fields = {"generation_id": 4, "member_id": "m"}
+        fields = {"generation_id_or_member_epoch": 4, "member_id": "m"}
         assert await client.commit_offset(1, **fields) is ErrorCode.illegal_generation
 
     with_broker(scenario)

@@ -25,17 +25,17 @@ ATTRIBUTES = (
     *("0.9.2342.19200300.100.1.1", "0.9.2342.19200300.100.1.25", "1.3.6.1.4.1.99999.1"),
 )
 
-UTF8, PRINTABLE, IA5, UNIVERSAL = 0x0C, 0x13, 0x16, 0x1C
+UTF8, PRINTABLE, T61, IA5, UNIVERSAL, BMP = 0x0C, 0x13, 0x14, 0x16, 0x1C, 0x1E
 ENCODINGS = {
     UTF8: "utf-8",
     PRINTABLE: "ascii",
     IA5: "ascii",
     UNIVERSAL: "utf-32-be",
     0x12: "ascii",
-    0x14: "latin-1",
+    T61: "latin-1",
     0x1A: "ascii",
     0x1B: "ascii",
-    0x1E: "utf-16-be",
+    BMP: "utf-16-be",
 }
 """Text encodings by DER string type."""
 
@@ -64,6 +64,8 @@ def object_identifier(oid: str) -> bytes:
 
 
 def attribute(oid: str, text: str, tag: int = UTF8) -> bytes:
+    if tag == BMP:
+        text = text.replace("😀", "雪")  # That type has no surrogate pairs.
     value = der(tag, text.encode(ENCODINGS[tag], "replace"))
     return der(0x30, object_identifier(oid) + value)
 
@@ -87,6 +89,8 @@ def name(*parts: list[bytes]) -> bytes:
         (name([attribute(COMMON_NAME, 'a,b=c+<>#;"\\')]), r"CN=a\,b\=c\+\<\>\#\;\"" + r"\\"),
         (name([attribute(COMMON_NAME, "  a b ")]), r"CN=\ \ a b\ "),
         (name([attribute(COMMON_NAME, "a\0é")]), r"CN=a\00é"),
+        (name([attribute(COMMON_NAME, "José", T61)]), "CN=José"),
+        (name([attribute(COMMON_NAME, "a雪", BMP)]), "CN=a雪"),
         (name([attribute(COMMON_NAME, "a", UNIVERSAL)]), "CN=#1c0400000061"),
     ],
 )

@@ -208,9 +208,17 @@ def test_weak_certificate_is_not_reported_as_a_wrong_password(
         [*sign, "-out", certificate],
     ):
         subprocess.run([openssl, *command], check=True, capture_output=True)
-    with pytest.raises(InvalidRequest, match=reason) as raised:
-        Certificates(TlsSettings(Path(certificate), Path(key), "right"))
-    assert "password" not in str(raised.value)
+    settings = TlsSettings(Path(certificate), Path(key), "right")
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, "right")
+    except ssl.SSLError:
+        with pytest.raises(InvalidRequest, match=reason) as raised:
+            Certificates(settings)
+        assert "password" not in str(raised.value)
+    else:
+        # OpenSSL 3.6.5 leaves the signature of a server's own certificate to its clients.
+        assert digest == "-sha1"
+        Certificates(settings)
 
 
 def test_key_of_a_different_algorithm_is_reported_as_a_mismatch(

@@ -76,7 +76,7 @@ async def request(client: Client, module: str, version: int, **values: Any) -> A
     client.write(module, version, **values)
     try:
         return read_response(module, version, await client.read())
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return CLOSED
 
 

@@ -107,7 +107,7 @@ async def login_after(stream: bytes, size: int) -> Login:
             tasks.create_task(send())
             try:
                 await log_in(guest, login, broker.settings, answer)
-            except (LoginRefused, InvalidRequest, EOFError):
+            except LoginRefused, InvalidRequest, EOFError:
                 assert login.session is None
             else:
                 assert login.session is not None

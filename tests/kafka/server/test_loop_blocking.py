@@ -10,7 +10,6 @@ import uuid
 from collections.abc import Callable, Iterator
 from random import Random
 from types import FrameType
-from typing import TypeVar
 
 import pytest
 
@@ -28,8 +27,6 @@ from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import SimLoop, new_loop
 from tidings.types import Offset, TopicPartition
-
-T = TypeVar("T")
 
 CALLS_MAX = 12_000
 """The maximum number of calls between two yields to the loop."""
@@ -87,7 +84,7 @@ class CallCounter:
             self.total += 1
             self.longest = max(self.longest, self._since_yield)
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Run a function as if on another thread."""
         await asyncio.sleep(0)
         profiler = sys.getprofile()

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from itertools import count
 from random import Random
-from typing import TypeVar
 
 import pytest
 
@@ -18,8 +17,6 @@ from tidings.simulator.faults.copy_faults import CopyFaults, Killed, MemoryStore
 from tidings.simulator.judges.backup_judge import verify_stores
 from tidings.testing.loop import run
 from tidings.types import Offset, Slot, TopicPartition
-
-T = TypeVar("T")
 
 KEPT, SHORT_LIVED, TRANSACTIONAL = (
     TopicPartition(name, 0) for name in ("kept", "short", "transactions")
@@ -210,7 +207,7 @@ class StallingFaults(CopyFaults):
         self.stalled = asyncio.Event()
         self.released = asyncio.Event()
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         if self.call_count == self._at_call:
             self.stalled.set()
             await self.released.wait()

@@ -90,7 +90,7 @@ class Clients:
             assert not thread.is_alive()
 
 
-def broker(port: int, output: "tempfile._TemporaryFileWrapper[bytes]", *options: str) -> Server:
+def broker(port: int, output: tempfile._TemporaryFileWrapper[bytes], *options: str) -> Server:
     command = [sys.executable, "-m", "tidings", "serve", "--port", str(port), "--no-console"]
     command += ["--no-schema-registry", *options]
     return Server(command, f"127.0.0.1:{port}", ready="listens on", output=output)

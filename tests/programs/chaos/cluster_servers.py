@@ -84,7 +84,7 @@ def _is_leader(server: Server) -> bool:
     try:
         connection.request("POST", "/v3/maintenance/status", "{}")
         status = json.loads(connection.getresponse().read())
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return False
     finally:
         connection.close()

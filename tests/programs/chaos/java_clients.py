@@ -77,9 +77,9 @@ class JavaRecord(NamedTuple):
 
     position: tuple[str, int, int | None]
     data: bytes = b""
-    failure: "JavaError | None" = None
+    failure: JavaError | None = None
 
-    def error(self) -> "JavaError | None":
+    def error(self) -> JavaError | None:
         """Return the error, if any."""
         return self.failure
 

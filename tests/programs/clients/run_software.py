@@ -270,7 +270,10 @@ def _post(url: str, body: Json) -> bool:
     try:
         with opener.open(request, timeout=TIMEOUT_S):
             return True
-    except (OSError, urllib.error.URLError):
+    except urllib.error.HTTPError as error:
+        error.close()
+        return False
+    except OSError:
         return False
 
 

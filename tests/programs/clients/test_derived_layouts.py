@@ -19,9 +19,6 @@ WIRE_TYPES = {"error_code": "int16", "timedelta_i32": "int32", "timedelta_i64": 
 RENAMED = {"generation_id_or_member_epoch": "generation_id"}
 """Fields whose name depends on the Kafka release."""
 
-ALWAYS_NULL = ("TopologyDescription",)
-"""Structures that Tidings always sends as null, and whose fields it does not define."""
-
 
 def includes(versions: str, version: int) -> bool:
     lowest, _, highest = versions.rstrip("+").partition("-")
@@ -68,14 +65,12 @@ def our_layout(entity: Entity) -> list[tuple[Any, ...]]:
 @pytest.mark.extended
 @pytest.mark.parametrize(("module", "version"), DERIVATIONS)
 def test_derived_version_matches_kafka_message_definition(module: str, version: int) -> None:
-    is_old = version < DERIVATIONS[module, version].base_version
     with skip_if_missing():
-        (jar,) = java_client_jars("3.4.1" if is_old else "4.4.0").glob("kafka-clients-*.jar")
+        (jar,) = java_client_jars("3.4.1").glob("kafka-clients-*.jar")
     for entity in (request_class(module, version), response_class(module, version)):
         text = zipfile.Path(jar, f"common/message/{entity.__name__}.json").read_text()
         definition = json.loads(re.sub(r"(?m)^\s*//.*", "", text))
         assert includes(definition["validVersions"], version)
         assert entity.__flexible__ == includes(definition["flexibleVersions"], version)
         structures = {item["name"]: item["fields"] for item in definition.get("commonStructs", ())}
-        structures |= dict.fromkeys(ALWAYS_NULL, ())
         assert our_layout(entity) == kafka_layout(definition["fields"], version, structures)

@@ -118,7 +118,7 @@ def with_kafka_python(settings: ClientSettings) -> bytes | None:
 CLIENTS = [with_confluent_kafka, with_aiokafka, with_kafka_python]
 
 
-def fails_to_connect(client: "Client", settings: ClientSettings) -> bool:
+def fails_to_connect(client: Client, settings: ClientSettings) -> bool:
     BOOTSTRAP_TIMEOUTS_MS.append(1000)
     try:
         return client(settings) is None

@@ -187,7 +187,7 @@ async def outcome(client: Client, module: str, version: int, **values: Any) -> t
     try:
         async with asyncio.timeout(WAIT_TIMEOUT_S):
             response = await client.request(module, version, **values)
-    except (TimeoutError, asyncio.IncompleteReadError):
+    except TimeoutError, asyncio.IncompleteReadError:
         return NO_RESPONSE
     errors = {code for code in codes(response) if ErrorCode(code).name.endswith("ation_failed")}
     request_text = repr(values)

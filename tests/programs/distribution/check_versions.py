@@ -53,8 +53,7 @@ def main(versions, python, *arguments):
     group = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["dev"]
     tools = [requirement for requirement in group if isinstance(requirement, str)]
     omitted = ["duckdb>", "mypy", "ruff", "types-"]
-    if "duckdb==1." not in pins.read_text():
-        omitted.append("duckdb-extension")  # These packages exist only for DuckDB 1.
+    omitted.append("duckdb-extension")  # Each of these requires one exact version of DuckDB.
     tools = [name for name in tools if not name.startswith(tuple(omitted))]
     install(programs, "--requirement", pins, "--editable", ROOT, *tools)
     # Unlocked versions emit deprecation warnings, which Python hides from users by default.

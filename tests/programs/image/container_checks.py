@@ -14,7 +14,6 @@ import pytest
 from tests import ROOT
 from tests.programs.image.docker import IMAGE, TIMEOUT_S, Project, cluster_at, consume, produce, run
 from tests.programs.image.run import IS_ISOLATED
-from tests.support.archives import extract_all
 from tidings.clock import SystemClock
 from tidings.kafka_config.images import IMAGES, VOLUMES
 from tidings.testing.authority import Authority
@@ -90,7 +89,7 @@ def test_volume_that_is_mounted_later_replaces_the_anonymous_one(project):
 def test_volume_of_a_released_image_opens(project, tmp_path, bind_mount, layout, options):
     volume, parent, log_dirs = layout
     with tarfile.open(ROOT / "tests/released/level_7.tar.xz") as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     (tmp_path / "bind" / parent).mkdir(parents=True)
     (tmp_path / "folder").rename(tmp_path / "bind" / parent / "tidings-data")
     service = bind_mount(10001, volume) | {"environment": {"KAFKA_LOG_DIRS": log_dirs}}

@@ -57,7 +57,7 @@ def main() -> int:
             ledger = [sys.executable, str(SHOP / "ledger.py"), "alone"]
             local = [f"--database=DATABASE_URL={url}/shop", "--", *ledger]
             local_s = mean_run_s("processes", local, environment)
-        variables = {"BASE": base or "python:3.11-slim", "PACKAGES": str(python_packages())}
+        variables = {"BASE": base or "python:3.14-slim", "PACKAGES": str(python_packages())}
         compose = [f"--compose={SHOP / 'ledger.yaml'}"]
         extra_s = mean_run_s("containers", compose, {**environment, **variables}) - local_s
     sys.stdout.write(f"Containers add {extra_s:.1f} s to a run (goal: {EXTRA_MAX_S:g} s).\n")

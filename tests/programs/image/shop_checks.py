@@ -28,7 +28,7 @@ pytestmark = pytest.mark.timeout(2 * TIME_LIMIT_S)
 
 
 def python_packages() -> Path:
-    return dependencies.python_packages("3.11", ["confluent-kafka", "asyncpg"])
+    return dependencies.python_packages("3.14", ["confluent-kafka", "asyncpg"])
 
 
 def programs() -> tuple[Path, Path, Path]:

@@ -97,7 +97,7 @@ class Expectations:
     """The expected failures, by class and method."""
 
     @classmethod
-    def load(cls, path: Path) -> "Expectations":
+    def load(cls, path: Path) -> Expectations:
         """Read the file.
 
         Raises:

@@ -167,7 +167,7 @@ def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes])
         try:
             with urllib.request.urlopen(request, timeout=REQUEST_TIMEOUT_S) as response:
                 page = json.load(response)
-        except (URLError, TimeoutError):
+        except URLError, TimeoutError:
             page = {"error": {"errorName": STARTING}}
         rows += page.get("data", [])
         if "error" in page:

@@ -165,7 +165,7 @@ async def test_txn_offset_commit_v6_names_topics_by_id() -> None:
             response = await call(broker, "txn_offset_commit", 6, **request)
             return [(topic.topic_id, topic.partitions[0].error_code) for topic in response.topics]
 
-        by_unknown_member = await commit(member_id="m", generation_id=3)
+        by_unknown_member = await commit(member_id="m", generation_id_or_member_epoch=3)
         assert by_unknown_member[0] == (ids[0], ErrorCode.group_id_not_found)
         assert await commit() == [(ids[0], NONE), (ids[1], ErrorCode.unknown_topic_id)]
         await call(broker, "end_txn", 5, committed=True, **producer)

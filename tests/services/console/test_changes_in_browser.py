@@ -5,7 +5,7 @@ import json
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from tests.services.console.setups import (
+from tests.support.servers.console_setups import (
     begin,
     console_of,
     new_topic,

@@ -6,7 +6,8 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.services.console.setups import (
+from tests.support.dead_letters import HEADERS
+from tests.support.servers.console_setups import (
     SAVE_TO_VARIABLE,
     console_of,
     new_topic,
@@ -14,7 +15,6 @@ from tests.services.console.setups import (
     transactional,
     visit,
 )
-from tests.support.dead_letters import HEADERS
 from tidings.embedded import NewRecord
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka import Producer
 
-from tests.services.console.setups import begin, transactional, visit
 from tests.support.servers import brokers, databases
+from tests.support.servers.console_setups import begin, transactional, visit
 from tests.support.servers.consoles import running_console
 from tests.support.servers.members import cluster_member
 from tests.support.servers.skipping import skip_if_missing

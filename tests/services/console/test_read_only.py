@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.services.console.setups import secured_or_open, transactional
 from tests.support.servers.console_pages import PAGES, Page
+from tests.support.servers.console_setups import secured_or_open, transactional
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tidings.services.console.application import console_application
 

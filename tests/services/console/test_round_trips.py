@@ -12,9 +12,9 @@ from click.testing import CliRunner
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
-from tests.services.console.setups import SAVE_TO_VARIABLE
 from tests.support.awkward_records import AWKWARD, bytes_of
 from tests.support.servers.console_pages import Page
+from tests.support.servers.console_setups import SAVE_TO_VARIABLE
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
 from tidings.cli import main
 from tidings.embedded import NewRecord

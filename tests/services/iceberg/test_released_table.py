@@ -16,7 +16,6 @@ import pytest
 from confluent_kafka import Producer
 from pyiceberg.catalog import load_catalog
 
-from tests.support.archives import extract_all
 from tests.support.iceberg.table_broker import duckdb_reader, running_broker
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
@@ -31,7 +30,7 @@ FROM tidings.topics.orders o LEFT JOIN tidings.topics.payments p ON p.value.n = 
 
 def test_released_table_supports_append_join_and_rebuild(tmp_path: Path) -> None:
     with tarfile.open(ARCHIVE) as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     (tmp_path / "tables").rename(tmp_path / "data")
     total = sum(n for n in range(1201) if n % 100 != 99)
     with (
@@ -54,7 +53,7 @@ def test_released_table_supports_append_join_and_rebuild(tmp_path: Path) -> None
 
 def test_tables_without_readings_keep_their_rows_and_take_another_format(tmp_path: Path) -> None:
     with tarfile.open(ARCHIVE.with_name("tables_b0504b2f.tar.xz")) as archive:
-        extract_all(archive, tmp_path)
+        archive.extractall(tmp_path)
     (tmp_path / "tables").rename(tmp_path / "data")
     with running_broker(tmp_path, "--retention-ms=-1") as broker:
         catalog = load_catalog("tidings", uri=broker.catalog)

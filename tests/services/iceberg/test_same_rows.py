@@ -51,7 +51,7 @@ QUERIES = [
 ]
 
 
-def expected_results(records: list["Record"]) -> list[list[tuple]]:
+def expected_results(records: list[Record]) -> list[list[tuple]]:
     """Return the results of `QUERIES`, computed without SQL."""
     decoded = [record for record in records if record.value is not None]
     values = [record.value for record in decoded]

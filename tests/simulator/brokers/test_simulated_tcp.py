@@ -30,14 +30,14 @@ class TwoHosts:
         # Keep references, because the streams are never closed.
         self._connected: list[Streams] = []
 
-    def run(self, scenario: Callable[["TwoHosts"], Awaitable[None]]) -> None:
+    def run(self, scenario: Callable[[TwoHosts], Awaitable[None]]) -> None:
         try:
             self.loop.run_until_complete(self._run(scenario))
         finally:
             self.loop.cancel_all()
             self.loop.close()
 
-    async def _run(self, scenario: Callable[["TwoHosts"], Awaitable[None]]) -> None:
+    async def _run(self, scenario: Callable[[TwoHosts], Awaitable[None]]) -> None:
         async with asyncio.TaskGroup() as tasks:
             await tasks.create_task(self._listen(), context=self.b.context)
             await tasks.create_task(cast("Any", scenario(self)), context=self.a.context)

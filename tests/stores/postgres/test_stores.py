@@ -583,10 +583,9 @@ def test_invalid_postgres_url_is_refused(bad_url: str) -> None:
     run_real(main())
 
 
-@pytest.mark.parametrize("error", [KeyError("uid not found"), OSError("No username set")])
-def test_url_without_a_user_is_refused_if_the_user_id_has_no_name(error, monkeypatch) -> None:
+def test_url_without_a_user_is_refused_if_the_user_id_has_no_name(monkeypatch) -> None:
     def getuser() -> str:
-        raise error
+        raise OSError("No username set")
 
     async def main() -> None:
         with pytest.raises(InvalidRequest, match="or set PGUSER"):

@@ -39,7 +39,7 @@ class Acknowledged:
     pending_cells: list[bytes] = field(default_factory=list)
     pending_below: int = 0
 
-    def copy(self) -> "Acknowledged":
+    def copy(self) -> Acknowledged:
         return replace(self, entries=[*self.entries], pending_cells=[*self.pending_cells])
 
 

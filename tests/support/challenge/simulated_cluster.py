@@ -79,7 +79,7 @@ class SimulatedCluster:
         self.muted: dict[str, str] = {}
         self.on_muted: Callable[[], None] | None = None
 
-    async def __aenter__(self) -> "SimulatedCluster":
+    async def __aenter__(self) -> SimulatedCluster:
         self._tasks = await asyncio.TaskGroup().__aenter__()
         return self
 

@@ -319,10 +319,10 @@ def _invalid_ids(producer: Producer) -> list[Any]:
 def _unknown_member(producer: Producer) -> list[Any]:
     """Offset commits from an unknown member."""
     retry(producer.init)
-    member = {"generation_id": 3, "member_id": "nobody"}
+    member = {"generation_id_or_member_epoch": 3, "member_id": "nobody"}
     return [
         retry(lambda: producer.commit_offsets(5, **member)),
-        retry(lambda: producer.commit_offsets(5, generation_id=3)),
+        retry(lambda: producer.commit_offsets(5, generation_id_or_member_epoch=3)),
         retry(lambda: producer.commit_offsets(5)),
         retry(producer.end),
         retry(lambda: producer.commit_offsets(5, **member)),

@@ -7,7 +7,6 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ClusterMetadata
@@ -18,8 +17,6 @@ from tests.support.servers.databases import Server
 from tests.support.servers.members import cluster_member
 from tests.support.servers.ports import free_port
 from tests.support.sweeps import sample
-
-T = TypeVar("T")
 
 BROKERS = 3
 RECORDS_PER_S = sample(40, sweep=500)
@@ -138,7 +135,7 @@ A broker that was paused or starved of CPU is dropped from the metadata, and lat
 """
 
 
-def with_retries(call: Callable[[], T]) -> T:
+def with_retries[T](call: Callable[[], T]) -> T:
     """Call a client function, retrying while brokers come and go."""
     deadline = time.monotonic() + WAIT_TIMEOUT_S  # noqa: TID251 -- real processes
     while True:
@@ -242,7 +239,7 @@ class Load:
         assert self._producer.flush(WAIT_TIMEOUT_S) == 0
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Load"]:
+    def running(self) -> Iterator[Load]:
         """Produce until the block ends, then flush."""
         thread = threading.Thread(target=self._run)
         thread.start()
@@ -353,7 +350,7 @@ class Member:
         self._consumer.close()
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Member"]:
+    def running(self) -> Iterator[Member]:
         """Consume until the block ends, then leave the group."""
         thread = threading.Thread(target=self._run)
         thread.start()

@@ -44,7 +44,7 @@ async def read_until_closed(channel: Channel) -> None:
     try:
         while True:
             await channel.read()
-    except (EOFError, ConnectionResetError):
+    except EOFError, ConnectionResetError:
         pass
 
 

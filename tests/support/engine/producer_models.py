@@ -76,20 +76,20 @@ class Producer(NamedTuple):
             return None
         return batch
 
-    def send(self, batch: Batch) -> "Producer":
+    def send(self, batch: Batch) -> Producer:
         """Put a batch in flight."""
         unsent_from = max(self.unsent_from, batch.first + batch.count)
         return self._replace(in_flight=(*self.in_flight, batch), unsent_from=unsent_from)
 
-    def give_up(self) -> "Producer":
+    def give_up(self) -> Producer:
         """Fail the oldest batch without an epoch bump, as on a timeout or an unknown topic."""
         return self._replace(pending=self.pending[1:])
 
-    def disconnect(self) -> "Producer":
+    def disconnect(self) -> Producer:
         """Drop the connection, losing the responses to all requests in flight."""
         return self._replace(in_flight=())._drained()
 
-    def receive(self, code: Code) -> "Producer":
+    def receive(self, code: Code) -> Producer:
         """Handle the response to the oldest request in flight."""
         batch = self.in_flight[0]
         producer = self._replace(in_flight=self.in_flight[1:])
@@ -97,7 +97,7 @@ class Producer(NamedTuple):
             producer = producer._react(batch, code)
         return producer._drained()
 
-    def _react(self, batch: Batch, code: Code) -> "Producer":
+    def _react(self, batch: Batch, code: Code) -> Producer:
         index = self.pending.index(batch)
         earlier, later = self.pending[:index], self.pending[index + 1 :]
         sequence = self.sequence_of(batch.first)
@@ -124,7 +124,7 @@ class Producer(NamedTuple):
                 return self._replace(is_draining=True, must_bump=True)
         return self
 
-    def _drained(self) -> "Producer":
+    def _drained(self) -> Producer:
         """Resume sending once nothing is in flight, bumping the epoch if required."""
         if self.in_flight or not self.is_draining:
             return self

@@ -30,23 +30,23 @@ class PlainFormat:
         self._read = read
         self._width = width
 
-    async def addition(self, _topic: object, base: bytes | None) -> "PlainAddition":
+    async def addition(self, _topic: object, base: bytes | None) -> PlainAddition:
         return PlainAddition(base, self._width)
 
-    async def widening(self, _topic: object, base: bytes, needs: Mapping) -> "PlainWidening":
+    async def widening(self, _topic: object, base: bytes, needs: Mapping) -> PlainWidening:
         return PlainWidening(base, self._read, needs["value"].integer if needs else 0)
 
     async def raw_rows(self, _base: bytes) -> int:
         return 0
 
-    async def merge(self, base: bytes, names: Names) -> "PlainMerger | None":
+    async def merge(self, base: bytes, names: Names) -> PlainMerger | None:
         old = json.loads(base)[-1][-MERGED_MIN:]
         if len(old) < MERGED_MIN:
             return None
         rows = [row for name in old for row in json.loads(await self._read(name))]
         return PlainMerger(old, {f"{names.origin}{names.first}": json.dumps(rows).encode()})
 
-    async def rebuild(self, _topic: object, base: bytes) -> "PlainRebuild":
+    async def rebuild(self, _topic: object, base: bytes) -> PlainRebuild:
         return PlainRebuild(base, self._read)
 
     async def drop(self, base: bytes, names: Names, before_ms: int) -> Change | None:

@@ -83,8 +83,6 @@ def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
 @contextmanager
 def duckdb_reader(catalog: str, attach: str = "") -> Iterator[duckdb.DuckDBPyConnection]:
     """Yield a connection with the catalog attached as `tidings`."""
-    if not duckdb.__version__.startswith("1."):
-        pytest.skip("DuckDB's Iceberg extension is packaged only for DuckDB 1")
     # By default DuckDB downloads missing extensions and their dependencies.
     no_download = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     with duckdb.connect(config=no_download) as connection:

@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 from tests.support.kafka.groups_log import State, StoredGroup
-from tests.support.kafka.simulated_group import GroupSimulation, LostError, T, UnsettledLog
+from tests.support.kafka.simulated_group import GroupSimulation, LostError, UnsettledLog
 from tidings.core.entry import ANY_VERSION
 from tidings.core.membership.messages import GroupError
 from tidings.kafka.groups.group_coordinator import GroupCoordinator
@@ -103,7 +103,7 @@ class Fold:
 class Broker:
     """A broker and its view of the preferred coordinator."""
 
-    def __init__(self, world: "Coordinators", number: int) -> None:
+    def __init__(self, world: Coordinators, number: int) -> None:
         self._rng = random.Random(f"{world.seed}/broker {number}")
         self._number = number
         self._world = world
@@ -157,7 +157,7 @@ class Coordinators(GroupSimulation):
             self._discovered[name] = self.brokers[bootstrap_broker.preferred].coordinator
         return self._discovered[name]
 
-    async def call(self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
+    async def call[T](self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
         try:
             response = await super().call(request)
         except LostError:

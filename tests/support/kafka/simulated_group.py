@@ -9,7 +9,6 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from tests.support.kafka.groups_log import GroupsLog, StoredGroup
 from tidings.core.membership.document import MemberProtocol, decode_group
@@ -32,8 +31,6 @@ REBALANCE_MS = 10_000
 HEARTBEAT_S = 1.0
 REQUEST_S_MAX = 15.0
 """The consumers' request timeout."""
-
-T = TypeVar("T")
 
 
 class LostError(Exception):
@@ -132,7 +129,7 @@ class GroupSimulation:
         """Return the coordinator, or None while it is down."""
         return self._coordinator
 
-    async def call(self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
+    async def call[T](self, request: Callable[[GroupCoordinator], Awaitable[T]]) -> T:
         """Send a request over the network; raise `LostError` if no response arrives."""
         try:
             async with asyncio.timeout(REQUEST_S_MAX):

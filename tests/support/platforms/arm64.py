@@ -1,14 +1,16 @@
-"""Runs Debian's Python for ARM64 under qemu, with the C modules compiled for that processor."""
+"""Runs conda-forge's Python for ARM64 under qemu, with Tidings compiled for that processor."""
 
 import os
-import shutil
 from pathlib import Path
 
 from tests.programs.sanitizers import compiled_copy
 from tests.support.platforms.packages import LOCK, install_packages
 from tests.support.servers.dependencies import cached_build, find_program, run
 
-DEBIAN_PACKAGES = ("python3.11-minimal", "libpython3.11-dev", "libstdc++6")
+PYTHON = "python3.14"
+
+C_LIBRARY = "/usr/aarch64-linux-gnu"
+"""Where Debian's cross compiler has its C library."""
 
 TEST_PACKAGES = ("fastavro", "lz4", "python-snappy", "zstandard")
 
@@ -17,28 +19,22 @@ def arm64_root() -> Path:
     """Return a root folder with Python for ARM64, and with the packages that the tests need.
 
     Raises:
-        Missing: This is not Debian 12, or a registry is unreachable.
+        Missing: micromamba is not installed, or a registry is unreachable.
     """
 
     def build(folder: Path) -> None:
-        # apt gets private lists and a private cache, so that the machine stays as it is.
-        apt = folder / "apt"
-        for name in ("lists/partial", "archives/partial"):
-            (apt / name).mkdir(parents=True)
-        (apt / "status").touch()
-        settings = [
-            "APT::Architecture=arm64",
-            "APT::Architectures=arm64",
-            "APT::Sandbox::User=root",
-        ]
-        settings += [f"Dir::State={apt}", f"Dir::State::status={apt}/status", f"Dir::Cache={apt}"]
-        command = [find_program("apt-get"), "-qq", *(f"--option={line}" for line in settings)]
-        run([*command, "update"])
-        run([*command, "install", "--download-only", "--no-install-recommends", *DEBIAN_PACKAGES])
-        for package in apt.glob("archives/*.deb"):
-            run(["dpkg-deb", "--extract", str(package), str(folder)])
-        shutil.rmtree(apt)
-        packages = folder / "usr/lib/python3/dist-packages"
+        options = ["--yes", "--quiet", "--channel=conda-forge", "--platform=linux-aarch64"]
+        run(
+            [
+                find_program("micromamba"),
+                "create",
+                *options,
+                f"--prefix={folder}/usr",
+                "python=3.14",
+                "libstdcxx",
+            ]
+        )
+        packages = folder / "usr/lib" / PYTHON / "site-packages"
         install_packages("aarch64-manylinux_2_28", packages, TEST_PACKAGES)
 
     recipe = [LOCK, Path(__file__), Path(__file__).with_name("packages.py")]
@@ -53,13 +49,12 @@ def create_python(folder: Path) -> Path:
     """
     qemu, compiler = find_program("qemu-aarch64-static"), find_program("aarch64-linux-gnu-gcc")
     root, source = arm64_root(), folder / "src"
-    headers = [f"-I{root}/usr/include/python3.11", "-idirafter", f"{root}/usr/include"]
-    compiled_copy(source, [compiler, "-O2", "-fPIC", "-shared", *headers])
+    compiled_copy(source, [compiler, "-O2", "-fPIC", "-shared", f"-I{root}/usr/include/{PYTHON}"])
     # The script passes its own name as the program's, so that child processes use qemu too.
     script = folder / "python"
     script.write_text(
         f'#!/bin/sh\nexport PYTHONHOME="{root}/usr" PYTHONPATH="{source}{os.pathsep}$PYTHONPATH"\n'
-        f'exec {qemu} -L "{root}" -0 "$0" "{root}/usr/bin/python3.11" "$@"\n'
+        f'exec {qemu} -L {C_LIBRARY} -0 "$0" "{root}/usr/bin/{PYTHON}" "$@"\n'
     )
     script.chmod(0o755)
     return script

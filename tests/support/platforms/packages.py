@@ -23,7 +23,7 @@ def install_packages(platform: str, target: Path, more: Sequence[str] = ()) -> N
     command += [
         f"--python={sys.executable}",
         f"--python-platform={platform}",
-        "--python-version=3.11",
+        "--python-version=3.14",
     ]
     command += ["--only-binary=:all:", f"--target={target}", f"--constraint={LOCK}"]
     command += [f"--requirement={ROOT / 'pyproject.toml'}", "--extra=sql", "--extra=registry"]

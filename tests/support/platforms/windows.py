@@ -1,7 +1,4 @@
-"""Runs CPython for Windows under Wine, with the checkout installed as a user would install it.
-
-The interpreter is Python 3.11, because later versions call WMI, which Wine 8 lacks.
-"""
+"""Runs CPython for Windows under Wine, with the checkout installed as a user would install it."""
 
 import os
 import re
@@ -33,9 +30,13 @@ def windows_python() -> Path:
     def build(folder: Path) -> None:
         home = folder / "python"
         options = ["--yes", "--quiet", "--channel=conda-forge", "--platform=win-64"]
-        run([find_program("micromamba"), "create", *options, f"--prefix={home}", "python=3.11"])
+        run([find_program("micromamba"), "create", *options, f"--prefix={home}", "python=3.14"])
         shutil.rmtree(home / "lib", ignore_errors=True)  # Wine would confuse it with Lib.
+        (home / "DLLs" / "_wmi.pyd").unlink()  # Wine 8 lacks WMI, which Python can do without.
         packages = home / "Lib" / "site-packages"
+        # Wine 8 also lacks CopyFile2, without which Python copies files itself.
+        copying = home / "Lib" / "shutil.py"
+        copying.write_bytes(copying.read_bytes().replace(b'"CopyFile2"', b'"NoCopyFile2"'))
         install_packages("x86_64-pc-windows-msvc", packages, ["hatchling", "pip"])
         library = ["-shared", str(source), "-o", str(home / "bcryptprimitives.dll"), "-ladvapi32"]
         run([find_program("x86_64-w64-mingw32-gcc"), *library])
@@ -43,7 +44,9 @@ def windows_python() -> Path:
         pin = re.search(r"^pytest==\S+", LOCK.read_text(), re.MULTILINE)[0]
         run([sys.executable, "-m", "pip", "download", "--no-deps", f"--dest={folder}", pin])
 
-    return cached_build("windows-python", [LOCK, source, HERE / "packages.py"], build)
+    return cached_build(
+        "windows-python", [LOCK, source, Path(__file__), HERE / "packages.py"], build
+    )
 
 
 class Windows:

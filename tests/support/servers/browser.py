@@ -112,7 +112,7 @@ class Browser:
             self._call("Target.closeTarget", targetId=target)
             self._session = previous
 
-    def __enter__(self) -> "Browser":
+    def __enter__(self) -> Browser:
         return self
 
     def __exit__(

@@ -8,7 +8,7 @@ import sys
 import threading
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -72,6 +72,19 @@ class Console:
         assert status == 200, body
         lines = [json.loads(line) for line in body.splitlines()]
         return [line for line in lines if "offset" in line], lines[-1]
+
+    def live(self, topic: str, **query: object) -> Callable[[], dict[str, Any]]:
+        """Open the live view. Return a function that gets what has arrived since its last call."""
+        position = ""
+
+        def ask() -> dict[str, Any]:
+            nonlocal position
+            found = self.get(f"topics/{topic}/live", position=position, **query)
+            position = found["position"]
+            return found
+
+        ask()
+        return ask
 
     def preview(self, topic: str, **query: object) -> list[dict[str, Any]]:
         """Return the lines that describe the steps in which the matches of a search are resent."""

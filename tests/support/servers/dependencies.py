@@ -139,19 +139,19 @@ def software_packages(name: str) -> Path:
     return cached_build(f"software-{name}", [recipe], build)
 
 
-def duckdb_2() -> Path:
-    """Return a folder with DuckDB 2; the virtual environment has DuckDB 1.
+def duckdb_1() -> Path:
+    """Return a folder with DuckDB 1; the virtual environment has DuckDB 2.
 
     Raises:
         Missing: The registry is unreachable.
     """
-    recipe = SQL_TESTS / "duckdb_2.txt"
+    recipe = SQL_TESTS / "duckdb_1.txt"
 
     def build(folder: Path) -> None:
         options = ["--quiet", "--no-deps", "--target", str(folder), "--requirement", str(recipe)]
         run([sys.executable, "-m", "pip", "install", *options])
 
-    return cached_build("duckdb-2", [recipe], build)
+    return cached_build("duckdb-1", [recipe], build)
 
 
 def spark() -> tuple[Path, Path]:
@@ -309,7 +309,7 @@ def go_client(module: str, version: str, adapter: str, *more_files: str) -> Path
             if adapter == "sarama":
                 text = text.replace("github.com/IBM/sarama", module)
             (folder / source.name).write_text(text)
-        lines = ["module client", "go 1.26.0", *(f"require {line}" for line in requirements)]
+        lines = ["module client", "go 1.27.0", *(f"require {line}" for line in requirements)]
         (folder / "go.mod").write_text("\n".join(lines) + "\n")
         _build_go(folder, "-mod=mod", "-tags", adapter, ".")
 
@@ -490,13 +490,14 @@ def testcontainers_programs() -> dict[str, list[str]]:
         "java": java("-cp", f"{jars}:{jars}/*", "Client"),
         "python": ["env", f"PYTHONPATH={packages}", sys.executable, f"{TESTCONTAINERS}/client.py"],
     }
-    # Version 12 needs Node.js 22, and waits for the broker differently from version 11.
-    is_recent = subprocess.check_output([find_program("node"), "--version"], text=True) >= "v22"
-    node = "node" if is_recent else str(conda_programs("nodejs", ">=22") / "node")
+    # Version 12 waits for the broker differently from version 11.
     for version in ("11.14.0", "12.2.0"):
         name, package = f"testcontainers-node-{version}", f"@testcontainers/kafka@{version}"
         folder = _npm_packages(name, TESTCONTAINERS / "node", package)
-        commands[f"node-{version.partition('.')[0]}"] = [node, str(folder / "client.js")]
+        commands[f"node-{version.partition('.')[0]}"] = [
+            find_program("node"),
+            str(folder / "client.js"),
+        ]
     return commands
 
 

@@ -12,7 +12,6 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
-from typing import ParamSpec
 
 import pytest
 
@@ -21,15 +20,13 @@ from tests.support.servers.dependencies import Missing
 from tests.support.servers.hosts import in_namespaces, namespaces_unavailable_reason
 from tests.support.servers.skipping import skip_if_missing
 
-P = ParamSpec("P")
-
 _SKIPPED = 77
 _CLOUD_VARIABLES = ("AWS_", "AZURE_", "GOOGLE_")
 
 _unavailable_reason = functools.cache(namespaces_unavailable_reason)
 
 
-def isolated(function: Callable[P, None]) -> Callable[P, None]:
+def isolated[**P](function: Callable[P, None]) -> Callable[P, None]:
     """Run a module-level function in isolation. Its arguments must be picklable."""
 
     @functools.wraps(function)

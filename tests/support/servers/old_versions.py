@@ -1,4 +1,4 @@
-"""Runs Tidings as it was at an earlier commit, with the libraries of this environment."""
+"""Runs Tidings as it was at an earlier commit, with nearly all libraries of this environment."""
 
 import os
 import re
@@ -13,6 +13,9 @@ from zipfile import ZipFile
 
 from tests import ROOT
 from tests.support.servers import dependencies
+
+OLD_KIO = "kio==0.6.5"
+"""The releases before 0.7.0 need this, because later versions have renamed some fields."""
 
 
 def last_release() -> str:
@@ -30,9 +33,10 @@ def install(commit: str) -> Path:
             with ZipFile(BytesIO(_git("archive", "--format=zip", commit_hash))) as archive:
                 archive.extractall(source)
             options = ["--quiet", "--no-deps", "--target", str(folder)]
-            subprocess.run([sys.executable, "-m", "pip", "install", *options, source], check=True)
+            pip = [sys.executable, "-m", "pip", "install"]
+            subprocess.run([*pip, *options, source, OLD_KIO], check=True)
 
-    return dependencies.cached_build("tidings", [commit_hash], build)
+    return dependencies.cached_build("tidings", [commit_hash, OLD_KIO], build)
 
 
 @contextmanager

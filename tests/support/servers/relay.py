@@ -142,14 +142,14 @@ class Relay:
         self.connection_count += 1
         number = self.connection_count
         writers = [client]
-        # Python 3.11 logs an error for a connection handler that is cancelled.
+        # asyncio logs an error for a connection handler that is cancelled.
         with suppress(asyncio.CancelledError):
             try:
                 responses, server = await self.connect()
                 self._own(server)
                 writers.append(server)
                 await self.carry(Connection(number, requests, client, responses, server))
-            except* (EOFError, OSError):
+            except* EOFError, OSError:
                 pass
             if number > self._lost_count:
                 for writer in writers:

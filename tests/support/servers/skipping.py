@@ -4,13 +4,10 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack
-from typing import TypeVar
 
 import pytest
 
 from tests.support.servers.dependencies import Missing
-
-T = TypeVar("T")
 
 
 @contextlib.contextmanager
@@ -25,7 +22,7 @@ def skip_if_missing() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def start_or_skip(start: Callable[[], AbstractContextManager[T]]) -> Iterator[T]:
+def start_or_skip[T](start: Callable[[], AbstractContextManager[T]]) -> Iterator[T]:
     """Run a server until the block ends, or skip the test as `skip_if_missing` does."""
     with ExitStack() as stack:
         with skip_if_missing():

@@ -21,7 +21,7 @@ class FailingDisk(apsw.VFS):
         # The errors that the next reads raise.
         self.read_errors: list[apsw.Error] = []
 
-    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "FailingFile":
+    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> FailingFile:
         return FailingFile(self, name, flags)
 
 

@@ -33,7 +33,7 @@ class LossyDisk(apsw.VFS):
         # Called with "write" before a write, and "sync" and "synced" around a sync; may raise.
         self.on_event: Callable[[str], None] = lambda _: None
 
-    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "LossyFile":
+    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> LossyFile:
         return LossyFile(self, name, flags)
 
     def xDelete(self, filename: str, syncdir: bool) -> None:

@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from random import Random
-from typing import TypeVar
 
 from tidings.ports import Peers
 from tidings.testing.contract import Make, PeersNode
@@ -72,10 +71,8 @@ def networks(
 BUGS: list[tuple[str, str, type[MemoryNetwork]]] = []
 """The check that must catch each bug, the bug's name, and the network."""
 
-B = TypeVar("B", bound=type[MemoryNetwork])
 
-
-def caught_by(check: str) -> Callable[[B], B]:
+def caught_by[B: type[MemoryNetwork]](check: str) -> Callable[[B], B]:
     def register(bug: B) -> B:
         BUGS.append((check, bug.__name__, bug))
         return bug

@@ -4,7 +4,6 @@ import asyncio
 import unicodedata
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TypeVar
 
 from tests.support.stores.slow_services import SlowCaller, SlowWire
 from tidings.ports import BlobStore
@@ -16,8 +15,6 @@ MakeClients = Callable[[int, int], Sequence[BlobStore]]
 BUGS: list[tuple[str, str, MakeClients]] = []
 """The check that must catch each bug, the bug's name, and the store."""
 
-B = TypeVar("B", bound=type["BuggyBlobStore"])
-
 
 class BuggyBlobStore(MemoryBlobStore):
     """The base class of the buggy in-memory stores."""
@@ -27,7 +24,7 @@ class BuggyBlobStore(MemoryBlobStore):
         return [cls()] * count
 
 
-def caught_by(check: str) -> Callable[[B], B]:
+def caught_by[B: type["BuggyBlobStore"]](check: str) -> Callable[[B], B]:
     def register(bug: B) -> B:
         BUGS.append((check, bug.__name__, bug.clients))
         return bug

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.stores.slow_services import SlowCaller, SlowWire
 from tidings.errors import InvalidRequest, Unavailable
@@ -18,8 +18,6 @@ MakeClients = Callable[[int, int], Sequence[OrderStore]]
 BUGS: list[tuple[str, str, MakeClients]] = []
 """The check that must catch each bug, the bug's name, and the store."""
 
-B = TypeVar("B", bound=type["BuggyOrderStore"])
-
 
 class BuggyOrderStore(MemoryOrderStore):
     """The base class of the buggy in-memory stores."""
@@ -29,7 +27,7 @@ class BuggyOrderStore(MemoryOrderStore):
         return [cls()] * count
 
 
-def caught_by(check: str) -> Callable[[B], B]:
+def caught_by[B: type["BuggyOrderStore"]](check: str) -> Callable[[B], B]:
     def register(bug: B) -> B:
         BUGS.append((check, bug.__name__, bug.clients))
         return bug

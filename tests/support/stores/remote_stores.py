@@ -6,7 +6,6 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from functools import partial
 from itertools import count
 from random import Random
-from typing import TypeVar
 
 from tests.support.servers import databases
 from tidings.errors import Unavailable
@@ -24,8 +23,6 @@ from tidings.stores.postgres import PostgresStores, open_postgres
 from tidings.stores.s3 import open_s3
 from tidings.testing.contract.check import Make
 from tidings.types import Slot
-
-T = TypeVar("T")
 
 _journal_numbers = count()
 
@@ -165,7 +162,7 @@ async def append_until_settled(store: OrderStore, slot: Slot, entry: bytes) -> A
     return outcome
 
 
-async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
+async def with_retries[T](call: Callable[[], Awaitable[T]]) -> T:
     """Retry a call that raises `Unavailable`. After `RETRY_TIMEOUT_S`, raise its last error."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + RETRY_TIMEOUT_S
@@ -179,7 +176,7 @@ async def with_retries(call: Callable[[], Awaitable[T]]) -> T:
             await asyncio.sleep(0.01)
 
 
-async def open_with_retries(
+async def open_with_retries[T](
     stack: AsyncExitStack, opener: Callable[[], AbstractAsyncContextManager[T]]
 ) -> T:
     """Open a store. Opening makes a call, which can miss a short deadline on a busy machine."""

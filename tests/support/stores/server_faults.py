@@ -7,7 +7,6 @@ after a number of failed calls.
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 from tests.support.servers import databases
 from tests.support.stores.remote_stores import with_retries
@@ -18,8 +17,6 @@ from tidings.store_wrappers import (
     OrderStoreWrapper,
 )
 from tidings.testing.contract.check import Make
-
-T = TypeVar("T")
 
 FAULTS = ("kill", "pause", "kill", "pause")
 CALLS_BETWEEN_FAULTS = 40
@@ -77,12 +74,12 @@ class FaultInjector:
         async with self._wakeup:
             await self._wakeup.wait_for(lambda: self._is_stopped or condition())
 
-    async def call(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Make a client call. A failed call returns only after the fault has ended."""
         await self._count(calls=1)
         try:
             result = await call()
-        except (Unavailable, Indeterminate):
+        except Unavailable, Indeterminate:
             await self._wait_after_failure()
             raise
         if isinstance(result, Unsettled):
@@ -119,7 +116,7 @@ class FaultyBlobStore(BlobStoreWrapper):
         super().__init__(inner, lambda _call, send: injector.call(send))
 
 
-def with_faults(
+def with_faults[T](
     make: Make[T], wrap: Callable[[T, FaultInjector], T], server: databases.Server
 ) -> tuple[Make[T], list[str]]:
     """Return a factory of store clients under faults, and the list of faults that occur."""

@@ -45,17 +45,17 @@ class Cause:
     ) -> None:
         self.module, self.hit, self.cuts, self.loses = module, hit, cuts, loses
 
-    async def before(self, frame: bytes, node: "Proxy") -> None:
+    async def before(self, frame: bytes, node: Proxy) -> None:
         """Act before the request reaches Kafka."""
 
-    async def after(self, node: "Proxy") -> None:
+    async def after(self, node: Proxy) -> None:
         """Act after Kafka has responded."""
 
 
 class Slow(Cause):
     """Delays the response."""
 
-    async def after(self, node: "Proxy") -> None:
+    async def after(self, node: Proxy) -> None:
         del node
         await asyncio.sleep(0.2)
 
@@ -63,14 +63,14 @@ class Slow(Cause):
 class Restarts(Cause):
     """Closes all client connections to the node after it has written the records."""
 
-    async def after(self, node: "Proxy") -> None:
+    async def after(self, node: Proxy) -> None:
         node.close_connections()
 
 
 class AbortsBefore(Cause):
     """Another producer writes the same record first, and aborts its transaction."""
 
-    async def before(self, frame: bytes, node: "Proxy") -> None:
+    async def before(self, frame: bytes, node: Proxy) -> None:
         del frame
         async with aiokafka.AIOKafkaProducer(
             bootstrap_servers=node.address, transactional_id="crashed"
@@ -87,7 +87,7 @@ class MovesLeader(Cause):
         super().__init__(module, hit)
         self._topic = topic
 
-    async def before(self, frame: bytes, node: "Proxy") -> None:
+    async def before(self, frame: bytes, node: Proxy) -> None:
         del frame
         partition = {"partition_index": 0, "replicas": [node.other_id]}
         topics = [{"name": self._topic, "partitions": [partition]}]
@@ -104,7 +104,7 @@ class MovesLeader(Cause):
 class RemovesMember(Cause):
     """Removes the committing member from its group."""
 
-    async def before(self, frame: bytes, node: "Proxy") -> None:
+    async def before(self, frame: bytes, node: Proxy) -> None:
         version = struct.unpack_from(">h", frame, 2)[0]
         commit = decode(self.module, version, frame).body
         members = [{"member_id": commit.member_id, "group_instance_id": None}]
@@ -123,15 +123,15 @@ class JoinCut(Cause):
 class LosesReplica(Cause):
     """Leaves the sink with too few in-sync replicas for one write."""
 
-    async def before(self, frame: bytes, node: "Proxy") -> None:
+    async def before(self, frame: bytes, node: Proxy) -> None:
         del frame
         await lose_replica(node)
 
-    async def after(self, node: "Proxy") -> None:
+    async def after(self, node: Proxy) -> None:
         await regain_replica(node)
 
 
-async def lose_replica(node: "Proxy") -> None:
+async def lose_replica(node: Proxy) -> None:
     """Make `invoices` require a second replica that cannot catch up.
 
     Raising `min.insync.replicas` is not enough: Kafka caps it at the replication factor.
@@ -153,13 +153,13 @@ async def lose_replica(node: "Proxy") -> None:
     assert response.responses[0].partition_responses[0].error_code is ErrorCode.not_enough_replicas
 
 
-async def regain_replica(node: "Proxy") -> None:
+async def regain_replica(node: Proxy) -> None:
     """Let the second replica of `invoices` catch up."""
     node.stage.may_replicate.set()
     await asyncio.sleep(CONFIG_PAUSE_S)
 
 
-async def set_sink_config(node: "Proxy", name: str, value: int) -> None:
+async def set_sink_config(node: Proxy, name: str, value: int) -> None:
     """Set a config of the topic `invoices`, and wait until Kafka applies it."""
     config = {"name": name, "config_operation": SET_CONFIG, "value": str(value)}
     resource = {"resource_type": TOPIC_RESOURCE, "resource_name": "invoices", "configs": [config]}

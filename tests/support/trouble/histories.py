@@ -26,7 +26,7 @@ class History:
         self.events: list[Event] = []
         self._ends: dict[tuple[str, int], int] = {}
 
-    def add(self, what: What, **fields: object) -> "History":
+    def add(self, what: What, **fields: object) -> History:
         """Add an event."""
         self.events.append(Event(at=len(self.events) / 10, what=what, **fields))  # type: ignore[arg-type]
         return self
@@ -38,7 +38,7 @@ class History:
         key: str | None = None,
         partition: int = 0,
         transaction: str = "",
-    ) -> "History":
+    ) -> History:
         """Produce each value in its own request. A value is a JSON object or an order id."""
         for value in values:
             offset = self._ends.get((topic, partition), 0)
@@ -56,19 +56,19 @@ class History:
             )
         return self
 
-    def write_input(self, *values: object, **fields: object) -> "History":
+    def write_input(self, *values: object, **fields: object) -> History:
         """Produce to the source topic."""
         return self.write(SOURCE, *values, **fields)  # type: ignore[arg-type]
 
-    def write_output(self, *values: object, **fields: object) -> "History":
+    def write_output(self, *values: object, **fields: object) -> History:
         """Produce to the sink topic."""
         return self.write(SINK, *values, **fields)  # type: ignore[arg-type]
 
-    def fetch(self, first: int, last: int) -> "History":
+    def fetch(self, first: int, last: int) -> History:
         """Fetch a range of offsets from the source topic."""
         return self.add(What.FETCHED, topic=SOURCE, first=first, last=last)
 
-    def commit(self, offset: int, partition: int = 0, **fields: object) -> "History":
+    def commit(self, offset: int, partition: int = 0, **fields: object) -> History:
         """Commit an offset of the source."""
         fields = {"group": "billing", **fields}
         return self.add(

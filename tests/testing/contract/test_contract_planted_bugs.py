@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -30,8 +30,6 @@ from tidings.testing.contract.order_assertions import OrderPromise
 from tidings.testing.contract.peers import PeersPromise
 from tidings.testing.loop import run
 
-T = TypeVar("T")
-
 SEEDS = 10
 """Each check must catch its bug within this many seeds."""
 
@@ -40,7 +38,7 @@ BLOB_CHECKS = blob_store_checks()
 PEERS_CHECKS = peers_checks(is_lossless=True)
 
 
-def stores(make_clients: Callable[[int, int], Sequence[T]], seed: int) -> Make[T]:
+def stores[T](make_clients: Callable[[int, int], Sequence[T]], seed: int) -> Make[T]:
     @asynccontextmanager
     async def make(count: int) -> AsyncIterator[Sequence[T]]:
         yield make_clients(count, seed)
@@ -52,7 +50,7 @@ def cases(bugs: Sequence[tuple[str, str, object]]) -> list[Any]:
     return [pytest.param(check, subject, id=name) for check, name, subject in bugs]
 
 
-def violations(check: Check[T], factory_for_seed: Callable[[int], Make[T]]) -> list[str]:
+def violations[T](check: Check[T], factory_for_seed: Callable[[int], Make[T]]) -> list[str]:
     """Return a check's violations for several seeds."""
     errors = []
     for seed in seeds(SEEDS, until=lambda: errors):

@@ -41,7 +41,6 @@ def test_library_is_recognized_by_its_request_versions(versions: dict, is_spared
 
 @pytest.mark.extended
 @pytest.mark.real
-@pytest.mark.skipif("sys.version_info >= (3, 12)", reason="kafka-python 2.0.2 needs Python 3.11")
 def test_old_kafka_python_gets_markers_only_with_the_printed_option(monkeypatch, tmp_path) -> None:
     with skip_if_missing():
         command = kafka_python("2.0.2").command()

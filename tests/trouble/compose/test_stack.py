@@ -73,7 +73,8 @@ def engine():
 
 
 def container(*command: str, volumes=(), **settings) -> dict:
-    prefixes = sys.prefix, sys.base_prefix, *map(str, Path(command[0]).parents[1:2])
+    prefixes = sys.prefix, sys.base_prefix, os.path.realpath(sys.base_prefix)
+    prefixes += tuple(map(str, Path(command[0]).parents[1:2]))
     paths = filter(os.path.exists, sorted({"/usr", "/bin", "/lib", "/lib64", *prefixes}))
     mounts = [*(f"{path}:{path}:ro" for path in paths), *volumes]
     return {

@@ -29,12 +29,12 @@ class TableHistory(History):
         self._rows: object = ()
         self._listing = Listing("table", lambda: self._rows, key_names or ("order_id",))
 
-    def snapshot(self, *rows: object, words: str = "") -> "TableHistory":
+    def snapshot(self, *rows: object, words: str = "") -> TableHistory:
         self._rows = rows
         self._listing.read(lambda *events: self.events.extend(events), lambda: 0.0, words)
         return self
 
-    def checked_commit(self, offset: int) -> "TableHistory":
+    def checked_commit(self, offset: int) -> TableHistory:
         return self.commit(offset).add(What.CHECKED, topic="table")
 
 

@@ -6,7 +6,7 @@ value. An unhashable value is represented by its JSON encoding.
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 
@@ -21,7 +21,7 @@ class Composite(NamedTuple):
     text: str
 
 
-MessageValue: TypeAlias = int | str | Composite
+type MessageValue = int | str | Composite
 """A message in a form that can be compared and hashed: JSON's 1, 1.0, "1" and true differ."""
 
 
@@ -237,9 +237,13 @@ def _read_offset(event: Event, offset: Json) -> int:
 
 def _read_message(event: Event, message: Json) -> MessageValue:
     try:
-        return hashable_message(message)
+        hashable = hashable_message(message)
+        plain(
+            hashable
+        )  # An anomaly shows this, and the decoder nests less deeply than the encoder.
     except (TypeError, ValueError, OverflowError, RecursionError) as error:
         raise _invalid_event(event, f"a message cannot be expressed in JSON: {error}") from error
+    return hashable
 
 
 def _read_key(event: Event, key: Json) -> str:

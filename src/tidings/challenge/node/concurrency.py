@@ -3,7 +3,6 @@
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Collection
-from typing import TypeVar
 
 CONCURRENCY_MAX = 64
 """The default concurrency of `for_each`."""
@@ -12,10 +11,8 @@ BACKOFF_FIRST_S = 0.01
 BACKOFF_MAX_S = 0.2
 """The longest delay between two attempts, before jitter."""
 
-Item = TypeVar("Item")
 
-
-async def for_each(
+async def for_each[Item](
     items: Collection[Item],
     action: Callable[[Item], Awaitable[None]],
     *,

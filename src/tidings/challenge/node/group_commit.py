@@ -25,7 +25,7 @@ logger = logging.getLogger(__name__)
 @dataclass(frozen=True, slots=True)
 class _Pending:
     message: Json
-    offset: "asyncio.Future[int]"
+    offset: asyncio.Future[int]
 
 
 class GroupCommit:

@@ -2,13 +2,9 @@
 
 from collections import OrderedDict
 from itertools import islice
-from typing import Generic, TypeVar
-
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 
 
-class LruCache(Generic[Key, Value]):
+class LruCache[Key, Value]:
     """Evicts the least recently used item when it holds more than `count_max`."""
 
     def __init__(self, count_max: int) -> None:

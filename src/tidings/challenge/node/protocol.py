@@ -11,7 +11,7 @@ A line is `{"src": …, "dest": …, "body": {…}}`. There are three kinds of b
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Annotated, Generic, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -91,7 +91,7 @@ class Malformed(Exception):
         request: The header, if the line is a request and so must get an error reply.
     """
 
-    def __init__(self, text: str, request: "RequestHeader | None" = None) -> None:
+    def __init__(self, text: str, request: RequestHeader | None = None) -> None:
         super().__init__(text)
         self.request = request
 
@@ -209,7 +209,6 @@ KAFKA_REQUESTS: dict[str, type[KafkaRequest]] = {
 }
 """The requests of the kafka workload by their `type`."""
 
-Shape = TypeVar("Shape", bound=msgspec.Struct)
 
 _decoder = msgspec.json.Decoder(Message)
 _outline_decoder = msgspec.json.Decoder(_Outline)
@@ -231,14 +230,14 @@ def decode(line: bytes) -> Message:
 def _outline(line: bytes) -> RequestHeader | None:
     try:
         message = _outline_decoder.decode(line)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+    except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
         return None
     if message.body.in_reply_to is not None:
         return None
     return RequestHeader(message.src, message.dest, message.body.msg_id)
 
 
-def parse(body: Body, shape: type[Shape]) -> Shape:
+def parse[Shape: msgspec.Struct](body: Body, shape: type[Shape]) -> Shape:
     """Convert a request's body to `shape`, ignoring unknown fields.
 
     Raises:
@@ -314,10 +313,7 @@ class LineSplitter:
             self._pieces.append(piece)
 
 
-Waiter = TypeVar("Waiter")
-
-
-class OutstandingCalls(Generic[Waiter]):
+class OutstandingCalls[Waiter]:
     """Matches replies to this node's own requests by `msg_id`."""
 
     def __init__(self) -> None:

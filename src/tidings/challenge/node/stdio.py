@@ -255,7 +255,7 @@ class LineInput:
             self._on_end()
 
 
-def _wake(readable: "asyncio.Future[None]") -> None:
+def _wake(readable: asyncio.Future[None]) -> None:
     if not readable.done():
         readable.set_result(None)
 

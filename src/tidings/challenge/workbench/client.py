@@ -17,12 +17,12 @@ from tidings.challenge.workbench.envelope import MalformedMessage
 from tidings.challenge.workbench.network import Envelope
 from tidings.challenge.workbench.operations import Completion, Recorder, WorkloadOperation
 from tidings.challenge.workbench.replies import (
-    AnyReply,
     CommitOk,
     CommittedOk,
     CompletedSend,
     PollOk,
     RecordsByKey,
+    Reply,
     SendOk,
     TxnOk,
     parse_reply,
@@ -91,7 +91,7 @@ class NodeConnection:
         # Resolves to the reply and its decoded body, or to None on timeout.
         self._pending: asyncio.Future[tuple[Envelope, dict[str, Json]] | None] | None = None
 
-    async def request(
+    async def request[AnyReply: Reply](
         self, body: dict[str, Json], reply_type: type[AnyReply], *, timeout_s: float
     ) -> AnyReply:
         """Send `body` and return the reply.
@@ -143,7 +143,7 @@ class NodeConnection:
         advice = 'Reply once to each request, and copy its "msg_id" unchanged to "in_reply_to".'
         self._report(problem, message, advice)
 
-    def _interpret(
+    def _interpret[AnyReply: Reply](
         self, message: Envelope, body: dict[str, Json], reply_type: type[AnyReply]
     ) -> AnyReply:
         if body.get("type") == "error":
@@ -243,7 +243,9 @@ class KafkaClient:
 
         return await self._record(WorkloadOperation("list", keys), request)
 
-    async def _request(self, body: dict[str, Json], reply_type: type[AnyReply]) -> AnyReply:
+    async def _request[AnyReply: Reply](
+        self, body: dict[str, Json], reply_type: type[AnyReply]
+    ) -> AnyReply:
         return await self._connection.request(body, reply_type, timeout_s=self._timeout_s)
 
     async def _record(

@@ -61,7 +61,7 @@ def parse_line(line: bytes) -> ParsedLine:
     """
     try:
         envelope, has_trailing_text = _decode(line), False
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         envelope, has_trailing_text = _decode_leniently(line)
     return ParsedLine(_to_message(envelope), has_trailing_text)
 
@@ -83,7 +83,7 @@ def _decode_leniently(line: bytes) -> tuple[Json, bool]:
         value, end = _lenient_decoder.raw_decode(text)
         valid_utf8 = json.dumps(value, ensure_ascii=False).encode(errors="replace")
         return _decode(valid_utf8), end < len(text)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         raise _not_json(text) from None
 
 

@@ -7,7 +7,7 @@ Maelstrom has no schema for `init_ok` and `error`, so those may have any fields.
 Source: Maelstrom's client.clj, db.clj and workload/kafka.clj.
 """
 
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 import msgspec
 
@@ -76,10 +76,7 @@ class TxnOk(Reply, tag="txn_ok"):
     txn: list[CompletedSend | CompletedPoll]
 
 
-AnyReply = TypeVar("AnyReply", bound=Reply)
-
-
-def parse_reply(body: dict[str, Json], reply_type: type[AnyReply]) -> AnyReply:
+def parse_reply[AnyReply: Reply](body: dict[str, Json], reply_type: type[AnyReply]) -> AnyReply:
     """Validate a body against the schema of `reply_type`, and convert it.
 
     Raises:

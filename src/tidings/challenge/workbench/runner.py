@@ -152,7 +152,7 @@ async def run(settings: Settings, *, display: Display, interrupt: asyncio.Event)
 
 
 async def _supervise(
-    phases: "Run", cluster: NodeCluster, interrupt: asyncio.Event, outcome: RunOutcome
+    phases: Run, cluster: NodeCluster, interrupt: asyncio.Event, outcome: RunOutcome
 ) -> None:
     """Execute the phases until they finish, a node fails or the user interrupts."""
     try:

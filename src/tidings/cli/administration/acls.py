@@ -2,7 +2,6 @@
 
 import itertools
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 import click
 
@@ -33,8 +32,6 @@ from tidings.protocol.security.acls import (
 )
 from tidings.types import Json
 
-_Command = TypeVar("_Command", bound=Callable[..., object])
-
 _Resource = tuple[ResourceType, str]
 
 
@@ -64,7 +61,7 @@ _PRINCIPAL = ParsedValue("user", principal_of)
 _HOST = ParsedValue("address", _host)
 
 
-def _resource_options(command: _Command) -> _Command:
+def _resource_options[Command: Callable[..., object]](command: Command) -> Command:
     """Add the resource selection options to a command."""
     for option in reversed(
         (

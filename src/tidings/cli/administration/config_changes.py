@@ -1,7 +1,6 @@
 """What the commands share that show and change the configs of topics, groups and brokers."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar
 
 import click
 
@@ -12,8 +11,6 @@ from tidings.client.config_losses import Loss
 from tidings.client.configs import Config
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import config_in_words, is_unclear, plain_config
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def configs_with_units(
@@ -47,7 +44,7 @@ def confirm_losses(losses: Sequence[Loss]) -> None:
         confirm("Change the configs?")
 
 
-def change_options(example: str) -> Callable[[_Command], _Command]:
+def change_options[Command: Callable[..., object]](example: str) -> Callable[[Command], Command]:
     """Return a decorator that adds `--config` and `--default`."""
     config = click.option(
         "--config",

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 import click
 import msgspec
@@ -22,15 +22,13 @@ from tidings.services.registry.requests import RegistryError, Request
 from tidings.system import extras
 from tidings.types import Json
 
-_Command = TypeVar("_Command", bound=Callable[..., object])
-
 SCHEMA_BYTES_MAX = 16 * 1024 * 1024
 
 _TYPES = {".avsc": "AVRO", ".avro": "AVRO", ".proto": "PROTOBUF"}
 _AVRO_ONLY = ("record", "enum", "fixed", "map")
 
 
-def _registry_options(command: _Command) -> _Command:
+def _registry_options[Command: Callable[..., object]](command: Command) -> Command:
     option = click.option(
         "--schema-registry",
         "url",
@@ -46,7 +44,7 @@ def _registry_options(command: _Command) -> _Command:
     return option(connection_options(json_option(command)))
 
 
-def _schema_options(command: _Command) -> _Command:
+def _schema_options[Command: Callable[..., object]](command: Command) -> Command:
     options = [
         click.argument("subject"),
         click.argument("file", type=InputFile()),
@@ -331,7 +329,7 @@ def _type_of(text: str) -> str:
     """Detect whether a schema is Avro or JSON Schema. Raises UsageError if that is unclear."""
     try:
         document = msgspec.json.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         document = None
     if isinstance(document, dict):
         if "$schema" in document or document.get("type") == "object":

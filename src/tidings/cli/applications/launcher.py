@@ -46,8 +46,8 @@ class System(Protocol):
         """
 
     def under_trouble(
-        self, thread: TroubleThread, task: "Task", resources: "Resources"
-    ) -> "tuple[Task, Resources]":
+        self, thread: TroubleThread, task: Task, resources: Resources
+    ) -> tuple[Task, Resources]:
         """Return a task whose application has the services and their dependencies.
 
         Raises:

@@ -32,7 +32,7 @@ class HttpUsage:
         return lambda: partial(self._serve, make_application())
 
     async def _serve(
-        self, application: "ASGIApp", scope: "Scope", receive: "Receive", send: "Send"
+        self, application: ASGIApp, scope: Scope, receive: Receive, send: Send
     ) -> None:
         self.has_had_requests |= scope["type"] == "http"
         await application(scope, receive, send)

@@ -96,7 +96,7 @@ def console(
     async def reach_brokers(_visitor: object = None) -> Cluster:
         return await reach(*broker, security=security)
 
-    def make() -> "ASGIApp":
+    def make() -> ASGIApp:
         from tidings.services.console.application import console_application  # noqa: PLC0415 -- see `lazy_server`
         from tidings.services.registry.remote import remote_registry  # noqa: PLC0415
         from tidings.web.access_token import TokenGuard  # noqa: PLC0415

@@ -7,15 +7,13 @@ no effect on the kafka workload in Maelstrom either.
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import click
 
 from tidings.challenge.workbench.network import default_services
 from tidings.cli.ignored_options import warn_if_given
 from tidings.inputs.config_files import read_config_text
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 _FLAGS: Final = (
     "--no-ssh",
@@ -38,7 +36,7 @@ _NODE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _CLIENT_NAME: Final = re.compile(r"c[0-9]+")
 
 
-def without_effect(command: _Command) -> _Command:
+def without_effect[Command: Callable[..., object]](command: Command) -> Command:
     """Make `command` accept and ignore the options that do not affect the kafka workload."""
     for name in _FLAGS:
         command = click.option(name, is_flag=True, expose_value=False, hidden=True)(command)

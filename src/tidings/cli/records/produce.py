@@ -4,7 +4,7 @@ import gc
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 import click
 
@@ -44,8 +44,6 @@ from tidings.system import extras
 _ALLOCATIONS_PER_COLLECTION = 100_000
 """More than a chunk needs. Rows have no cycles, so searching them for garbage only costs time."""
 
-_Command = TypeVar("_Command", bound=Callable[..., object])
-
 
 def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
     """Parse `--header`. A name may repeat. As in kcat, a name alone has a null value."""
@@ -60,7 +58,7 @@ def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence
     return headers
 
 
-def _csv_options(command: _Command) -> _Command:
+def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
     options = [
         click.option(
             "--delimiter",

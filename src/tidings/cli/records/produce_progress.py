@@ -119,7 +119,7 @@ class _Signals:
         self._is_holding = False
 
     @contextmanager
-    def caught(self) -> Iterator["_Signals"]:
+    def caught(self) -> Iterator[_Signals]:
         """Raise KeyboardInterrupt for a signal. SIGTERM and SIGHUP take effect afterwards."""
         is_main = threading.current_thread() is threading.main_thread()
         previous = {

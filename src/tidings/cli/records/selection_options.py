@@ -1,7 +1,6 @@
 """The options with which `consume` and `resend` select records."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
 
@@ -9,8 +8,6 @@ from tidings.cli.positions import position
 from tidings.cli.settings.values import ParsedValue
 from tidings.clock import SystemClock
 from tidings.inputs.conditions.parser import read_condition
-
-_Command = TypeVar("_Command", bound=Callable[..., object])
 
 _OPTIONS = (
     click.option("-p", "--partition", type=click.IntRange(min=0), help="Read only this partition."),
@@ -52,7 +49,7 @@ _OPTIONS = (
 )
 
 
-def selection_options(command: _Command) -> _Command:
+def selection_options[Command: Callable[..., object]](command: Command) -> Command:
     """Add the options to a command."""
     for option in reversed(_OPTIONS):
         command = option(command)

@@ -105,7 +105,7 @@ def sql(
                 "The query on standard input is not UTF-8. Save it as UTF-8."
             ) from error
 
-    async def act(session: "QuerySession") -> None:
+    async def act(session: QuerySession) -> None:
         from tidings.cli.records.sql_results import run_query  # noqa: PLC0415 -- slow to import
 
         if query is not None:

@@ -125,7 +125,7 @@ class _Names(Completer):
 
     async def get_completions_async(
         self, document: Document, complete_event: CompleteEvent
-    ) -> AsyncGenerator[Completion, None]:
+    ) -> AsyncGenerator[Completion]:
         """Yield the names that begin with the word before the cursor."""
         del complete_event
         before = document.text_before_cursor

@@ -75,7 +75,7 @@ CLUSTER_SETTINGS = [
 _PLACES = ("order", "blobs", "store")
 
 
-def cluster_location(context: click.Context, values: dict[str, object]) -> "ClusterLocation | None":
+def cluster_location(context: click.Context, values: dict[str, object]) -> ClusterLocation | None:
     """Return the cluster to join, or None for a single broker.
 
     Raises:

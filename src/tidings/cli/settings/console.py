@@ -118,13 +118,13 @@ def console_part(
         return []
 
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:
-        def make() -> "ASGIApp":
+        def make() -> ASGIApp:
             # Imported when the page is first opened.
             from tidings.services.console.application import console_application  # noqa: PLC0415
             from tidings.services.iceberg.status import table_status  # noqa: PLC0415
             from tidings.services.in_process import client_of, reach_inside  # noqa: PLC0415
 
-            async def table_of(who: "Visitor", topic: str) -> object:
+            async def table_of(who: Visitor, topic: str) -> object:
                 return table_status(broker, client_of(who), topic)
 
             return console_application(

@@ -53,7 +53,7 @@ def rest_proxy_parts(
         return []
 
     def application(broker: Broker, listeners: Sequence[Listening]) -> MakeApplication:
-        def make() -> "ASGIApp":
+        def make() -> ASGIApp:
             # Imported when the first client connects.
             from tidings.services.in_process import reach_inside  # noqa: PLC0415
             from tidings.services.rest_proxy.application import proxy_application  # noqa: PLC0415

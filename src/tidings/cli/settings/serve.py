@@ -80,7 +80,7 @@ def _in_words(declaration: Declaration) -> str:
 
 def _parameter_type(
     declaration: Declaration, config: BrokerConfig | None
-) -> "click.ParamType[object]":
+) -> click.ParamType[object]:
     if isinstance(declaration.default, bool):
         return click.BOOL
     if declaration.choices:

@@ -60,7 +60,7 @@ SOURCE_OPTIONS = [
 ]
 
 
-def kafka_translation(context: click.Context) -> "Translation | None":
+def kafka_translation(context: click.Context) -> Translation | None:
     """Return the translated Kafka configuration, or None if none was read."""
     translation: Translation | None = context.meta.get(_TRANSLATION)
     return translation
@@ -79,7 +79,7 @@ def _load(context: click.Context, *, config: Path | None, kafka_environment: boo
     set_defaults(context, defaults)
 
 
-def _translate(file: Path | None, *, kafka_environment: bool) -> "Translation":
+def _translate(file: Path | None, *, kafka_environment: bool) -> Translation:
     # Imported late, so that a broker without a Kafka configuration starts faster.
     from tidings.kafka_config import environment, properties, translation  # noqa: PLC0415
 

@@ -86,7 +86,7 @@ class Duration(click.FloatRange):
 
 
 def _duration(
-    kind: "click.ParamType[float]",
+    kind: click.ParamType[float],
     value: object,
     unit: Fraction,
     param: _Parameter,

@@ -103,7 +103,7 @@ async def placement_of(cluster: Cluster, topic: str, leaders: Mapping[int, int])
     try:
         async with timeout:
             await _sample(cluster, topic, leaders, keys)
-    except* (TimeoutError, TidingsError, BrokerRefused):
+    except* TimeoutError, TidingsError, BrokerRefused:
         pass  # A producer need not be allowed to read.
     if timeout.expired() or cluster.is_throttled:
         cluster.close()

@@ -89,8 +89,8 @@ class SimilarRecords(Sequence[Outgoing]):
     @overload
     def __getitem__(self, index: int) -> Outgoing: ...
     @overload
-    def __getitem__(self, index: slice) -> "SimilarRecords": ...
-    def __getitem__(self, index: int | slice) -> "Outgoing | SimilarRecords":
+    def __getitem__(self, index: slice) -> SimilarRecords: ...
+    def __getitem__(self, index: int | slice) -> Outgoing | SimilarRecords:
         if isinstance(index, slice):
             columns = self.numbers[index], self.keys[index], self.values[index]
             return SimilarRecords(*columns, self.headers, self.partition)

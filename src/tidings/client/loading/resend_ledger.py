@@ -60,7 +60,7 @@ class Ledger(NamedTuple):
     """The letters that may have been sent."""
     attempt: Attempt | None = None
 
-    def with_sent(self, ranges: Iterable[range]) -> "Ledger":
+    def with_sent(self, ranges: Iterable[range]) -> Ledger:
         """Return the ledger after these letters were sent. It has no step."""
         done, *sent = joined([range(-1, self.position), *self.sent, *ranges])
         return Ledger(done.stop, tuple(sent))

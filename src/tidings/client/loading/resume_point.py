@@ -39,7 +39,7 @@ class ResumePoint(NamedTuple):
         """Return whether a record was stored before this point."""
         return number < self.ahead.get(partition, self.first)
 
-    def moved(self, first: int, ahead: Mapping[int | None, int]) -> "ResumePoint":
+    def moved(self, first: int, ahead: Mapping[int | None, int]) -> ResumePoint:
         """Return the point after more records were stored."""
         first = max(first, self.first)
         merged = {**self.ahead, **ahead}

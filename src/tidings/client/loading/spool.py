@@ -40,7 +40,7 @@ class Spool:
             fits = self._file.tell() + len(data) <= SPOOL_BYTES_MAX
             self.is_intact = fits and self._file.write(data) == len(data)
             self._sizes.append(len(data))
-        except (OSError, TypeError, ValueError, OverflowError):
+        except OSError, TypeError, ValueError, OverflowError:
             # MessagePack has no larger integers than 64 bits, and only text in UTF-8.
             self.is_intact = False
         if not self.is_intact:

@@ -9,19 +9,16 @@ M7  a partition or task has one owner at a time, even while it is being revoked.
 
 from collections.abc import Collection, Hashable, Iterable
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from tidings.core.membership.messages import LEAVES_FOR_NOW
 from tidings.core.membership.roster import Roster
-
-N = TypeVar("N", bound=Hashable)
-"""A partition or a task."""
 
 _NOT_STORED = frozenset(["deadline_ms", "rebalance_deadline_ms", "stored"])
 
 
 @dataclass(slots=True, kw_only=True)
-class AssignedMember(Generic[N]):
+class AssignedMember[N: Hashable]:
     """One member."""
 
     member_id: str
@@ -81,10 +78,7 @@ class AssignedMember(Generic[N]):
         return epoch < self.epoch and all(name in held and held[name] <= epoch for name in names)
 
 
-A = TypeVar("A", bound=AssignedMember[Any])
-
-
-class AssignedMembers(Roster[A], Generic[A, N]):
+class AssignedMembers[A: AssignedMember[Any], N: Hashable](Roster[A]):
     """The members in the order in which they joined, and the owner of each partition."""
 
     def __init__(self) -> None:
@@ -161,5 +155,5 @@ class AssignedMembers(Roster[A], Generic[A, N]):
                 del self._owners[key]
 
 
-def _may_have(owned: Collection[N] | None, names: Collection[N]) -> bool:
+def _may_have[N: Hashable](owned: Collection[N] | None, names: Collection[N]) -> bool:
     return owned is None or any(name in names for name in owned)

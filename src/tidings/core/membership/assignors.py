@@ -6,12 +6,12 @@ They are deterministic: the result depends only on the arguments and their order
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import heapify, heapreplace
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
-TopicIdPartition: TypeAlias = tuple[bytes, int]
+type TopicIdPartition = tuple[bytes, int]
 """A topic id and a partition number."""
 
-Assignment: TypeAlias = dict[TopicIdPartition, None]
+type Assignment = dict[TopicIdPartition, None]
 """An ordered set of partitions."""
 
 ROUNDS_MAX = 16

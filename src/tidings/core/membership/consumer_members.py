@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from tidings.core.membership.assigned_members import AssignedMember, AssignedMembers
 from tidings.core.membership.assignors import TopicIdPartition
@@ -13,7 +12,7 @@ from tidings.core.membership.document import (
     Planned,
 )
 
-Since: TypeAlias = dict[TopicIdPartition, int]
+type Since = dict[TopicIdPartition, int]
 """The epoch in which each partition was assigned to its member."""
 
 
@@ -52,7 +51,7 @@ class ConsumerMember(AssignedMember[TopicIdPartition]):
         return self.topics, self.pattern, self.assignor
 
 
-ConsumerMembers: TypeAlias = AssignedMembers[ConsumerMember, TopicIdPartition]
+type ConsumerMembers = AssignedMembers[ConsumerMember, TopicIdPartition]
 """The members, and the owner of each partition."""
 
 

@@ -10,7 +10,6 @@ amendment by appending bytes.
 
 import zlib
 from collections.abc import Iterator
-from typing import TypeAlias
 
 import msgspec
 
@@ -55,10 +54,10 @@ class GroupDocument(msgspec.Struct, frozen=True, array_like=True):
     """The wall-clock time of the save. A group without members has been empty since then."""
 
 
-Held: TypeAlias = dict[bytes, dict[int, int]]
+type Held = dict[bytes, dict[int, int]]
 """The epoch in which each partition was assigned, by topic id and partition."""
 
-Planned: TypeAlias = dict[bytes, list[int]]
+type Planned = dict[bytes, list[int]]
 """Partitions by topic id."""
 
 
@@ -118,13 +117,13 @@ class ShareGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     saved_ms: int = 0
 
 
-SubscribedGroupDocument: TypeAlias = ConsumerGroupDocument | ShareGroupDocument
+type SubscribedGroupDocument = ConsumerGroupDocument | ShareGroupDocument
 """A group whose members subscribe to topics, with broker-side assignment."""
 
-HeldTasks: TypeAlias = dict[Role, dict[str, dict[int, int]]]
+type HeldTasks = dict[Role, dict[str, dict[int, int]]]
 """The epoch in which each task was assigned, by role, subtopology and partition."""
 
-PlannedTasks: TypeAlias = dict[Role, dict[str, list[int]]]
+type PlannedTasks = dict[Role, dict[str, list[int]]]
 """Partitions by role and subtopology."""
 
 
@@ -166,10 +165,10 @@ class StreamsGroupDocument(msgspec.Struct, frozen=True, array_like=True):
     saved_ms: int = 0
 
 
-AssignedGroupDocument: TypeAlias = SubscribedGroupDocument | StreamsGroupDocument
+type AssignedGroupDocument = SubscribedGroupDocument | StreamsGroupDocument
 """A group with broker-side assignment."""
 
-AnyGroupDocument: TypeAlias = (
+type AnyGroupDocument = (
     GroupDocument | ConsumerGroupDocument | ShareGroupDocument | StreamsGroupDocument
 )
 

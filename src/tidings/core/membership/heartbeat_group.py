@@ -16,10 +16,10 @@ There is no I/O and no clock. `tidings.core.membership.classic_group` describes 
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Generic, Protocol
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
+from typing import Any, Protocol
 
-from tidings.core.membership.assigned_members import A, AssignedMembers, N
+from tidings.core.membership.assigned_members import AssignedMember, AssignedMembers
 from tidings.core.membership.classic_group import GroupLimits, GroupState
 from tidings.core.membership.document import AssignedGroupDocument
 from tidings.core.membership.messages import (
@@ -51,7 +51,7 @@ class KnownTopics(Protocol):
         """The topic names by id."""
 
 
-class HeartbeatGroup(ABC, Generic[A, N]):
+class HeartbeatGroup[A: AssignedMember[Any], N: Hashable](ABC):
     """The common base of consumer, share and streams groups."""
 
     def __init__(
@@ -297,7 +297,9 @@ class HeartbeatGroup(ABC, Generic[A, N]):
         return effects
 
 
-def _knows_epoch(member: A, epoch: int, owned: Collection[N] | None) -> bool:
+def _knows_epoch[A: AssignedMember[Any], N: Hashable](
+    member: A, epoch: int, owned: Collection[N] | None
+) -> bool:
     """Whether a member's epoch is valid. The previous epoch may be valid after a lost response."""
     if epoch == member.epoch:
         return True

@@ -3,7 +3,7 @@
 M6  an instance id belongs to one member at a time.
 """
 
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from tidings.core.membership.messages import Claim, GroupError
 
@@ -15,10 +15,7 @@ class MemberIds(Protocol):
     instance_id: str | None
 
 
-M = TypeVar("M", bound=MemberIds)
-
-
-class Roster(Generic[M]):
+class Roster[M: MemberIds]:
     """The members by id, in the order in which they joined."""
 
     def __init__(self) -> None:

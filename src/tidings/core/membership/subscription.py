@@ -50,8 +50,7 @@ class _Reader:
         self._at = 0
 
     def number(self, layout: str) -> int:
-        number: int
-        (number,) = struct.unpack_from(layout, self._data, self._at)
+        number: int = struct.unpack_from(layout, self._data, self._at)[0]
         self._at += struct.calcsize(layout)
         return number
 
@@ -81,7 +80,7 @@ def read_topics(metadata: bytes) -> list[str] | None:
     try:
         reader.number(">h")
         return [reader.name() for _ in range(reader.number(">i"))]
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         return None
 
 
@@ -93,7 +92,7 @@ def read_subscription(metadata: bytes) -> Subscription | None:
         topics = [reader.name() for _ in range(reader.number(">i"))]
         reader.opaque()
         return Subscription(topics, reader.partitions() if version >= 1 else [])
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         return None
 
 
@@ -113,7 +112,7 @@ def read_assignment(assignment: bytes, assignor: str | None = None) -> list[tupl
         reader.number(">h")
         partitions = reader.partitions()
         return None if reader.opaque() and assignor not in _STICKY else partitions
-    except (struct.error, UnicodeDecodeError):
+    except struct.error, UnicodeDecodeError:
         return None
 
 

@@ -9,7 +9,7 @@ quickly. Members of one process share a state directory, so a process has a task
 from collections.abc import Collection, Mapping, Sequence
 from enum import IntEnum
 from heapq import heapify, heappop, heappush
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 
 class Role(IntEnum):
@@ -27,15 +27,15 @@ class Task(NamedTuple):
     partition: int
 
 
-Tasks: TypeAlias = dict[Task, None]
+type Tasks = dict[Task, None]
 """An ordered set of tasks."""
 
-_Place: TypeAlias = tuple[int, str]
+type _Place = tuple[int, str]
 """A task without its role. Sorting by partition first means that any prefix of a member's tasks
 covers all subtopologies.
 """
 
-_Holders: TypeAlias = dict[Role, dict[_Place, list[int]]]
+type _Holders = dict[Role, dict[_Place, list[int]]]
 """The indexes of the workers that last had each task, by role."""
 
 

@@ -173,7 +173,7 @@ class Fitter:
                 value, is_exact = composed(value, hint.type)
             elif hint.type == "time":
                 value = _time(value)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise TypeMismatch from None
         except TypeMismatch as misfit:
             raise TypeMismatch(misfit.substitute and convert(misfit.substitute)) from None
@@ -297,7 +297,7 @@ def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
         raise TypeMismatch
     try:
         number = Decimal(repr(value) if isinstance(value, float) else value)
-    except (ArithmeticError, ValueError):
+    except ArithmeticError, ValueError:
         raise TypeMismatch from None
     if not number.is_finite():
         raise TypeMismatch

@@ -531,7 +531,7 @@ class Column:
                 if read is None:
                     raise Irregular  # noqa: TRY301 -- the same as if it had failed
                 array, dropped = read(records[rows])
-            except (Irregular, pa.ArrowException, UnicodeDecodeError):
+            except Irregular, pa.ArrowException, UnicodeDecodeError:
                 if window > singly:
                     window = max(min(window, len(records) - start) // 4, singly)
                     continue

@@ -74,7 +74,7 @@ class Conversion(NamedTuple):
                 return cell.date()
             if self.source in _PARSERS and type(cell) not in TYPED:
                 return _PARSERS[self.source](str(cell))
-        except (ValueError, ArithmeticError):
+        except ValueError, ArithmeticError:
             pass
         return cell
 

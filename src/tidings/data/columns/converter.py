@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from threading import Lock
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -40,8 +40,6 @@ RAW_COLUMNS = {"value": "raw", "key": "raw_key", "time": "raw_time"}
 
 _TEXT_HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.string())]))
 _TABLE_HEADERS = pa.list_(pa.struct([*_TEXT_HEADERS.value_type, ("raw", pa.binary())]))
-
-T = TypeVar("T")
 
 
 class LostValue(NamedTuple):
@@ -161,7 +159,7 @@ class Converter:
         for batch in batches:
             yield from self.convert(batch)
 
-    def until_stable(self, attempt: Callable[[], T]) -> T:
+    def until_stable[T](self, attempt: Callable[[], T]) -> T:
         """Repeat `attempt` until the schema stops changing, and return its last result."""
         while True:
             self.restart()

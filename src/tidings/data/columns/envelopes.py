@@ -34,7 +34,7 @@ def first_prefix(records: pa.BinaryArray, mask: pa.BooleanArray) -> bytes | None
         text = "" if row < 0 else records[row].as_py().decode()
         start = re.match(_START, text)
         middle = start and _MIDDLE.match(text, json.JSONDecoder().raw_decode(text, start.end())[1])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return text[: middle.end()].encode() if middle else None
 

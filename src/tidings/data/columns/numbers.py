@@ -23,7 +23,7 @@ class Numbers(msgspec.Struct, frozen=True, array_like=True):
     needs_decimal: bool = False
     """Whether one of them is a declared decimal, or an integer that a double may change."""
 
-    def __or__(self, other: "Numbers") -> "Numbers":
+    def __or__(self, other: Numbers) -> Numbers:
         """Return what the numbers of both need."""
         return Numbers(
             max(self.integer, other.integer),

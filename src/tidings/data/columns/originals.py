@@ -29,7 +29,7 @@ def encoded(decoder: Decoder, origin: Origin, value: object) -> bytes | None:
     """Return the usual encoding of a value, or None if the format cannot have decoded it."""
     try:
         return _encoded(decoder, origin, value)
-    except (ValueError, TypeError, OverflowError, RecursionError, struct.error):
+    except ValueError, TypeError, OverflowError, RecursionError, struct.error:
         return None
 
 
@@ -58,7 +58,7 @@ def _integer(value: object) -> object:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-def _for_avro(value: Any, schema: "AvroType") -> object:  # noqa: ANN401 -- any decoded value
+def _for_avro(value: Any, schema: AvroType) -> object:  # noqa: ANN401 -- any decoded value
     """Supply the null fields that a cell omits, and name the records in unions."""
     match schema.kind, value:
         case "record", dict():
@@ -79,7 +79,7 @@ def _for_avro(value: Any, schema: "AvroType") -> object:  # noqa: ANN401 -- any 
             return _integer(value) if schema.kind in ("int", "long") else value
 
 
-def _may_be(member: "AvroType", value: dict[str, object] | list[object]) -> bool:
+def _may_be(member: AvroType, value: dict[str, object] | list[object]) -> bool:
     if isinstance(value, list) or member.kind != "record":
         return member.kind == ("array" if isinstance(value, list) else "map")
     return value[TYPE] == member.name if TYPE in value else value.keys() <= member.by_name.keys()

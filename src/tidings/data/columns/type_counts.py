@@ -59,7 +59,7 @@ class Digits(NamedTuple):
     integer: int = 0
     scale: int = 0
 
-    def covering(self, integer: int, scale: int) -> "Digits":
+    def covering(self, integer: int, scale: int) -> Digits:
         """Return the digits that suffice for these too."""
         return Digits(max(self.integer, integer), max(self.scale, scale))
 
@@ -101,7 +101,7 @@ class TypeCounts:
         """The kinds that were declared or have occurred."""
         return [*{**self.declared, **self.counts}]
 
-    def at(self, path: Path) -> "TypeCounts":
+    def at(self, path: Path) -> TypeCounts:
         """Return the profile of a nested field, or of its items."""
         profile = self
         for step in path:
@@ -171,7 +171,7 @@ class TypeCounts:
             for extreme in pc.min_max(array).as_py().values():
                 self.add(extreme)
 
-    def field(self, name: str, *, is_declared: bool = False) -> "TypeCounts":
+    def field(self, name: str, *, is_declared: bool = False) -> TypeCounts:
         """Return the profile of a nested field."""
         if name in self.fields:
             return self.fields[name]
@@ -184,12 +184,12 @@ class TypeCounts:
         self.fields[name] = TypeCounts()
         return self.fields[name]
 
-    def as_list(self) -> "TypeCounts":
+    def as_list(self) -> TypeCounts:
         """Return the profile of the items of this field's lists."""
         self.items = self.items or TypeCounts()
         return self.items
 
-    def as_map(self) -> "TypeCounts":
+    def as_map(self) -> TypeCounts:
         """Treat this field's objects as maps, and return the profile of their values."""
         if self.entries is None:
             self.entries = TypeCounts()
@@ -198,7 +198,7 @@ class TypeCounts:
             self.fields = {}
         return self.entries
 
-    def merge(self, other: "TypeCounts", times: int = 1) -> None:
+    def merge(self, other: TypeCounts, times: int = 1) -> None:
         """Add the declared types of another profile, and its values as if they occurred `times`."""
         for kind, count in other.counts.items():
             self.counts[kind] += count * times

@@ -5,7 +5,6 @@
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TypeAlias
 
 import msgspec
 
@@ -28,22 +27,22 @@ class Scalar(msgspec.Struct, frozen=True):
 class Struct(msgspec.Struct, frozen=True):
     """An object with named fields."""
 
-    fields: "Mapping[str, Type]"
+    fields: Mapping[str, Type]
 
 
 class List(msgspec.Struct, frozen=True):
     """A list."""
 
-    item: "Type"
+    item: Type
 
 
 class Map(msgspec.Struct, frozen=True):
     """A map: an object whose keys are data, such as product ids, rather than field names."""
 
-    item: "Type"
+    item: Type
 
 
-Type: TypeAlias = Scalar | Struct | List | Map | None
+type Type = Scalar | Struct | List | Map | None
 
 BOOLEAN, LONG, DOUBLE, STRING, BINARY = map(
     Scalar, ("boolean", "long", "double", "string", "binary")

@@ -8,7 +8,6 @@ All readers that apply the same records arrive at the same schemas, ids and sett
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 import msgspec
 
@@ -33,7 +32,6 @@ DEFAULT_CONTEXT = "."
 GLOBAL = None
 """The subject key under which the global settings are stored."""
 
-T = TypeVar("T")
 
 SchemaRecord = tuple[bytes, bytes | None]
 """The key and value of a record."""
@@ -201,7 +199,7 @@ class Catalog:
         try:
             # Tools that copy topics often turn a null value into an empty one.
             decoded = _decoded(key.kind, value) if value else None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         if data != encode_key(key):
             forms = self._foreign.setdefault(key, {})
@@ -251,7 +249,7 @@ class Catalog:
         else:
             _leave(self._by_guid, guid_of(schema), key)
 
-    def _delete_softly(self, key: RecordKey, deleted: "_DeletedSubject | None") -> None:
+    def _delete_softly(self, key: RecordKey, deleted: _DeletedSubject | None) -> None:
         if deleted is None or key.subject is None:
             return
         versions = self.subjects.get(key.subject, {})
@@ -265,7 +263,7 @@ class Catalog:
         else:
             self.settings[key.kind][key.subject] = value
 
-    def _take_highest(self, highest: "_Highest | None") -> None:
+    def _take_highest(self, highest: _Highest | None) -> None:
         self._recorded = highest.highest_ids if highest else {}
         self._raise_highest(self._recorded)
 
@@ -274,7 +272,7 @@ class Catalog:
             self._highest[context] = max(schema_id, self._highest.get(context, 0))
 
 
-def _leave(
+def _leave[T](
     index: dict[T, dict[tuple[str, int], None]], key: T, version_key: tuple[str, int]
 ) -> None:
     """Remove a version from an index."""

@@ -428,7 +428,7 @@ class Decoder:
         if key not in self._parsed:
             try:
                 self._parsed[key] = self._parser.parse(schema)
-            except (ImportError, MemoryError, OSError, Unavailable):
+            except ImportError, MemoryError, OSError, Unavailable:
                 raise
             except Exception as error:  # noqa: BLE001 -- see `_decode`
                 self._parsed[key] = f"its schema cannot be used: {_reason(error)}"

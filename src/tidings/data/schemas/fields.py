@@ -33,12 +33,12 @@ class Field(NamedTuple):
     connect_parameters: Mapping[str, str] | None = None
 
 
-def avro_fields(schema: "AvroType") -> list[Field]:
+def avro_fields(schema: AvroType) -> list[Field]:
     """Return the fields of an Avro schema. A recursive type is listed once."""
     return list(islice(_avro(schema, (), ()), FIELDS_MAX))
 
 
-def _avro(schema: "AvroType", path: Path, parents: tuple[int, ...]) -> Iterator[Field]:
+def _avro(schema: AvroType, path: Path, parents: tuple[int, ...]) -> Iterator[Field]:
     if id(schema) in parents or len(parents) >= DEPTH_MAX:
         return
     parents = (*parents, id(schema))
@@ -55,12 +55,12 @@ def _avro(schema: "AvroType", path: Path, parents: tuple[int, ...]) -> Iterator[
         yield from _avro(part, (*path, step), parents)
 
 
-def protobuf_fields(message: "Descriptor") -> list[Field]:
+def protobuf_fields(message: Descriptor) -> list[Field]:
     """Return the fields of a Protobuf message. A recursive type is listed once."""
     return list(islice(_protobuf(message, (), ()), FIELDS_MAX))
 
 
-def _protobuf(message: "Descriptor", path: Path, parents: tuple[str, ...]) -> Iterator[Field]:
+def _protobuf(message: Descriptor, path: Path, parents: tuple[str, ...]) -> Iterator[Field]:
     if message.full_name in parents or len(path) >= DEPTH_MAX:
         return
     for field in message.fields:
@@ -77,7 +77,7 @@ def _protobuf(message: "Descriptor", path: Path, parents: tuple[str, ...]) -> It
 
 
 def _connect_type(
-    field: "FieldDescriptor", kind: "Descriptor | None"
+    field: FieldDescriptor, kind: Descriptor | None
 ) -> tuple[str | None, Mapping[str, str] | None]:
     """Return the logical type that Connect's converter writes as a message, and its parameters."""
     if kind is None:

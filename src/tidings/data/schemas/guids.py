@@ -22,7 +22,7 @@ def guid_of(schema: SchemaVersion) -> str:
     try:
         for part in _parts(schema):
             digest.update(part if isinstance(part, bytes) else str(part).encode())
-    except (AttributeError, OverflowError, TypeError, ValueError):
+    except AttributeError, OverflowError, TypeError, ValueError:
         return ""
     return str(UUID(bytes=digest.digest()))
 

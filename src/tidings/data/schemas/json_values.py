@@ -74,7 +74,7 @@ def reformatted(text: str) -> str:
     """
     try:
         return msgspec.json.encode(_decode_exactly(text)).decode()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return msgspec.json.format(text, indent=-1)
 
 

@@ -25,7 +25,7 @@ class ValuePath(NamedTuple):
     def __str__(self) -> str:
         return self.name
 
-    def inside(self, step: str) -> "ValuePath":
+    def inside(self, step: str) -> ValuePath:
         """Return the location of a field, item or key."""
         return ValuePath(f"{self.name}, {step}", self.losses)
 

@@ -45,14 +45,14 @@ class ParsedSchema(Protocol):
         A schema imported from another registry may have faults. It can still be looked up and used.
         """
 
-    def misreads(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> list[str]:
+    def misreads(self, writer: ParsedSchema, *, is_lenient: bool = False) -> list[str]:
         """Return the reasons why this schema cannot read all values of `writer`.
 
         Both schemas must have the same format. In lenient mode, JSON objects are assumed to have
         only their declared properties.
         """
 
-    def objections(self, writer: "ParsedSchema", *, is_lenient: bool = False) -> Sequence[str]:
+    def objections(self, writer: ParsedSchema, *, is_lenient: bool = False) -> Sequence[str]:
         """Return the problems that other registries would report even if `misreads` finds none.
 
         This warns users who also run another registry that a change accepted here would fail there.

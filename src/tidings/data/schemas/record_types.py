@@ -29,7 +29,7 @@ class RecordType(NamedTuple):
         """Return whether a value of this type can have exactly these fields."""
         return self.required <= names <= self.fields
 
-    def resembles(self, other: "RecordType") -> bool:
+    def resembles(self, other: RecordType) -> bool:
         """Return whether a value of this type and one of another type can have the same fields."""
         return self.name != other.name and (
             self.required <= other.fields and other.required <= self.fields

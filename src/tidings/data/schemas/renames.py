@@ -8,12 +8,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Any, TypeVar
+from typing import Any
 
 from tidings.data.schemas.fields import Field
 from tidings.inputs.type_hints import ItemStep, Path
-
-T = TypeVar("T")
 
 
 def latest_names(versions: Sequence[Sequence[Field]]) -> dict[Path, str]:
@@ -52,10 +50,10 @@ class Renames:
     keeps_former: bool
     """Whether a field also remains under its former name, unless another field has taken that."""
     names: dict[str, str] = field(default_factory=dict)
-    inner: dict[str | ItemStep, "Renames"] = field(default_factory=dict)
+    inner: dict[str | ItemStep, Renames] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, names: Mapping[Path, str], *, keeps_former: bool) -> "Renames":
+    def of(cls, names: Mapping[Path, str], *, keeps_former: bool) -> Renames:
         """Arrange the result of `latest_names` as a tree."""
         root = cls(keeps_former)
         for (*steps, former), name in names.items():
@@ -68,7 +66,9 @@ class Renames:
     def __bool__(self) -> bool:
         return bool(self.names or self.inner)
 
-    def fields(self, fields: Mapping[str, T], descend: Callable[["Renames", T], T]) -> dict[str, T]:
+    def fields[T](
+        self, fields: Mapping[str, T], descend: Callable[[Renames, T], T]
+    ) -> dict[str, T]:
         """Rename the fields of an object, and those inside them with `descend`."""
         children = {
             name: descend(self.inner[name], child) if name in self.inner else child

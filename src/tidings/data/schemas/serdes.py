@@ -60,7 +60,7 @@ def scalar_bytes(name: str, text: str) -> bytes:
             shortest = (~value if value < 0 else value).bit_length() // 8 + 1
             size = SIZES.get(name, min(shortest, BIGINT_BYTES_MAX))
             return int.to_bytes(value, size, signed=True)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         pass
     raise ValueError(f"{text[:40]!r} is not of the type {name}")
 

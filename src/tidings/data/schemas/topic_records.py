@@ -85,7 +85,7 @@ def decode_key(data: bytes | None) -> RecordKey | None:
     """Decode a record's key, or return None if it is malformed."""
     try:
         decoded = msgspec.json.decode(data or b"", type=_Key)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if (decoded.keytype == SCHEMA) != (decoded.version is not None):
         return None

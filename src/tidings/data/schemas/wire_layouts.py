@@ -24,7 +24,7 @@ class Match(Enum):
     """It may find other values."""
 
 
-def avro_match(reader: "AvroType", writer: "AvroType") -> Match:
+def avro_match(reader: AvroType, writer: AvroType) -> Match:
     """Compare two Avro schemas."""
     if _all_match([(reader, writer)], _avro_parts):
         return Match.SAME
@@ -54,7 +54,7 @@ def _all_match(pairs: _Pairs, parts_of: Callable[[Any, Any], _Pairs | None]) -> 
     return True
 
 
-def _avro_parts(reader: "AvroType", writer: "AvroType") -> _Pairs | None:
+def _avro_parts(reader: AvroType, writer: AvroType) -> _Pairs | None:
     is_same = (
         (reader.kind == writer.kind or (reader.kind, writer.kind) == ("long", "int"))
         and (reader.logical, reader.size) == (writer.logical, writer.size)
@@ -70,7 +70,7 @@ def _avro_parts(reader: "AvroType", writer: "AvroType") -> _Pairs | None:
     return pairs if is_same else None
 
 
-def _have_same_names(reader: "AvroType", writer: "AvroType") -> bool:
+def _have_same_names(reader: AvroType, writer: AvroType) -> bool:
     pairs = zip(reader.fields, writer.fields, strict=False)
     return all(old.name in (new.name, *new.aliases) for new, old in pairs)
 

@@ -10,11 +10,11 @@ if TYPE_CHECKING:
     from tidings.data.sql.session import QuerySession
 
 
-async def open_session(source: Source, config: Mapping[str, str] | None = None) -> "QuerySession":
+async def open_session(source: Source, config: Mapping[str, str] | None = None) -> QuerySession:
     """Open a session for a source that runs on this event loop. DuckDB is loaded in a thread."""
     loop = asyncio.get_running_loop()
 
-    def load() -> "QuerySession":
+    def load() -> QuerySession:
         from tidings.data.sql.session import QuerySession  # noqa: PLC0415 -- slow to import
 
         return QuerySession(LoopReader(source, loop), config)

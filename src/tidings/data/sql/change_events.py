@@ -73,7 +73,7 @@ def fields_at(schema: pa.Schema, path: Path) -> dict[str, pa.DataType]:
 
 class _Event(msgspec.Struct):
     after: dict[str, msgspec.Raw] | None = None
-    payload: "_Event | None" = None
+    payload: _Event | None = None
 
 
 _decode_event = msgspec.json.Decoder(_Event).decode
@@ -125,7 +125,7 @@ class ColumnSets:
                 return after.fields.keys() if after else ()
         try:
             event = _decode_event(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return ()
         return ((event.payload or event).after or {}).keys()
 

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pyarrow as pa
@@ -70,8 +70,6 @@ CONFIG = {
 
 _RESPONSES = msgspec.msgpack.Decoder(Response)
 
-T = TypeVar("T")
-
 
 class ParentReader:
     """Reads topics through the parent; see `Reader`."""
@@ -81,7 +79,7 @@ class ParentReader:
         self.progress: Callable[[], Progress] | None = None
         """A callback that returns the progress to report before each read."""
 
-    def _call(self, method: msgspec.Struct, result_type: type[T]) -> T:
+    def _call[T](self, method: msgspec.Struct, result_type: type[T]) -> T:
         self._channel.send(method)
         response = self._channel.receive(_RESPONSES)
         if response.reason:

@@ -167,7 +167,7 @@ def serialized_plans(
     try:
         # Unlike msgspec, `json` accepts the constants NaN and Infinity. DuckDB 2 writes NAN.
         return dict(json.loads(text.replace('"value":NAN', '"value":NaN')))
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         return {"error_type": "serialization"}
 
 

@@ -61,7 +61,7 @@ class Queries:
 
     async def execute(
         self, source: Source, request: QueryRequest
-    ) -> AsyncGenerator[Progress | Done, None]:
+    ) -> AsyncGenerator[Progress | Done]:
         """Yield the progress of a query, then its result. Closing the iterator stops the query.
 
         Raises:
@@ -109,7 +109,7 @@ async def _start() -> Child:
 
 async def _serve(
     process: Child, source: Source, request: QueryRequest
-) -> AsyncGenerator[Progress | Done, None]:
+) -> AsyncGenerator[Progress | Done]:
     """Serve the child's read requests until the query is done."""
     loop = asyncio.get_running_loop()
     end_s = loop.time() + TIMEOUT_S

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TypeVar
 
 import pyarrow as pa
 
@@ -22,8 +21,6 @@ FIRST_BYTES, MOST_BYTES = 64 * 1024, 1024 * 1024
 """The initial and maximum fetch size per partition. The initial size is small so that the first
 rows arrive quickly.
 """
-
-T = TypeVar("T")
 
 
 class ScanOvertaken(OffsetOutOfRange):
@@ -70,7 +67,7 @@ def read_catalog(reader: BlockingSource) -> Catalog:
     return catalog
 
 
-async def export_topic(
+async def export_topic[T](
     source: Source,
     topic: str,
     spans: Mapping[int, range],

@@ -127,7 +127,7 @@ def _merged_scalars(column: pa.Array, twin: pa.Array) -> list[Any]:
 def _time_or(value: pa.Scalar, text: str) -> object:
     try:
         return value.as_py()
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return text  # It has nanoseconds, or its time in UTC is out of range.
 
 

@@ -5,7 +5,6 @@ import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 import duckdb
 import pyarrow as pa
@@ -34,8 +33,6 @@ ATTEMPTS_MAX = 1000
 whenever columns change."""
 
 _SHOW = ("show tables", "show topics", "show all tables", "show all topics")
-
-T = TypeVar("T")
 
 
 class _Stale(Exception):
@@ -101,7 +98,7 @@ class QuerySession:
         schemas = Schemas(partial(read_catalog, self._reader))
         return fields_of(TopicTable(topic, self._reader, schemas).schema)
 
-    def execute(
+    def execute[T](
         self,
         query: str,
         take: Callable[[pa.RecordBatchReader], T],
@@ -155,7 +152,7 @@ class QuerySession:
     def _discard(self, statement: str) -> None:
         self._connection.execute(statement).fetchall()
 
-    def _run(self, step: QueryStep, run_last: Callable[[str], T]) -> T:
+    def _run[T](self, step: QueryStep, run_last: Callable[[str], T]) -> T:
         """Repeat a step until it has seen all its topics with their final columns."""
         query = ";".join(step.statements)
         for _ in range(ATTEMPTS_MAX):
@@ -181,7 +178,7 @@ class QuerySession:
             self._tables.restart()
         raise Unavailable("the topics keep changing: run the query again later")
 
-    def _attempt(self, step: QueryStep, run_last: Callable[[str], T]) -> T:
+    def _attempt[T](self, step: QueryStep, run_last: Callable[[str], T]) -> T:
         """Run a step in a transaction, which also keeps `now()` constant."""
         self._has_started_effects = False
         if not self._tables.active and not step.writes_tables:
@@ -195,7 +192,7 @@ class QuerySession:
         self._connection.commit()
         return result
 
-    def _statements(self, step: QueryStep, run_last: Callable[[str], T]) -> T:
+    def _statements[T](self, step: QueryStep, run_last: Callable[[str], T]) -> T:
         tables = self._tables
         self._precision.reset()
         tables.prepare(step.statements, binds=step.has_side_effects and bool(tables.active))
@@ -222,7 +219,7 @@ class QuerySession:
         assert not has_changed, "staged records do not change the columns"
         return result
 
-    async def execute_async(
+    async def execute_async[T](
         self,
         query: str,
         take: Callable[[pa.RecordBatchReader], T],

@@ -2,9 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NamedTuple, Protocol
 
 
 class Part(NamedTuple):
@@ -93,7 +91,7 @@ class LoopReader:
         self._source = source
         self._loop = loop
 
-    def _wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _wait[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
     def topics(self) -> Sequence[str]:

@@ -135,7 +135,7 @@ class Dataset(ds.Dataset):  # type: ignore[misc] # pyarrow declares no types
         """The columns."""
         return self._schema
 
-    def scanner(self, columns: Sequence[str] | None = None, **options: object) -> "_Scanner":
+    def scanner(self, columns: Sequence[str] | None = None, **options: object) -> _Scanner:
         """Return a scan of some columns."""
         assert options.get("filter") is None, "DuckDB evaluates every condition"
         selected = self._schema.names if columns is None else columns

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Mapping
 
 from tidings.core.entry import ANY_TOPIC, AllocateProducerId, CreateTopic, Operation
 from tidings.core.limits import TOPIC_ID_BYTES
-from tidings.core.results import ProducerIdAllocated
+from tidings.core.results import ProducerIdAllocated, Result
 from tidings.core.state import State
-from tidings.engine.calls.outcomes import T, taken
+from tidings.engine.calls.outcomes import taken
 from tidings.engine.parts import Parts
 from tidings.engine.read.reader import Reader
 from tidings.engine.upkeep.erasure import Eraser
@@ -64,7 +64,7 @@ class Calls:
         operation = AllocateProducerId(follows_time=True)
         return (await self._do(operation, ProducerIdAllocated)).producer_id
 
-    async def _do(self, operation: Operation, kind: type[T]) -> T:
+    async def _do[T: Result](self, operation: Operation, kind: type[T]) -> T:
         (result,) = await self._submitter.submit([operation])
         return taken(result, kind)
 

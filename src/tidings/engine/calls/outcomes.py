@@ -1,19 +1,10 @@
 """Turns the results of the fold into return values and exceptions."""
 
-from typing import TypeVar
-
 from tidings.core.results import (
-    DocumentsSaved,
-    Done,
-    GroupSaved,
     Placed,
-    ProducerIdAllocated,
-    ProducerRegistered,
     Reason,
-    RecordsDeleted,
     Refused,
     Result,
-    TransactionEnded,
 )
 from tidings.engine.write.refused_batches import EarlierBatchRefused
 from tidings.engine.write.request import Outcome
@@ -61,18 +52,6 @@ _ERRORS: dict[Reason, type[TidingsError]] = {
     Reason.TOO_MANY_BLOBS: Unavailable,
 }
 
-T = TypeVar(
-    "T",
-    Placed,
-    Done,
-    RecordsDeleted,
-    ProducerIdAllocated,
-    GroupSaved,
-    ProducerRegistered,
-    TransactionEnded,
-    DocumentsSaved,
-)
-
 
 def outcome(result: Outcome) -> Offset | TidingsError:
     """Return the offset of an appended batch, or the error if the batch was rejected."""
@@ -81,7 +60,7 @@ def outcome(result: Outcome) -> Offset | TidingsError:
     return result if isinstance(result, TidingsError) else refusal(result)
 
 
-def taken(result: Result, kind: type[T]) -> T:
+def taken[T: Result](result: Result, kind: type[T]) -> T:
     """Return the result of a successful operation; raise the error if it was rejected."""
     if isinstance(result, Refused):
         raise refusal(result)

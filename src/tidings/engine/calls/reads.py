@@ -38,7 +38,7 @@ class ReadCalls(Calls):
             return await self._reader.fetch(
                 name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
             )
-        except (UnknownTopicOrPartition, OffsetOutOfRange):
+        except UnknownTopicOrPartition, OffsetOutOfRange:
             await self.journal.barrier()
             return await self._reader.fetch(
                 name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed

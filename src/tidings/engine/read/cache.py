@@ -3,10 +3,6 @@
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 
 class _Loading:
@@ -18,7 +14,7 @@ class _Loading:
         self.failure: Exception | None = None
 
 
-class Cache(Generic[K, V]):
+class Cache[K: Hashable, V]:
     """Keeps the most recently used values, up to a total size.
 
     The newest value is always kept, even if it alone exceeds the limit.
@@ -52,7 +48,7 @@ class Cache(Generic[K, V]):
         return cached[0]
 
 
-class LoadingCache(Cache[K, V]):
+class LoadingCache[K: Hashable, V](Cache[K, V]):
     """A cache that loads missing values. Concurrent requests for a key share a single load."""
 
     def __init__(self, load: Callable[..., Awaitable[tuple[V, int]]], size_max: int) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, covers, end_within, last_offset_of, size_of
@@ -32,7 +32,6 @@ from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 MOVES_MAX = 100
 """The maximum number of attempts to read records that are being moved to a segment or a rewritten
@@ -334,7 +333,7 @@ class Reader(Locator, ABC):
         count = min(count, self._settings.fetch_batches_max)
         return entries[first : first + count] if count <= count_max else []
 
-    async def _with_retries(self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries[T](self, name: TopicPartition, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of `read`, retrying if the records moved meanwhile.
 
         A blob that is deleted during a read may look damaged. If the same location fails again

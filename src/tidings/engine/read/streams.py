@@ -8,7 +8,7 @@ import asyncio
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from tidings.core.pages import last_offset_of
 from tidings.engine.read.batches import RecordBatch, size_of_batches
@@ -57,10 +57,7 @@ class Stream:
         return Offset(self.batches[-1].last_offset + 1) if self.batches else self.offset
 
 
-S = TypeVar("S", bound=Stream)
-
-
-class Streams(Generic[S]):
+class Streams[S: Stream]:
     """Keeps the streams of a node's readers within a memory limit."""
 
     def __init__(self, size_bytes_max: int) -> None:

@@ -24,7 +24,7 @@ class Waiter(Protocol):
 class Watch:
     """A context manager that watches partitions for new records while it is open."""
 
-    def __init__(self, watchers: "Watchers", partitions: Sequence[TopicPartition]) -> None:
+    def __init__(self, watchers: Watchers, partitions: Sequence[TopicPartition]) -> None:
         self._watchers = watchers
         self._partitions = dict.fromkeys(partitions)
         # The partitions that changed since `wait` last returned, and a flag for whether there are
@@ -32,7 +32,7 @@ class Watch:
         self._woken_by: dict[TopicPartition, None] = {}
         self._wakeup = asyncio.Event()
 
-    def __enter__(self) -> "Watch":
+    def __enter__(self) -> Watch:
         self._watchers.add(self, self._partitions)
         return self
 

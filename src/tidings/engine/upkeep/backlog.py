@@ -6,19 +6,17 @@ A job that always fails, for example because its blob is damaged, does not block
 import logging
 from collections import deque
 from collections.abc import Hashable, Sequence
-from typing import Generic, TypeVar
 
 from tidings.errors import Corrupt, Indeterminate, TidingsError, Unavailable
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T", bound=Hashable)
 
 FAILURES_MAX = 3
 """After this many consecutive timeouts, the store counts as unreachable."""
 
 
-class Backlog(Generic[T]):
+class Backlog[T: Hashable]:
     """A queue that remembers failures from one plan to the next."""
 
     def __init__(self, description: str) -> None:

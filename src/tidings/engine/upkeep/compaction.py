@@ -150,7 +150,7 @@ class CompactionPlan(msgspec.Struct, frozen=True):
     before: Sequence[Extent] = ()
     """The extents that precede the compacted range. They are left unchanged."""
 
-    def up_to(self, end_offset: Offset) -> "CompactionPlan":
+    def up_to(self, end_offset: Offset) -> CompactionPlan:
         """Return the plan with another end."""
         return msgspec.structs.replace(self, end_offset=end_offset)
 
@@ -200,7 +200,7 @@ class _Draft(msgspec.Struct):
             if left.horizon_ms is not None:
                 self.horizons = self.horizons.including(Horizons(left.horizon_ms, left.horizon_ms))
 
-    def join(self, later: "_Draft") -> None:
+    def join(self, later: _Draft) -> None:
         self.former += later.former
         self.batches += later.batches
         self.size_bytes += later.size_bytes

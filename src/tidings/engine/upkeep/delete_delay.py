@@ -15,7 +15,6 @@ exclusively has no replica, and a full disk needs its space at once, so neither 
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -26,8 +25,6 @@ from tidings.engine.retries import Retries, RetryingBlobStore
 from tidings.engine.write.reserve import Reserve
 from tidings.ports import BlobStore
 from tidings.store_wrappers import Pending
-
-T = TypeVar("T", bound=Hashable)
 
 LOOKUP_S = 1.0
 LOOKUP_DELAY_S_MAX = 300.0
@@ -64,7 +61,7 @@ class DeleteDelay:
         return min(self.current_s, LOOKUP_DELAY_S_MAX) + LOOKUP_S
 
 
-class GarbageAges(Generic[T]):
+class GarbageAges[T: Hashable]:
     """Tracks how long this node has known each item of one kind as garbage."""
 
     def __init__(self, delay: DeleteDelay, extra_s: float = 0.0) -> None:
@@ -85,7 +82,7 @@ class GarbageAges(Generic[T]):
         return [item for item, since_s in self._since_s.items() if now_s - since_s >= delay_s]
 
 
-class SharedAges(GarbageAges[T]):
+class SharedAges[T: Hashable](GarbageAges[T]):
     """Ages that survive restarts, in a shared document.
 
     The state lists each kind of garbage in the order in which it arose. So a few *marks* suffice:

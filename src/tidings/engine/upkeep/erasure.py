@@ -11,7 +11,6 @@ import math
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
@@ -45,7 +44,6 @@ from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 LAST_PASS = "erasure"  # noqa: S105 -- not a password
 PROGRESS = "erasure-progress"
@@ -205,7 +203,7 @@ class Eraser:
             progress if progress and progress.request_version >= request_version else None
         ), False
 
-    def _read(self, name: str, kind: type[T]) -> T | None:
+    def _read[T](self, name: str, kind: type[T]) -> T | None:
         document = self._journal.state.shared.by_name.get(name)
         return msgspec.msgpack.decode(document.content, type=kind) if document else None
 

@@ -57,7 +57,7 @@ class Kept(msgspec.Struct, frozen=True, array_like=True):
     has_open_transaction: bool = False
     has_lagging_table: bool = False
 
-    def including(self, other: "Kept") -> "Kept":
+    def including(self, other: Kept) -> Kept:
         """Return what two partitions keep."""
         return Kept(*map(max, msgspec.structs.astuple(self), msgspec.structs.astuple(other)))
 

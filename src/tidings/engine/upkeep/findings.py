@@ -43,7 +43,7 @@ class Horizons(NamedTuple):
     first_ms: float = math.inf
     last_ms: int = 0
 
-    def including(self, other: "Horizons") -> "Horizons":
+    def including(self, other: Horizons) -> Horizons:
         """Return the horizons of both groups of tombstones."""
         return Horizons(min(self.first_ms, other.first_ms), max(self.last_ms, other.last_ms))
 

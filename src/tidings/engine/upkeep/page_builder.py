@@ -12,7 +12,6 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from typing import TypeVar
 
 from tidings.core.pages import InEntry, Page, encode_page_in_steps
 from tidings.core.segments import inline_places
@@ -21,8 +20,6 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.record_bytes import inline_data
 from tidings.pacing import with_pauses, yield_to_requests
 from tidings.types import Slot
-
-T = TypeVar("T")
 
 LAG_PER_STEP = 2048
 """The lag for each step per event loop iteration. With less, a pause lasts a whole request."""
@@ -100,7 +97,7 @@ class PageBuilder:
             await (yield_to_requests() if lag < LAG_PER_STEP else asyncio.sleep(0))
 
 
-def _chunks(items: Iterable[T]) -> Iterator[Sequence[T]]:
+def _chunks[T](items: Iterable[T]) -> Iterator[Sequence[T]]:
     remaining = iter(items)
     while chunk := list(islice(remaining, ENTRIES_PER_STEP)):
         yield chunk

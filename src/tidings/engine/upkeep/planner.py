@@ -26,7 +26,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice, takewhile, zip_longest
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tidings.core.entry import BlobRange
 from tidings.core.extents import Extent, compacted_part
@@ -44,8 +44,6 @@ from tidings.engine.upkeep.jobs import Job, LiveStart, Outcome, Purpose, Report
 from tidings.engine.upkeep.padding import is_worth_padding
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 from tidings.types import TopicPartition
-
-T = TypeVar("T")
 
 FOREVER_MS = 2**63 - 1
 
@@ -592,14 +590,14 @@ def _config(state: State, situation: Situation, name: TopicPartition) -> TopicCo
     return situation.topic_defaults.resolve(topic.configs) if topic else None
 
 
-def _chunks(items: Iterable[T]) -> Iterator[list[T]]:
+def _chunks[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Split a snapshot of the items into the work of single steps."""
     snapshot = list(items)
     for start in range(0, len(snapshot), ENTRIES_PER_STEP):
         yield snapshot[start : start + ENTRIES_PER_STEP]
 
 
-def _groups(partitions: Iterable[T], settings: Settings) -> Iterator[tuple[T, ...]]:
+def _groups[T](partitions: Iterable[T], settings: Settings) -> Iterator[tuple[T, ...]]:
     """Split partitions into growing groups, each of which shares its reads of the index."""
     left, count = iter(partitions), FIRST_GROUP_PARTITIONS
     while group := tuple(islice(left, min(count, settings.collect_partitions_max))):

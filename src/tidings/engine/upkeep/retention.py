@@ -43,7 +43,7 @@ class _Due(msgspec.Struct, frozen=True):
     below_bytes: int
     """Batches that end at or before this byte position have expired; -1 for no limit."""
 
-    def includes(self, earlier: "_Due") -> bool:
+    def includes(self, earlier: _Due) -> bool:
         """Whether everything that has expired by earlier thresholds has expired by these too."""
         return earlier.before_ms <= self.before_ms and earlier.below_bytes <= self.below_bytes
 

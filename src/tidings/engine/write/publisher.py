@@ -109,7 +109,7 @@ class _Offer(msgspec.Struct, frozen=True):
     spread_at: float
     """The loop time at which this copy arrived, if the peer keeps sending it while it is wanted."""
 
-    def with_submission(self, submission: Submission) -> "_Offer":
+    def with_submission(self, submission: Submission) -> _Offer:
         """Return a copy of this offer with a different submission."""
         if submission is self.submission:
             return self

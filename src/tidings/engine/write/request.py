@@ -100,7 +100,7 @@ class Request(msgspec.Struct, eq=False):
         has_left = [sender is not None and sender.has_left for sender in self.senders]
         return has_left if any(has_left) else ()
 
-    def split(self, is_chosen: Sequence[bool]) -> tuple["Request | None", "Request | None"]:
+    def split(self, is_chosen: Sequence[bool]) -> tuple[Request | None, Request | None]:
         """Return a part with the chosen operations and one with the others; None if it is empty."""
         if all(is_chosen):
             return self, None
@@ -110,7 +110,7 @@ class Request(msgspec.Struct, eq=False):
         self._whole = self._whole or _Whole(self.arrivals)
         return self._part(is_chosen), self._part([not chosen for chosen in is_chosen])
 
-    def split_by(self, keys: set[Hashable]) -> tuple["Request | None", "Request | None"]:
+    def split_by(self, keys: set[Hashable]) -> tuple[Request | None, Request | None]:
         """Return the part that must follow requests with these keys, and the part that need not."""
         own_keys = self.order_keys
         if keys.isdisjoint(own_keys):
@@ -119,7 +119,7 @@ class Request(msgspec.Struct, eq=False):
             return self, None
         return self.split([key in keys for key in own_keys])
 
-    def _part(self, is_chosen: Sequence[bool]) -> "Request":
+    def _part(self, is_chosen: Sequence[bool]) -> Request:
         operations = list(compress(self.operations, is_chosen))
         sizes = sizes_of(operations, self.limits.batch_bytes_max)
         is_large = sizes.has_large_batch or sizes.inline > self.limits.entry_bytes_max

@@ -72,7 +72,6 @@ class Submitter:
         self._settings = settings
         self._entry_bytes_max = journal.store.entry_bytes_max - ENVELOPE_BYTES
         self._limits = InlineLimits(journal.store.inline_bytes_max, self._entry_bytes_max)
-        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._queue = RequestQueue(
             settings, min(settings.submission_bytes_max, self._entry_bytes_max)

@@ -53,7 +53,7 @@ class ToolClient:
     file_properties: Mapping[str, str]
     timeout_s: float
 
-    def with_timeout(self, timeout_ms: int | None) -> "ToolClient":
+    def with_timeout(self, timeout_ms: int | None) -> ToolClient:
         """Return the client with the timeout of an option, if that is given."""
         return self if timeout_ms is None else replace(self, timeout_s=timeout_ms / 1000)
 

@@ -42,7 +42,7 @@ def compare(left: object, right: object, zone: tzinfo | None) -> int | None:
     try:
         first, second = _sort_key(left, right, zone), _sort_key(right, left, zone)
         return int(first > second) - int(first < second)
-    except (TypeError, ValueError, ArithmeticError, OSError):
+    except TypeError, ValueError, ArithmeticError, OSError:
         return None
 
 

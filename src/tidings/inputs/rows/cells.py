@@ -143,7 +143,7 @@ class _Lines:
             self.end += len(self.waiting)
         return bool(self.waiting)
 
-    def __iter__(self) -> "_Lines":
+    def __iter__(self) -> _Lines:
         return self
 
     def __next__(self) -> str:

@@ -78,7 +78,7 @@ def _raise_for_cell(name: str, convert: Converter, lines: list[int], cells: Sequ
             raise InvalidRequest(f"line {line}, column {name!r}: {error}") from error
 
 
-def _profiled(file: BinaryIO, options: RowOptions) -> tuple["_Table", list[Column]]:
+def _profiled(file: BinaryIO, options: RowOptions) -> tuple[_Table, list[Column]]:
     """Read a file once. Many tab-separated files have no quoting, so also try that."""
     try:
         table = _Table(file, options)

@@ -42,7 +42,7 @@ def starts_with_json_lines(sample: bytes) -> bool:
     lines = [line[0] for line in islice(_LINE.finditer(sample.removeprefix(BOM_UTF8)), 2)]
     try:
         return len([msgspec.json.decode(line, type=msgspec.Raw) for line in lines]) > 1
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
 
 

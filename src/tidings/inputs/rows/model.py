@@ -104,7 +104,7 @@ def field_of(document: bytes, name: str) -> bytes:
     while True:
         try:
             members = _members(content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise InvalidRequest(f"there is no field {name!r}: expected an object") from None
         if rest in members:
             break

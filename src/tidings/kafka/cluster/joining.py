@@ -77,7 +77,7 @@ async def join(
     presence_settings: PresenceSettings | None = None,
     peer_settings: PeerSettings | None = None,
     on_wait: Callable[[str], None] | None = None,
-) -> "BrokerMembership":
+) -> BrokerMembership:
     """Register a broker that has at least one listener. See `wait_for_stores` for `on_wait`.
 
     Raises:

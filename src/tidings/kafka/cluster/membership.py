@@ -34,11 +34,11 @@ class ClusterMembership(Protocol):
         """The connections to other brokers."""
 
     @property
-    def known(self) -> "Presence | None":
+    def known(self) -> Presence | None:
         """The brokers of the cluster; None for a single broker."""
 
     @property
-    def blob_probe(self) -> "BlobProbe | None":
+    def blob_probe(self) -> BlobProbe | None:
         """The probe of the shared blob store; None for a single broker."""
 
     @property

@@ -72,7 +72,6 @@ class Presence:
         self._settings = settings
         self._generation_id = generation_id
         self._blob_witness = blob_witness
-        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._roster = Roster(own, settings, is_linked, self._loop.time())
         self._standing = Standing(settings.session_s, self._announce)

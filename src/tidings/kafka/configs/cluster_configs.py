@@ -79,7 +79,7 @@ class ClusterConfigs:
         self,
         order: OrderStore,
         settings: BrokerSettings,
-        on_change: Callable[["ClusterConfigs"], None],
+        on_change: Callable[[ClusterConfigs], None],
     ) -> None:
         """Start with no overrides. `on_change` is called whenever the dynamic configs change."""
         self._order = order

@@ -26,7 +26,7 @@ import random
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple
 
 from tidings.core.entry import InTransaction
 from tidings.core.membership.classic_group import Group, GroupLimits, GroupState
@@ -57,17 +57,15 @@ from tidings.errors import Fenced
 from tidings.kafka.groups.entry_parts import in_parts
 from tidings.kafka.groups.group_log import Details, GroupLog, StoredGroup
 from tidings.kafka.groups.live_group import LiveGroup, loop_now_ms
-from tidings.kafka.groups.live_groups import B, LiveGroups, document_of
+from tidings.kafka.groups.live_groups import LiveGroups, document_of
 from tidings.kafka.groups.turnstile import ARRIVALS_PER_TURN, Turnstile
 from tidings.pacing import Pace, slices
 from tidings.ports import Clock
 from tidings.topics.workers import NO_THREADS, Workers
 from tidings.types import Offset, TopicPartition
 
-GroupEvent: TypeAlias = Callable[[LiveGroup, Ticket, int], list[Effect]]
+type GroupEvent = Callable[[LiveGroup, Ticket, int], list[Effect]]
 """A function that applies a request to a group, given the current time in milliseconds."""
-
-H = TypeVar("H", ConsumerAnswer, StreamsAnswer)
 
 
 class Description(NamedTuple):
@@ -233,7 +231,7 @@ class GroupCoordinator:
 
         return await self._heartbeat(group_id, request, StreamsAnswer, event)
 
-    async def _heartbeat(
+    async def _heartbeat[H: (ConsumerAnswer, StreamsAnswer)](
         self,
         group_id: str,
         request: Heartbeat,
@@ -543,7 +541,7 @@ class GroupCoordinator:
             finally:
                 fenced.drop()
 
-    async def _submit(
+    async def _submit[B: (JoinAnswer, SyncAnswer, LeaveAnswer, ConsumerAnswer, StreamsAnswer)](
         self,
         group_id: str,
         kind: type[B],
@@ -554,7 +552,9 @@ class GroupCoordinator:
         return await self._groups.submit(group_id, kind, event)
 
 
-def _unless_closed(kind: type[H], event: GroupEvent) -> GroupEvent:
+def _unless_closed[H: (ConsumerAnswer, StreamsAnswer)](
+    kind: type[H], event: GroupEvent
+) -> GroupEvent:
     """Wrap an event so that it fails with a retriable error while its group is being deleted."""
 
     def wrapped(live: LiveGroup, ticket: Ticket, now_ms: int) -> list[Effect]:

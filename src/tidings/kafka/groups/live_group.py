@@ -5,7 +5,7 @@ H1 and H2 are in `tidings.kafka.groups.group_coordinator`.
 
 import asyncio
 from collections import deque
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from tidings.core.membership.classic_group import Group
 from tidings.core.membership.document import AnyGroupDocument
@@ -18,7 +18,7 @@ from tidings.core.membership.streams_group import StreamsGroup
 RESPONSES_PER_TURN = 20
 """The maximum number of responses per event loop iteration. Each one wakes up a task."""
 
-AnyGroup: TypeAlias = Group | MixedGroup | ShareGroup | StreamsGroup
+type AnyGroup = Group | MixedGroup | ShareGroup | StreamsGroup
 """A group's state machine, which depends on the protocol of its members."""
 
 
@@ -28,10 +28,10 @@ class GroupOwner(Protocol):
     def respond(self, ticket: Ticket, body: GroupResponse) -> None:
         """Complete a waiting request."""
 
-    def save(self, live: "LiveGroup", document: AnyGroupDocument) -> None:
+    def save(self, live: LiveGroup, document: AnyGroupDocument) -> None:
         """Start saving a document. Call `note_saved` on success, or `give_up` on failure."""
 
-    def forget(self, live: "LiveGroup") -> None:
+    def forget(self, live: LiveGroup) -> None:
         """Remove a group from memory."""
 
 

@@ -7,7 +7,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -64,7 +64,6 @@ A group that has been forgotten is saved again.
 RETRY_S = 0.5
 """The pause between attempts to read the journal."""
 
-B = TypeVar("B", JoinAnswer, SyncAnswer, LeaveAnswer, ConsumerAnswer, StreamsAnswer)
 
 logger = logging.getLogger(__name__)
 
@@ -423,7 +422,7 @@ class LiveGroups:
 
     # Requests that wait -------------------------------------------------------------------------
 
-    async def submit(
+    async def submit[B: (JoinAnswer, SyncAnswer, LeaveAnswer, ConsumerAnswer, StreamsAnswer)](
         self,
         group_id: str,
         kind: type[B],

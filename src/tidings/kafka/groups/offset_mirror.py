@@ -116,7 +116,7 @@ class OffsetMirror:
                 await self._compare(mirrored, writer)
             await asyncio.sleep(INTERVAL_S)
 
-    async def _compare(self, mirrored: dict[str, _Mirrored], writer: "_Writer") -> None:
+    async def _compare(self, mirrored: dict[str, _Mirrored], writer: _Writer) -> None:
         """Write what differs from `mirrored`, and update it."""
         async for group_ids in slices(list(self._log.state.groups)):
             mirrored |= {group_id: _NOTHING for group_id in group_ids if group_id not in mirrored}
@@ -135,7 +135,7 @@ class OffsetMirror:
         await writer.finish_round()
 
     async def _write(
-        self, writer: "_Writer", group_id: str, before: _Mirrored, after: _Mirrored, document: bytes
+        self, writer: _Writer, group_id: str, before: _Mirrored, after: _Mirrored, document: bytes
     ) -> None:
         partition = offset_records.partition_of(group_id, writer.partition_count)
         async for name in Pace().over({**before.committed, **after.committed}):

@@ -221,7 +221,7 @@ class SharePartitions:
         return self._live.get(key)
 
     async def find(
-        self, key: ShareKey, rules: SharingRules, first_offset: "FirstOffset"
+        self, key: ShareKey, rules: SharingRules, first_offset: FirstOffset
     ) -> LiveSharePartition:
         """Return a partition, from memory or from the journal.
 
@@ -242,7 +242,7 @@ class SharePartitions:
         return live
 
     async def _load(
-        self, key: ShareKey, rules: SharingRules, first_offset: "FirstOffset"
+        self, key: ShareKey, rules: SharingRules, first_offset: FirstOffset
     ) -> LiveSharePartition:
         loaded = self._loading[key] = asyncio.Event()
         try:

@@ -47,8 +47,9 @@ class ShareReader:
                 return [batch]
             self._kept.drop(key)
         batches = await _read(self._log, name, Offset(offsets[0]), size_bytes_max, len(offsets))
-        if batches and batches[-1].last_offset > offsets[-1]:
-            self._kept.put(key, (partition, batches[-1]), len(batches[-1].data))
+        current = self._log.state.partitions.get(name)
+        if current and partition is current and batches and batches[-1].last_offset > offsets[-1]:
+            self._kept.put(key, (current, batches[-1]), len(batches[-1].data))
         return batches
 
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import cache
 from itertools import chain, islice
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -69,8 +69,6 @@ SESSION_SWEEP_INTERVAL_MS = 5_000
 
 
 logger = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 class FetchLimits(NamedTuple):
@@ -552,7 +550,7 @@ class Sharing:
         )
 
 
-async def _for_each(
+async def _for_each[T](
     names: Collection[TopicIdPartition], work: Callable[[TopicIdPartition], Coroutine[Any, Any, T]]
 ) -> dict[TopicIdPartition, T]:
     """Work on partitions concurrently, so that their saves share one write."""

@@ -3,10 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from itertools import islice
-from typing import Any, TypeVar
-
-T = TypeVar("T")
-R = TypeVar("R")
+from typing import Any
 
 CONCURRENT_CHANGES_MAX = 200
 """The maximum number of concurrent changes. They are published in one entry, and a much larger
@@ -14,7 +11,9 @@ entry would take too long to fold.
 """
 
 
-async def together(work: Callable[[T], Coroutine[Any, Any, R]], items: Iterable[T]) -> list[R]:
+async def together[T, R](
+    work: Callable[[T], Coroutine[Any, Any, R]], items: Iterable[T]
+) -> list[R]:
     """Run `work` for each item, and return the results in order."""
     remaining, results = iter(items), list[R]()
     while chunk := list(islice(remaining, CONCURRENT_CHANGES_MAX)):

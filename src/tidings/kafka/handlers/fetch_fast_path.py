@@ -84,7 +84,7 @@ class _Wanted(msgspec.Struct, frozen=True, gc=False):
 
 def begin(
     broker: Broker, client: Client, prefix: Prefix, frame: bytes | memoryview
-) -> "PendingFetch | None":
+) -> PendingFetch | None:
     """Start a request on the fast path. If it is not eligible, do nothing and return None."""
     key = _key_of(prefix, frame)
     shared = broker.waiting_fetches.get(key) if key else None
@@ -107,7 +107,7 @@ def _key_of(prefix: Prefix, frame: bytes | memoryview) -> FetchKey | None:
 
 def _read_request(
     broker: Broker, version: int, frame: bytes | memoryview, key: FetchKey | None
-) -> "SharedFetch | None":
+) -> SharedFetch | None:
     request = read_few_partitions(version, frame)
     if request is None or request.min_bytes > _EVERY_RECORD:
         return None
@@ -148,7 +148,7 @@ class PendingFetch:
     __slots__ = ("_broker", "_client", "_correlation_id", "_shared", "_timer", "results")
 
     def __init__(
-        self, broker: Broker, client: Client, correlation_id: int, shared: "SharedFetch"
+        self, broker: Broker, client: Client, correlation_id: int, shared: SharedFetch
     ) -> None:
         """Start waiting for records, unless the response can be sent immediately."""
         self._broker = broker

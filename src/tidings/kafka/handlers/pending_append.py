@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 from tidings.core.entry import Append
 from tidings.engine.calls.outcomes import outcome
@@ -14,8 +13,6 @@ from tidings.errors import Indeterminate, TidingsError
 from tidings.kafka.broker import Broker
 from tidings.kafka.state.deadlines import TimeoutBucket
 from tidings.types import Offset
-
-T = TypeVar("T")
 
 TAKEN_OVER = (
     "another broker may have taken over, because this one could not reach the order store in time"
@@ -29,7 +26,7 @@ _producer_of = attrgetter("producer")
 _base_offset_of = attrgetter("base_offset")
 
 
-class PendingAppend(Generic[T]):
+class PendingAppend[T]:
     """An append in progress, with the function that builds a response from its outcomes."""
 
     __slots__ = (

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -60,8 +60,6 @@ from tidings.topics.append_rules import (
 )
 from tidings.topics.names import INTERNAL_TOPICS, NAME_CHARACTERS_MAX
 from tidings.types import TopicPartition
-
-T = TypeVar("T")
 
 ACKS = (-1, 0, 1)
 """The values of `acks`: all, none, leader.
@@ -172,7 +170,7 @@ async def produce(broker: Broker, context: Context, request: Entity) -> Encoded 
     return await pending.wait()
 
 
-def begin(
+def begin[T](
     broker: Broker, context: Context, request: Entity, respond: Callable[[Encoded | None], T]
 ) -> PendingAppend[T]:
     """Start appending record batches; `respond` builds the response from the body.
@@ -342,7 +340,7 @@ def _must_catch_up(
     )
 
 
-def _append(
+def _append[T](
     broker: Broker,
     context: Context,
     request: Entity,

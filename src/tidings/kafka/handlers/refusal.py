@@ -1,7 +1,6 @@
 """Per-item errors for batch requests."""
 
 from collections.abc import Hashable, Iterable
-from typing import TypeVar
 
 from kio.schema.errors import ErrorCode
 
@@ -12,8 +11,6 @@ from tidings.kafka.errors import code_of
 from tidings.kafka.security.rights import Right
 from tidings.pacing import slices
 from tidings.protocol.security.acls import CLUSTER_NAME
-
-_T = TypeVar("_T", bound=Hashable)
 
 
 class ItemError(Exception):
@@ -60,10 +57,10 @@ def _code(refusal: Refusal) -> ErrorCode:
             return code_of(refusal)
 
 
-async def repeated(items: Iterable[_T]) -> dict[_T, None]:
+async def repeated[T: Hashable](items: Iterable[T]) -> dict[T, None]:
     """Return the duplicate items, as the keys of a dict."""
-    seen: set[_T] = set()
-    duplicates: dict[_T, None] = {}
+    seen: set[T] = set()
+    duplicates: dict[T, None] = {}
     async for chunk in slices(items):
         for item in chunk:
             if item in seen:

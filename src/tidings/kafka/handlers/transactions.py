@@ -286,7 +286,7 @@ async def _commit_offsets(
         refusal = await broker.coordinator.commit(
             request.group_id,
             claim_of(request),
-            field(request, "generation_id", -1),
+            field(request, "generation_id_or_member_epoch", -1),
             commit.offsets,
             commit.details,
             transaction=named,

@@ -39,7 +39,7 @@ async def describe_user_scram_credentials(
     return {**_NO_ERROR, "results": (_described(users, name, name in duplicates) for name in names)}
 
 
-def _described(users: "Users", name: str, is_repeated: bool) -> dict[str, Any]:  # noqa: FBT001
+def _described(users: Users, name: str, is_repeated: bool) -> dict[str, Any]:  # noqa: FBT001
     credentials = users.credentials(name)
     refusal = None
     if is_repeated:
@@ -85,7 +85,7 @@ async def alter_user_scram_credentials(
     }
 
 
-def _change(users: "Users", alteration: Entity, *, is_repeated: bool) -> "_Change | ItemError":
+def _change(users: Users, alteration: Entity, *, is_repeated: bool) -> _Change | ItemError:
     """Convert a deletion or upsertion to a credential change, or return its error."""
     if is_repeated:
         return ItemError(
@@ -106,7 +106,7 @@ def _change(users: "Users", alteration: Entity, *, is_repeated: bool) -> "_Chang
     return {scram: new}
 
 
-async def _carry_out(users: "Users", name: str, change: "_Change | ItemError") -> dict[str, Any]:
+async def _carry_out(users: Users, name: str, change: _Change | ItemError) -> dict[str, Any]:
     """Apply a user's change, and return the result fields."""
     try:
         if isinstance(change, ItemError):
@@ -117,7 +117,7 @@ async def _carry_out(users: "Users", name: str, change: "_Change | ItemError") -
     return _NO_ERROR
 
 
-def _scram(number: int) -> "Scram":
+def _scram(number: int) -> Scram:
     """Return the SCRAM mechanism for a Kafka mechanism id."""
     # Imported lazily, so that a broker without security starts faster.
     from tidings.protocol.login.scram import Scram  # noqa: PLC0415
@@ -141,7 +141,7 @@ def _check_name(name: str) -> None:
         raise ItemError(ErrorCode.unacceptable_credential, str(error)) from error
 
 
-def _credential(scram: "Scram", upsertion: Entity) -> "Credential":
+def _credential(scram: Scram, upsertion: Entity) -> Credential:
     """Derive the stored credential from a salted password. As in Kafka, any length is accepted."""
     # Imported lazily: see above.
     from tidings.protocol.login.scram import (  # noqa: PLC0415

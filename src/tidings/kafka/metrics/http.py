@@ -24,7 +24,7 @@ Pages = Mapping[str, Callable[[], Awaitable[PlainResponse]]]
 """Maps each URL path to the function that renders its page."""
 
 
-def pages_application(pages: Pages) -> "ASGIApp":
+def pages_application(pages: Pages) -> ASGIApp:
     """Return an ASGI application that serves these pages for GET and HEAD."""
     from starlette.applications import Starlette  # noqa: PLC0415 -- slow, so imported lazily
     from starlette.requests import Request  # noqa: PLC0415

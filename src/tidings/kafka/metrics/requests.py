@@ -113,7 +113,7 @@ class RequestMetrics:
             return None
         return _CountedWork(begun, partial(self._count_request, pending), begun_s, self._now_s)
 
-    def _count_request(self, pending: Pending) -> "_Counts":
+    def _count_request(self, pending: Pending) -> _Counts:
         """Count an incoming request's bytes, and return the counters of its API."""
         counts = self._of[pending.api.module]
         counts.request_bytes += pending.size_bytes

@@ -122,10 +122,10 @@ def serving_status(broker: Broker) -> PlainResponse:
 
 async def readiness(
     broker: Broker,
-    probe: "BlobProbe | None" = None,
+    probe: BlobProbe | None = None,
     *,
     may_upload: bool = True,
-    presence: "Presence | None" = None,
+    presence: Presence | None = None,
 ) -> PlainResponse:
     """Return whether the broker has read the journal and can use both stores."""
     if not broker.log.has_recovered:

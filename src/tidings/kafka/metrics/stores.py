@@ -6,7 +6,6 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeVar
 
 from tidings.deployment.standalone import Storage, Stores
 from tidings.engine.journal import CHECKPOINT_CELL, checkpoint_slot
@@ -44,7 +43,6 @@ _Key = tuple[str, str]
 
 _APPEND = "order", "append"
 
-T = TypeVar("T")
 
 _ALERTED = (_APPEND, ("blob", "put"), ("blob", "get"), ("blob", "get_range"))
 """The calls whose failure counters start at 0, so that Prometheus sees the first increase."""
@@ -230,7 +228,7 @@ class CountedOrderStore(OrderStoreWrapper):
             self._metrics.carried("order", "read", sum(map(len, entries)))
         return entries
 
-    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+    async def around_trim[T](self, below: Slot, send: Send[T]) -> T:
         """See `OrderStoreWrapper`."""
         del below
         with self._metrics.call("order", "trim"):
@@ -263,12 +261,12 @@ class CountedBlobStore(BlobStoreWrapper):
         self._metrics = metrics
         self._throttle = LogThrottle()
 
-    async def _count(self, call: Call, send: Send[T]) -> T:
+    async def _count[T](self, call: Call, send: Send[T]) -> T:
         try:
             with self._metrics.call("blob", call.value):
                 return await send()
         except TidingsError as error:
-            problem = call, type(error)
+            problem = call, type(error).__name__
             if (since := self._throttle.suffix(problem, self._metrics.now_s())) is not None:
                 logger.warning("a %s in the blob store failed: %s%s", call, error, since)
             raise

@@ -48,7 +48,7 @@ class LoginSession(NamedTuple):
     """The session's expiry time on the event loop's clock; None if it never expires."""
 
 
-def _checker(settings: TokenSettings, clock: Clock) -> "TokenChecker":
+def _checker(settings: TokenSettings, clock: Clock) -> TokenChecker:
     # Imported late, because few brokers need it.
     from tidings.kafka.security.tokens import TokenChecker  # noqa: PLC0415
 

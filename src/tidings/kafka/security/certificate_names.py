@@ -32,9 +32,15 @@ _NAMES = {
 }
 """The attribute names that RFC 2253 defines, by OID."""
 
-_TEXTS = (0x0C, 0x13, 0x14, 0x16, 0x1B, 0x1E)
-"""Types that Java writes as text: UTF8String, PrintableString, T61String, IA5String, GeneralString
-and BMPString. It decodes all of them as UTF-8."""
+_ENCODINGS = {
+    0x0C: "utf-8",  # UTF8String
+    0x13: "latin-1",  # PrintableString
+    0x14: "latin-1",  # T61String
+    0x16: "latin-1",  # IA5String
+    0x1B: "latin-1",  # GeneralString
+    0x1E: "utf-16-be",  # BMPString
+}
+"""The types that Java 25 writes as text, and how it decodes them."""
 
 _VERSION = 0xA0
 """The DER tag of a certificate's version field, which old certificates omit."""
@@ -90,9 +96,10 @@ def _values(data: bytes) -> Iterator[_Value]:
 def _attribute(kind: _Value, value: _Value) -> str:
     number = _number(kind.content)
     name = _NAMES.get(number)
-    if name is None or value.kind not in _TEXTS:
+    if name is None or value.kind not in _ENCODINGS:
         return f"{name or number}=#{value.encoded.hex()}"
-    text = _SPECIAL.sub(r"\\\1", value.content.decode(errors="replace")).replace("\0", r"\00")
+    text = value.content.decode(_ENCODINGS[value.kind], errors="replace")
+    text = _SPECIAL.sub(r"\\\1", text).replace("\0", r"\00")
     return f"{name}={_BLANKS_AROUND.sub(_escaped, text)}"
 
 

@@ -138,8 +138,8 @@ class QuotaLimits:
             ((None, client_id), (None, client_id)),
             ((None, _DEFAULT), (None, client_id)),
         )
-        for key, owner in candidates:
-            value = self._of.get((limit, *key))
+        for (first, second), owner in candidates:
+            value = self._of.get((limit, first, second))
             if value is not None:
                 return owner, value
         return None

@@ -92,7 +92,7 @@ class TokenChecker:
         except LoginRefused as refusal:
             logger.warning("users cannot log in with tokens yet: %s", refusal)
 
-    def begin(self) -> "TokenExchange":
+    def begin(self) -> TokenExchange:
         """Start a new OAUTHBEARER exchange."""
         return TokenExchange(self)
 
@@ -169,7 +169,7 @@ class TokenChecker:
                 " name it with --sasl-oauthbearer-expected-audience"
             )
 
-    async def _fresh_keys(self, age_s: float) -> "Sequence[Key]":
+    async def _fresh_keys(self, age_s: float) -> Sequence[Key]:
         """Return the keys, after trying to reload them if they are older than `age_s`.
 
         Raises:
@@ -189,7 +189,7 @@ class TokenChecker:
             return self._keys
 
 
-def _fitting(keys: "Sequence[Key]", key_id: object) -> "Sequence[Key]":
+def _fitting(keys: Sequence[Key], key_id: object) -> Sequence[Key]:
     """Return the candidate signing keys for a token. Both keys and tokens may omit the key id."""
     if key_id is None:
         return keys[:KEYS_TRIED_MAX]
@@ -197,7 +197,7 @@ def _fitting(keys: "Sequence[Key]", key_id: object) -> "Sequence[Key]":
     return matching or [key for key in keys if key.kid is None][:1]
 
 
-def read_keys(location: str) -> "Sequence[Key]":
+def read_keys(location: str) -> Sequence[Key]:
     """Load the keys from a URL or a file.
 
     Raises:
@@ -226,7 +226,7 @@ def read_keys(location: str) -> "Sequence[Key]":
     return keys
 
 
-def _key(jwk: dict[str, Any], location: str) -> "Key | None":
+def _key(jwk: dict[str, Any], location: str) -> Key | None:
     """Import a key. Return None for a type that joserfc does not support, as RFC 7517 requires."""
     from joserfc.errors import JoseError  # noqa: PLC0415 -- an extra
     from joserfc.jwk import JWKRegistry  # noqa: PLC0415

@@ -49,7 +49,7 @@ async def log_in(guest: Guest, login: Login, settings: BrokerSettings, respond: 
     """
     try:
         await _log_in(guest, login, settings, respond)
-    except (EOFError, InvalidRequest, LoginRefused):
+    except EOFError, InvalidRequest, LoginRefused:
         # Not every client acknowledges a challenge. The log needs the actual cause.
         if login.refusal is not None:
             raise login.refusal from None

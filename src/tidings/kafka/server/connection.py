@@ -108,7 +108,7 @@ class ConnectionState(IntEnum):
     """The transport has closed. Otherwise the same as CUT."""
 
 
-# Python 3.11 looks up an enum's member ten times as slowly as a global.
+# Looking up an enum's member takes twice as long as looking up a global.
 _OPEN, _FULL, _CLOSING, _CUT, _LOST = ConnectionState
 
 

@@ -247,7 +247,7 @@ class Entrance:
             guest.transport.close()
         except (ssl.SSLError, InvalidRequest, TimeoutError) as error:
             self.complaints.say(peer.client.host, type(error).__name__, _reason(error))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             # The client disconnected, as a port check does.
             pass
         except Exception:

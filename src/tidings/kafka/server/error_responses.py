@@ -33,7 +33,7 @@ class _Array(NamedTuple):
     request: str
     fields: Mapping[str, str]
     """The fields that are copied: request name to response name."""
-    inner: "_Array | None" = None
+    inner: _Array | None = None
     code: str = "error_code"
     """The field for the error code, in the innermost items."""
 

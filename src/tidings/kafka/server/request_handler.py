@@ -319,7 +319,7 @@ def begin(broker: Broker, peer: Peer, pending: Pending) -> InlineRequest | None:
             return api.begin(broker, context, request.body, respond)
         charging = Charging(broker, context, api, len(frame), respond)
         pending_append = api.begin(broker, context, request.body, charging)
-    except (TooSlowForLoop, TooManyItems):
+    except TooSlowForLoop, TooManyItems:
         return None
     charging.busy_s = broker.holds.now_s() - begun_s
     return pending_append

@@ -109,10 +109,10 @@ class Server:
 
     def _admit(
         self,
-        guest: "Guest",
+        guest: Guest,
         listener: ListenerSettings,
         principal: str,
-        login: "Login | None",
+        login: Login | None,
         turn: Turn,
     ) -> None:
         """Hand a guest over to a `Connection`. `login` is given only if the session expires."""

@@ -38,7 +38,7 @@ class Deadlines:
 
     @cached_property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The running loop, cached because Python 3.11 makes a system call for each lookup."""
+        """The running loop."""
         return asyncio.get_running_loop()
 
     def join(self, expirable: Expirable, timeout_s: float) -> TimeoutBucket:

@@ -67,7 +67,7 @@ class HeldMemory:
         """The recommended limit on additional bytes for this request."""
         return self._memory.answer_bytes_max
 
-    def __enter__(self) -> "HeldMemory":
+    def __enter__(self) -> HeldMemory:
         return self
 
     def __exit__(
@@ -95,7 +95,7 @@ class ResponseSize:
         self._held = HeldMemory(answers.memory)
         self._has_turn = False
 
-    async def __aenter__(self) -> "ResponseSize":
+    async def __aenter__(self) -> ResponseSize:
         return self
 
     async def __aexit__(

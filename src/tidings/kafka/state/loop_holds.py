@@ -3,7 +3,6 @@
 import logging
 import time
 from collections.abc import Awaitable, Callable, Generator
-from typing import Generic, TypeVar
 
 from tidings.system.log_throttle import LogThrottle
 
@@ -15,10 +14,8 @@ HOLD_S_MAX = 0.02
 WARNING_INTERVAL_S = 60.0
 """The minimum interval between two warnings about one API."""
 
-T = TypeVar("T")
 
-
-class Timed(Generic[T]):
+class Timed[T]:
     """An awaitable that measures how long it keeps the event loop busy."""
 
     __slots__ = ("_now_s", "_work", "busy_s", "longest_s")
@@ -54,7 +51,7 @@ class Timed(Generic[T]):
                 step = steps.__next__
 
 
-def _thrower(steps: Generator[object, object, T], error: BaseException) -> Callable[[], object]:
+def _thrower[T](steps: Generator[object, object, T], error: BaseException) -> Callable[[], object]:
     return lambda: steps.throw(error)
 
 

@@ -7,7 +7,6 @@ from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.deployment.identity import SECRET_BYTES, Identity
@@ -33,8 +32,6 @@ from tidings.stores.sqlite.connection import connect_reader, translated
 from tidings.stores.sqlite.rows import read_cell, read_entries
 from tidings.stores.threads import Threads
 from tidings.types import Slot
-
-T = TypeVar("T")
 
 LOCK_INTERVAL_S = 0.02
 """The interval between attempts to lock the folder. It is shorter than the time a supervisor takes
@@ -71,7 +68,7 @@ class FolderView:
         """See `OrderStore`."""
         return await self._query(lambda: read_cell(self._connection, name))
 
-    async def _query(self, function: Callable[[], T]) -> T:
+    async def _query[T](self, function: Callable[[], T]) -> T:
         def guarded() -> T:
             with translated():
                 # One transaction, so that the trim boundary is consistent with the slots.
@@ -91,7 +88,7 @@ class FolderView:
         """See `SalvageableBlobs`."""
         return await self._read_files(lambda: self._files.salvage(name))
 
-    async def _read_files(self, function: Callable[[], T]) -> T:
+    async def _read_files[T](self, function: Callable[[], T]) -> T:
         try:
             return await self._threads.call(function)
         except OSError as error:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from random import Random
-from typing import NamedTuple, ParamSpec, Protocol, TypeVar, runtime_checkable
+from typing import NamedTuple, Protocol, runtime_checkable
 
 from tidings.deployment.admission import PROBE_BLOBS
 from tidings.deployment.cells import update_cell
@@ -29,8 +29,6 @@ from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 CONCURRENT_BLOBS_MAX = 4
 """The maximum number of blobs that are read at once. Each may hold hundreds of MiB in memory."""
@@ -135,7 +133,9 @@ class Destination(Protocol):
         """Remove everything that prevents brokers from starting, except the `cluster` cell."""
 
 
-async def with_retries(call: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs) -> T:
+async def with_retries[**P, T](
+    call: Callable[P, Awaitable[T]], *args: P.args, **kwargs: P.kwargs
+) -> T:
     """Retry an idempotent call until the store responds.
 
     Raises:
@@ -158,7 +158,7 @@ def _warn_once(failure_count: int, error: Exception) -> bool:
     return True
 
 
-async def for_each(
+async def for_each[T](
     items: Iterable[T],
     action: Callable[[T], Awaitable[object]],
     concurrent_max: int = CONCURRENT_BLOBS_MAX,

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from random import Random
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -48,8 +48,6 @@ from tidings.ports import AccessDenied, Clock
 from tidings.protocol.batches.fetched import OldFormat
 from tidings.stores.transfer import CELL
 from tidings.types import TopicPartition
-
-T = TypeVar("T")
 
 PAUSE_S = 0.4
 """The pause between two rounds, and before a failed step is repeated."""
@@ -322,7 +320,7 @@ class KafkaCopier:
 
     # Waiting ------------------------------------------------------------------------------------
 
-    async def _with_retries(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Repeat a step, on new connections, while leaders move or either side is unavailable."""
         deadline_s, size_bytes = math.inf, -1
         while True:
@@ -330,7 +328,7 @@ class KafkaCopier:
                 if deadline_s < math.inf:
                     await self._source.cluster.reconnect()
                 return await step()
-            except (AccessDenied, OldFormat):
+            except AccessDenied, OldFormat:
                 raise
             except (BrokerRefused, Unavailable, Indeterminate, Conflict) as error:
                 if isinstance(error, BrokerRefused) and not self._is_temporary(error.code):

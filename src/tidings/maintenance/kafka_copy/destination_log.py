@@ -7,7 +7,6 @@ from dataclasses import replace
 from itertools import groupby, islice
 from operator import attrgetter
 from random import Random
-from typing import TypeVar
 
 from tidings.deployment.memory_budget import scaled_engine
 from tidings.deployment.standalone import ENGINE, NoPeers
@@ -22,8 +21,6 @@ from tidings.store_wrappers import (
     BlobStoreWrapper,
 )
 from tidings.types import Offset, TopicPartition
-
-T = TypeVar("T")
 
 APPENDED_BATCHES_MAX = 1000
 """The number of batches in one append. They fit into an entry even with the longest topic name."""
@@ -88,7 +85,7 @@ async def stored_batches(log: Log, name: TopicPartition, offset: int) -> AsyncIt
             offset = batch.last_offset + 1
 
 
-async def concurrently(items: Iterable[T], call: Callable[[T], Awaitable[object]]) -> None:
+async def concurrently[T](items: Iterable[T], call: Callable[[T], Awaitable[object]]) -> None:
     """Make a small call to the log for each item."""
     await for_each(list(items), call, CONCURRENT_CALLS_MAX)
 

@@ -54,7 +54,7 @@ class SchemaWrites:
         """Take the next record of the topic."""
         try:
             expected = msgspec.json.decode(key, type=_Key).seq
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         self._offsets.add(offset)
         if value is None:

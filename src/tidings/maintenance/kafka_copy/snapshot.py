@@ -80,7 +80,7 @@ class Snapshot(NamedTuple):
         partition = self.partitions[name]
         return partition.stable if partition.stable < offset <= partition.end else offset
 
-    def activity_since(self, earlier: "Snapshot") -> Iterator[str]:
+    def activity_since(self, earlier: Snapshot) -> Iterator[str]:
         """Describe each sign that clients still use the source."""
         written = {
             name.topic

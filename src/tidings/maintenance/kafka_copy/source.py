@@ -8,7 +8,7 @@ import asyncio
 import fnmatch
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -43,8 +43,6 @@ from tidings.protocol.security.acls import AclFilter, document
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, OFFSETS_TOPIC
 from tidings.types import Offset, TopicPartition
-
-T = TypeVar("T")
 
 FETCH_BYTES_MAX = 4 * 1024 * 1024
 """The size limit of a Fetch response. Its first batch may exceed it."""
@@ -188,7 +186,9 @@ class KafkaSource:
                             yield record
             position = end_of(data)
 
-    async def optional(self, api: str, subject: str, read: Callable[[], Awaitable[T]]) -> T | None:
+    async def optional[T](
+        self, api: str, subject: str, read: Callable[[], Awaitable[T]]
+    ) -> T | None:
         """Return the result of a read, or None after adding its failure to `refusals`.
 
         No other request may be in progress. A read that has succeeded before is no longer optional,

@@ -35,7 +35,7 @@ class RecordColumns(msgspec.Struct, gc=False):
     offsets: list[int] = []
     """Empty for records that are not stored yet."""
 
-    def select(self, indexes: Sequence[int]) -> "RecordColumns":
+    def select(self, indexes: Sequence[int]) -> RecordColumns:
         """Return the stored records at these indexes."""
         columns = msgspec.structs.astuple(self)
         return RecordColumns(*[list(map(column.__getitem__, indexes)) for column in columns])

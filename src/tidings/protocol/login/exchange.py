@@ -11,7 +11,7 @@ class LoginRefused(Exception):
     """Authentication failed. The message is for the log and is not sent to the client."""
 
     @classmethod
-    def of_user(cls, name: str) -> "LoginRefused":
+    def of_user(cls, name: str) -> LoginRefused:
         """Return the error for wrong credentials, whether or not the user exists."""
         return cls(f"invalid user name or password for {name[:100]!r}")
 

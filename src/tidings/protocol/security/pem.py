@@ -107,7 +107,7 @@ def _convert(file: Path, data: bytes, password: str | None) -> Pem | None:
             keystore = Keystore((data,), None)
     except InvalidRequest as error:
         raise InvalidRequest(f"{file} cannot be opened: {error}.") from error
-    except (ValueError, struct.error, ssl.SSLError):
+    except ValueError, struct.error, ssl.SSLError:
         return None
     keys = (
         []

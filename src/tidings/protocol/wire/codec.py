@@ -8,7 +8,7 @@ first use.
 import struct
 from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -42,7 +42,6 @@ CORRELATION_ID = slice(4, 8)
 _COPIED_BYTES_MAX = 16 * 1024
 """A request up to this size is copied before it is read."""
 
-_T = TypeVar("_T")
 
 _PREFIX = struct.Struct(">hhi")
 _SHORT = struct.Struct(">h")
@@ -103,7 +102,7 @@ def read_client_id(frame: bytes | memoryview) -> str:
     """Return the client id of any request, or an empty string if the id is null or invalid."""
     try:
         return _read_client_id(frame)[0] or ""
-    except (InvalidRequest, ValueError, struct.error):
+    except InvalidRequest, ValueError, struct.error:
         return ""
 
 
@@ -198,9 +197,9 @@ def is_flexible(module: str, version: int) -> bool:
     return flexible
 
 
-def field(entity: Entity, name: str, default: _T) -> _T:
+def field[T](entity: Entity, name: str, default: T) -> T:
     """Return a version-dependent field, or `default` if this version does not have it."""
-    value: _T = getattr(entity, name, default)
+    value: T = getattr(entity, name, default)
     return value
 
 

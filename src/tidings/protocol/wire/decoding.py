@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import cache, lru_cache
 from itertools import groupby
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -104,7 +104,7 @@ class Cursor(msgspec.Struct, gc=False):
             self.take(self.uvarint())
 
 
-Number: TypeAlias = Any
+type Number = Any
 """An int, a float or a bool."""
 
 Reader = Callable[[Cursor], Any]

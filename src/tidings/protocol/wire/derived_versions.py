@@ -1,14 +1,13 @@
 """Message versions that kio lacks, each defined by its differences from a version that kio has.
 
-kio is generated from one Kafka release. It has neither the versions that Kafka 4.0 removed
-(KIP-896), which older clients still send, nor those of later releases. `derive` builds a class in
-kio's form for such a version, so the codec treats it like any other.
+kio is generated from one Kafka release. It lacks the versions that Kafka 4.0 removed (KIP-896),
+which older clients still send. `derive` builds a class in kio's form for such a version, so the
+codec treats it like any other.
 """
 
 import dataclasses
 import types
 import typing
-import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -16,17 +15,8 @@ import msgspec
 
 from tidings.protocol.schema_library import plain_dataclass
 
-_PYTHON_TYPES: Mapping[str, Any] = {
-    "bool": bool,
-    "int8": int,
-    "int32": int,
-    "int64": int,
-    "string": str | None,
-    "uuid": uuid.UUID | None,
-}
-"""Python annotations for added fields, keyed by Kafka type. All added strings are nullable."""
-
-_OPERATIONS = "authorized_operations"
+_PYTHON_TYPES: Mapping[str, type] = {"bool": bool, "int32": int, "int64": int}
+"""Python annotations for added fields, keyed by Kafka type."""
 
 
 class Remove(NamedTuple):
@@ -40,8 +30,8 @@ class Add(NamedTuple):
     """A field that only the derived version has."""
 
     path: str
-    kind: str | type
-    """The field's Kafka type name, or the class of a nullable structure."""
+    kind: str
+    """The field's Kafka type name."""
     default: object
     """The value to use if a response omits the field. An empty tuple makes the field an array."""
     after: str
@@ -56,15 +46,7 @@ class Derivation(msgspec.Struct, frozen=True):
     response: Sequence[Add | Remove] = ()
 
 
-@plain_dataclass
-class TopologyDescription:
-    """A structure whose fields are omitted, because the broker always sends null (KIP-1331)."""
-
-    __flexible__ = True
-
-
 DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
-    # Removed in Kafka 4.0.
     ("list_offsets", 0): Derivation(
         1,
         request=[Add("topics.partitions.max_num_offsets", "int32", 1, after="timestamp")],
@@ -107,46 +89,6 @@ DERIVATIONS: Mapping[tuple[str, int], Derivation] = {
         ],
     ),
     ("describe_log_dirs", 0): Derivation(1),
-    # Added in Kafka 4.4.
-    ("api_versions", 5): Derivation(
-        4,
-        request=[
-            Add("cluster_id", "string", None, after="client_software_version"),
-            Add("node_id", "int32", -1, after="client_software_version"),
-        ],
-    ),
-    ("txn_offset_commit", 6): Derivation(
-        5,
-        request=[Add("topics.topic_id", "uuid", None, after="name"), Remove("topics.name")],
-        response=[Add("topics.topic_id", "uuid", None, after="name"), Remove("topics.name")],
-    ),
-    ("delete_groups", 3): Derivation(
-        2, response=[Add("results.error_message", "string", None, after="error_code")]
-    ),
-    ("streams_group_heartbeat", 1): Derivation(
-        0,
-        response=[
-            Remove("acceptable_recovery_lag"),
-            Add("acceptable_recovery_lag", "int64", -1, after="task_offset_interval"),
-            Add("topology_description_required", "bool", default=False, after="warmup_tasks"),
-        ],
-    ),
-    ("streams_group_describe", 1): Derivation(
-        0,
-        request=[
-            Add(
-                "include_topology_description",
-                "bool",
-                default=False,
-                after="include_authorized_operations",
-            )
-        ],
-        response=[
-            Add("groups.topology_description", TopologyDescription, None, after=_OPERATIONS),
-            Add("groups.topology_description_status", "int8", 0, after=_OPERATIONS),
-            Add("groups.assignor_name", "string", None, after=_OPERATIONS),
-        ],
-    ),
 }
 """The derived versions, keyed by kio's API name and the version number."""
 
@@ -189,9 +131,7 @@ def _inherited(
 
 
 def _added(change: Add) -> tuple[str, Any, Any]:
-    if isinstance(change.kind, type):
-        return change.path, change.kind | None, dataclasses.field(default=change.default)
-    annotation = _PYTHON_TYPES[change.kind]
+    annotation: Any = _PYTHON_TYPES[change.kind]
     if change.default == ():
         annotation = types.GenericAlias(tuple, (annotation, ...))
     field = dataclasses.field(default=change.default, metadata={"kafka_type": change.kind})

@@ -67,7 +67,7 @@ def read_few_partitions(version: int, frame: bytes | memoryview) -> SmallFetch |
         return None
     try:
         return _read(version, bytes(frame))
-    except (IndexError, ValueError, struct.error):
+    except IndexError, ValueError, struct.error:
         return None
 
 

@@ -34,7 +34,7 @@ NO_OFFSET = -1
 NO_SESSION = 0
 NO_REPLICA = -1
 NO_ERROR = ErrorCode.none
-"""Python 3.11 looks up an enum's member ten times as slowly as a global."""
+"""Looking up an enum's member takes twice as long as looking up a global."""
 
 _PARTITIONS_PER_TURN = 500
 

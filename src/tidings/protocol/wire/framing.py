@@ -7,11 +7,10 @@ slices of bytes are cheaper than slices of views.
 
 import struct
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from tidings.errors import InvalidRequest
 
-Buffer: TypeAlias = bytes | bytearray | memoryview
+type Buffer = bytes | bytearray | memoryview
 
 _SIZE = struct.Struct(">i")
 

@@ -37,7 +37,7 @@ PacedWriter = Callable[[bytearray, Any, "EncodingPace"], Awaitable[None]]
 
 
 async def encode_paced(
-    entity: Entity, values: Mapping[str, Any], pace: "EncodingPace | None" = None
+    entity: Entity, values: Mapping[str, Any], pace: EncodingPace | None = None
 ) -> bytearray:
     """Encode an entity in steps. See `tidings.protocol.wire.encoding.encode` for the errors."""
     out = bytearray()
@@ -53,7 +53,7 @@ class EncodedItems(msgspec.Struct, frozen=True):
 
 
 async def encode_items(
-    entity: Entity, items: Iterable[Mapping[str, Any]], pace: "EncodingPace"
+    entity: Entity, items: Iterable[Mapping[str, Any]], pace: EncodingPace
 ) -> EncodedItems:
     """Encode structures in steps."""
     data, count = bytearray(), 0

@@ -11,14 +11,14 @@ import types
 import typing
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
 from tidings.protocol.schema_library import message_module
 from tidings.protocol.wire.derived_versions import DERIVATIONS, derive
 
-Entity: TypeAlias = Any
+type Entity = Any
 """An object of one of kio's generated classes. Its attributes are not typed."""
 
 ENTITY_KIND = "entity"

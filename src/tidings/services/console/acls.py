@@ -144,7 +144,7 @@ async def remove_each(cluster: Cluster, acls: Sequence[Acl]) -> AsyncIterator[st
     try:
         for acl in acls:
             count += len(await client.remove_acls(cluster, _exactly(acl)))
-    except (BrokerRefused, TidingsError):
+    except BrokerRefused, TidingsError:
         if count:
             yield f"Removed {count:,} of {len(acls):,} ACLs."
         raise

@@ -157,7 +157,7 @@ async def _brokers(cluster: Cluster) -> dict[str, object]:
 async def _size(cluster: Cluster) -> _Size:
     try:
         sizes = await topics.sizes(cluster)
-    except (BrokerRefused, TidingsError):
+    except BrokerRefused, TidingsError:
         sizes = None
     return _Size(None if sizes is None else sum(sizes.values()))
 

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 KEPT_S = 2.0
 """The minimum lifetime of a cached value."""
@@ -13,10 +12,8 @@ KEPT_TIMES = 20
 This limits an open page to about 5% of a core.
 """
 
-T = TypeVar("T")
 
-
-class TimedCache(Generic[T]):
+class TimedCache[T]:
     """A value that is recomputed when it expires."""
 
     def __init__(self) -> None:

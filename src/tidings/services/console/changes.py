@@ -12,7 +12,7 @@ The server keeps nothing in between, so any console can take the confirmation.
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from hashlib import sha256
 from http import HTTPStatus
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 from starlette.responses import Response
@@ -64,9 +64,7 @@ class Plan(NamedTuple):
     if_changed: str = "Nothing was changed, because the state is not the one that you confirmed."
 
 
-ChangeT = TypeVar("ChangeT", bound=Change)
-
-Planner = Callable[[Cluster, str, ChangeT], Awaitable[Plan]]
+type Planner[ChangeT: Change] = Callable[[Cluster, str, ChangeT], Awaitable[Plan]]
 """Plans a change of the topic or group with a name."""
 
 

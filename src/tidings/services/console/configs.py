@@ -1,17 +1,14 @@
 """Descriptions, units and changes of topic and broker configs."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 
 from tidings.client.config_losses import Changes, Loss
 from tidings.inputs.config_type import Config, ConfigType, Treatment
 from tidings.inputs.quantities import config_in_words, is_unclear, plain_config
 from tidings.services.console.changes import Plan
 
-Value = TypeVar("Value", str, str | None)
 
-
-def plain(configs: Mapping[str, Value]) -> dict[str, Value]:
+def plain[Value: (str, str | None)](configs: Mapping[str, Value]) -> dict[str, Value]:
     """Convert values with units, such as `7d`, to plain numbers."""
     return {name: value and plain_config(name, value) for name, value in configs.items()}
 

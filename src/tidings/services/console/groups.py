@@ -17,7 +17,7 @@ from tidings.client.search import Search
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import group_changes
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.changes import ChangeT, Planner, carry_out
+from tidings.services.console.changes import Change, Planner, carry_out
 from tidings.services.console.group_lag import (
     all_offsets,
     lag_totals,
@@ -96,7 +96,9 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             }
         )
 
-    def changing(planner: Planner[ChangeT], kind: type[ChangeT], method: str) -> Route:
+    def changing[ChangeT: Change](
+        planner: Planner[ChangeT], kind: type[ChangeT], method: str
+    ) -> Route:
         async def handle(request: Request) -> Response:
             group, change = _id_of(request), await body_of(request, kind)
             async with pool.cluster() as cluster:

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -22,10 +21,8 @@ from tidings.services.console.schema_decoding import Schemas
 Line = dict[str, object]
 """A line of a streamed response."""
 
-T = TypeVar("T")
 
-
-class View(Generic[T]):
+class View[T]:
     """A filter for `TopicSearch` that formats the matching records."""
 
     def __init__(

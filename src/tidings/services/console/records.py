@@ -5,7 +5,6 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import UTC, timedelta, timezone, tzinfo
 from functools import partial
-from typing import TypeVar
 from zoneinfo import ZoneInfo
 
 import msgspec
@@ -54,8 +53,7 @@ LIVE_WARNINGS_MAX = 3
 
 _NEWEST, _OLDEST = "newest", "oldest"
 
-T = TypeVar("T")
-Render = Callable[[Schemas, str, RecordFormats, ConsumedRecord], T]
+type Render[T] = Callable[[Schemas, str, RecordFormats, ConsumedRecord], T]
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -248,7 +246,7 @@ async def _stable_spans(cluster: Cluster, request: Request) -> dict[int, range]:
     }
 
 
-async def _matches(
+async def _matches[T](
     cluster: Cluster,
     schemas: Schemas,
     request: Request,
@@ -264,7 +262,7 @@ async def _matches(
         yield [match.kept for match in matches]
 
 
-def _filter(
+def _filter[T](
     schemas: Schemas,
     configs: ColumnConfigs,
     request: Request,
@@ -292,7 +290,7 @@ def _time_zone(request: Request) -> tzinfo:
     name = request.query_params.get("time_zone") or "UTC"
     try:
         return UTC if name == "UTC" else ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         # Minimal systems have no time zone database. The current offset is the next best thing.
         minutes = number_of(request, "utc_offset")
         if minutes is None or abs(minutes) >= 24 * 60:

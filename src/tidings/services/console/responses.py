@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
-from typing import TypeVar
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -15,8 +14,6 @@ from tidings.errors import Indeterminate, TidingsError, Unavailable, UnknownTopi
 from tidings.web.bodies import read_body
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.negotiation import allow_header, allowed_methods
-
-T = TypeVar("T")
 
 _MISSING = (
     ErrorCode.unknown_topic_or_partition,
@@ -48,7 +45,7 @@ FAILURES = (BrokerRefused, TidingsError, HTTPException, ExceptionGroup, ClientDi
 """The exception types that `failure` converts to an HTTP status and message."""
 
 
-async def body_of(request: Request, kind: type[T]) -> T:
+async def body_of[T](request: Request, kind: type[T]) -> T:
     """Parse and validate the body of a request.
 
     Raises:

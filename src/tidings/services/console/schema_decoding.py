@@ -34,7 +34,7 @@ class Schemas:
     def __init__(self) -> None:
         self.registered = RegisteredSchemas()
 
-    async def visible(self, cluster: Cluster) -> "Schemas":
+    async def visible(self, cluster: Cluster) -> Schemas:
         """Return the schemas that the user of `cluster` may read.
 
         Raises:

@@ -16,16 +16,16 @@ PATH = "/api/registry"
 _NONE = "No schema registry is configured. With the 'registry' extra, tidings serve provides one."
 
 
-def routes(registry: "ASGIApp | None") -> list[Route | Mount]:
+def routes(registry: ASGIApp | None) -> list[Route | Mount]:
     """Return the routes of this module."""
     if registry is None:
 
-        async def none(_request: "Request") -> "Response":
+        async def none(_request: Request) -> Response:
             return JsonResponse({"error": _NONE}, 404)
 
         return [Route(PATH + "/{path:path}", none, methods=["GET", "POST", "PUT", "DELETE"])]
 
-    async def passed_on(scope: "Scope", receive: "Receive", send: "Send") -> None:
+    async def passed_on(scope: Scope, receive: Receive, send: Send) -> None:
         # The registry splits the raw path itself, because subjects may contain slashes.
         path = scope["raw_path"].removeprefix(PATH.encode())
         await registry({**scope, "raw_path": path}, receive, send)

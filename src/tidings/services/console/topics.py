@@ -22,7 +22,7 @@ from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import topic_changes
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.changes import Change, ChangeT, Planner, carry_out
+from tidings.services.console.changes import Change, Planner, carry_out
 from tidings.services.console.configs import explained, in_words, plain
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
@@ -104,7 +104,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
             topic = request.path_params["topic"]
             return JsonResponse(await _described(cluster, caches.own().counts, topic))
 
-    def changing(
+    def changing[ChangeT: Change](
         planner: Planner[ChangeT], kind: type[ChangeT], method: str, path: str = ""
     ) -> Route:
         async def handle(request: Request) -> Response:

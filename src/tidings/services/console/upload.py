@@ -128,7 +128,7 @@ async def _load(
     cluster: Cluster,
     leaders: Mapping[int, int],
     request: Request,
-    file: "_Upload",
+    file: _Upload,
     partitioning: Partitioning,
     progress: _Progress,
 ) -> Response:

@@ -36,13 +36,13 @@ class Addresses(NamedTuple):
         """The folder that holds the files, which Iceberg calls the table's location."""
         return f"{self.prefix}{_FOLDER}"
 
-    def of_new_table(self, topic_id: bytes) -> "Addresses":
+    def of_new_table(self, topic_id: bytes) -> Addresses:
         """Return the addresses for a new table in this store."""
         if self != BROKER_ONLY:
             return self
         return Addresses(f"{self.prefix}{topic_id.hex()}/", self.suffix)
 
-    def at(self, location: str) -> "Addresses":
+    def at(self, location: str) -> Addresses:
         """Return the addresses for an existing table, whose location never changes."""
         return Addresses(location.removesuffix(_FOLDER), self.suffix)
 

@@ -94,7 +94,7 @@ class Cleaner:
             with suppress(TidingsError):
                 await self._log.save_documents(dict.fromkeys(lost), versions=lost)
 
-    def _reserved(self) -> "Mapping[bytes, _Reserved]":
+    def _reserved(self) -> Mapping[bytes, _Reserved]:
         """Return the reservation documents, grouped by topic id."""
         by_topic: dict[bytes, dict[str, tuple[int, ReservedFiles]]] = {}
         for name, document in self._log.state.shared.by_name.items():
@@ -104,7 +104,7 @@ class Cleaner:
                 by_topic.setdefault(topic_id, {})[name] = document.version, files
         return by_topic
 
-    async def clean(self, topic: str, topic_id: bytes, reserved: "_Reserved") -> None:
+    async def clean(self, topic: str, topic_id: bytes, reserved: _Reserved) -> None:
         """Advance a table's files to their next state. `topic` is empty for a deleted topic.
 
         Raises:

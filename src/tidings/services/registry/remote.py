@@ -135,7 +135,7 @@ def _refused(error: HTTPError) -> RegistryError:
     """Convert a registry's HTTP error response to `RegistryError`."""
     try:
         body = msgspec.json.decode(error.read(RESPONSE_BYTES_MAX), type=_ErrorBody)
-    except (OSError, HTTPException, ValueError, RecursionError):
+    except OSError, HTTPException, ValueError, RecursionError:
         return RegistryError(
             error.code, f"the schema registry responded with {error.code} {error.reason}"
         )

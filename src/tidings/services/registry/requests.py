@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import msgspec
 
@@ -10,8 +9,6 @@ from tidings.data.schemas.catalog import SchemaRecord
 from tidings.types import Json
 
 VERSION_MAX = 2**31 - 1
-
-T = TypeVar("T")
 
 
 class RegistryError(Exception):
@@ -76,12 +73,12 @@ class Request:
                 400, f"{name} must be an integer, not {self.text(name)!r}"
             ) from error
 
-    def page(self, items: Sequence[T]) -> list[T]:
+    def page[T](self, items: Sequence[T]) -> list[T]:
         """Return the slice of a list that the `offset` and `limit` parameters select."""
         offset, limit = max(self.number("offset", 0), 0), self.number("limit", -1)
         return list(items[offset : offset + limit] if limit >= 0 else items[offset:])
 
-    def read(self, kind: type[T]) -> T:
+    def read[T](self, kind: type[T]) -> T:
         """Parse the JSON body. Raises Refused if the body is missing or malformed."""
         if not self.body:
             raise RegistryError(422, "The request has no body")

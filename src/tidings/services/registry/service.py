@@ -10,7 +10,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tidings.data.schemas.catalog import SchemaRecord
 from tidings.data.schemas.topic_records import TOPIC
@@ -35,8 +35,6 @@ RECORDS_PER_STEP = 1000
 
 _POLICY = "cleanup.policy"
 _PARTITION = TopicPartition(TOPIC, 0)
-
-T = TypeVar("T")
 
 
 class _Seen(NamedTuple):
@@ -127,7 +125,7 @@ class RegistryService:
                     # A recreated topic would have different schemas, or none.
                     topic_id=seen.topic_id,
                 )
-            except (Conflict, UnknownTopicOrPartition):
+            except Conflict, UnknownTopicOrPartition:
                 continue
             return reply
         raise Unavailable("too many concurrent schema changes; try again later")
@@ -151,7 +149,7 @@ class RegistryService:
 
     # Reading ------------------------------------------------------------------------------------
 
-    async def _catch_up(self) -> "_Seen":
+    async def _catch_up(self) -> _Seen:
         """Read the topic to its end, or up to the first open transaction.
 
         Raises:
@@ -198,5 +196,5 @@ class RegistryService:
 
         await self._in_thread(fold)
 
-    async def _in_thread(self, function: Callable[[], T]) -> T:
+    async def _in_thread[T](self, function: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function)

@@ -33,7 +33,7 @@ class BrokerRegistry:
         self._making = Lock()
         self._made: ASGIApp | None = None
 
-    def application(self, broker: Broker) -> "ASGIApp":
+    def application(self, broker: Broker) -> ASGIApp:
         """Return the ASGI application. Call this in a thread, because its imports are slow."""
         with self._making:
             if self._made is None:
@@ -59,7 +59,7 @@ def registry_part(
 def missing_registry_part(host: str) -> WebPart:
     """Return a `WebPart` on a free port that tells clients how to install the missing extra."""
 
-    def application() -> "ASGIApp":
+    def application() -> ASGIApp:
         from starlette.responses import JSONResponse  # noqa: PLC0415 -- slow to import
 
         message = extras.REGISTRY.missing_message("The schema registry of this broker")
@@ -69,7 +69,7 @@ def missing_registry_part(host: str) -> WebPart:
     return WebPart(NAME, host, 0, "", lambda *_: application)
 
 
-def _application(broker: Broker) -> "ASGIApp":
+def _application(broker: Broker) -> ASGIApp:
     from tidings.services.registry.application import Rights, registry_application  # noqa: PLC0415 -- see above
     from tidings.services.registry.service import RegistryService  # noqa: PLC0415
 

@@ -1,7 +1,6 @@
 """Creates and deletes consumer instances, and manages their subscriptions."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -39,8 +38,6 @@ _NAMES = (
     "fetch.min.bytes",
     "consumer.request.timeout.ms",
 )
-
-T = TypeVar("T")
 
 
 class Subscription(msgspec.Struct, forbid_unknown_fields=True):
@@ -125,7 +122,7 @@ def _settings(config: _Config) -> InstanceSettings:
     )
 
 
-def _choice(config: _Config, name: str, choices: Mapping[str, T], default: str) -> T:
+def _choice[T](config: _Config, name: str, choices: Mapping[str, T], default: str) -> T:
     value = config.get(name)
     word = default if value is None else str(value).lower()
     if word not in choices:

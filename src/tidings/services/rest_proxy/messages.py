@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 from http import HTTPStatus
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -27,7 +27,6 @@ PLAIN = "application/vnd.kafka.v2+json"
 BODY_BYTES_MAX = 2 * 1024 * 1024
 """The body size limit for requests without records, which are decoded on the event loop at once."""
 
-T = TypeVar("T")
 
 PartitionNumber = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
 TopicName = Annotated[str, msgspec.Meta(min_length=1, max_length=249)]
@@ -83,7 +82,7 @@ def no_content() -> Response:
     return Response(status_code=204)
 
 
-async def body_of(request: Request, kind: type[T]) -> T:
+async def body_of[T](request: Request, kind: type[T]) -> T:
     """Parse the body of a request. An empty body is treated as `{}`.
 
     Raises:
@@ -100,7 +99,7 @@ async def small_body(request: Request) -> bytes:
     return body
 
 
-def decode_body(body: bytes, kind: type[T]) -> T:
+def decode_body[T](body: bytes, kind: type[T]) -> T:
     """Decode JSON, or raise Failure. An empty body is treated as `{}`."""
     try:
         return msgspec.json.decode(body.strip() or b"{}", type=kind)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 from starlette.requests import Request
@@ -70,9 +70,6 @@ class CommitBody(msgspec.Struct, forbid_unknown_fields=True):
     """Confluent's form: the offset of the last processed record in each partition."""
     partitions: list[Offset] | None = None
     """Redpanda's form: the next offset that the group should read."""
-
-
-_P = TypeVar("_P", bound=Partition)
 
 
 def routes(consumers: Consumers) -> list[Route]:
@@ -184,12 +181,12 @@ def _places(partitions: Sequence[Partition]) -> list[PartitionKey]:
     return list(dict.fromkeys((item.topic, item.partition) for item in partitions))
 
 
-def _by_place(items: Iterable[_P]) -> dict[PartitionKey, _P]:
+def _by_place[P: Partition](items: Iterable[P]) -> dict[PartitionKey, P]:
     """Index items by partition. A partition may repeat only with ascending offsets.
 
     In a commit, some clients list every record that they received. The last entry wins.
     """
-    by_place: dict[PartitionKey, _P] = {}
+    by_place: dict[PartitionKey, P] = {}
     for item in items:
         earlier = by_place.get((item.topic, item.partition), item)
         is_later = (

@@ -19,7 +19,6 @@ RECORDS_MAX = 250_000
 SLICE_BYTES = 256 * 1024
 """The target slice size. A slice ends at the first record boundary at or after this size."""
 
-# These are atomic groups, because possessive repeats of a group mismatch before Python 3.11.5.
 _STRING_PART = re.compile(rb'(?>(?:[^"\\]{1,256}+|\\.){0,64})', re.DOTALL)
 """Matches a bounded amount of a string's content."""
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from starlette.requests import Request
@@ -40,8 +40,6 @@ from tidings.services.rest_proxy.record_budget import RecordBudget
 from tidings.services.rest_proxy.schemas import ProxySchemas
 from tidings.types import Json
 from tidings.web.bodies import read_body
-
-T = TypeVar("T")
 
 RECORDS_IN_PROGRESS_MAX = 2 * RECORDS_MAX
 """The maximum number of records in all requests that are being handled. Further requests wait."""
@@ -105,7 +103,7 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     ]
 
 
-async def _in_thread(function: Callable[..., T], *arguments: object) -> T:
+async def _in_thread[T](function: Callable[..., T], *arguments: object) -> T:
     """Run a loop over the records of a request, which would hold the event loop for too long."""
     return await asyncio.get_running_loop().run_in_executor(None, function, *arguments)
 

@@ -47,7 +47,7 @@ class BrokerIncarnation(Incarnation):
     """One run of a broker process, from its start to its exit."""
 
     def __init__(
-        self, process: SimulatedProcess, number: int, world: "ClusterWorld", crash: Crash
+        self, process: SimulatedProcess, number: int, world: ClusterWorld, crash: Crash
     ) -> None:
         super().__init__(
             process.host, number, fault_model=world.fault_model, trace=world.trace, crash=crash

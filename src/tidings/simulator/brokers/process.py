@@ -12,7 +12,7 @@ from typing import Final, Protocol
 
 from tidings.testing.loop import SimHandle, SimLoop
 
-_PROCESS: Final[contextvars.ContextVar["SimulatedProcess | None"]] = contextvars.ContextVar(
+_PROCESS: Final[contextvars.ContextVar[SimulatedProcess | None]] = contextvars.ContextVar(
     "process", default=None
 )
 

@@ -6,7 +6,6 @@ This is much cheaper than `cluster_world`, so a run can have many more requests.
 import asyncio
 from collections.abc import Awaitable, Callable
 from random import Random
-from typing import TypeVar
 
 from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.standalone import NoPeers
@@ -20,8 +19,6 @@ from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links, SimNode, World
-
-T = TypeVar("T")
 
 
 class NoResponse(Exception):
@@ -88,7 +85,7 @@ class SingleBrokerWorld(World[SingleBroker]):
         super()._end_life(node, life)
         node.tasks = None
 
-    async def execute(self, request: Callable[[Broker], Awaitable[T]]) -> T:
+    async def execute[T](self, request: Callable[[Broker], Awaitable[T]]) -> T:
         """Execute a request, which is cancelled if the broker is killed.
 
         Raises:

@@ -50,7 +50,7 @@ class SimTransport(asyncio.Transport):
     """One end of a connection."""
 
     def __init__(
-        self, network: "TcpNetwork", process: SimulatedProcess, own: Address, other: Address
+        self, network: TcpNetwork, process: SimulatedProcess, own: Address, other: Address
     ) -> None:
         super().__init__({"peername": other, "sockname": own})
         self.process = process
@@ -184,7 +184,7 @@ class SimTransport(asyncio.Transport):
 class _Stream:
     """One direction of a connection."""
 
-    def __init__(self, network: "TcpNetwork", sender: SimTransport) -> None:
+    def __init__(self, network: TcpNetwork, sender: SimTransport) -> None:
         self._network = network
         self._sender = sender
         # The segments in flight, in order, with their arrival times.
@@ -249,7 +249,7 @@ class _Stream:
 class TcpListening:
     """A stand-in for a listening socket and its server."""
 
-    def __init__(self, network: "TcpNetwork", process: SimulatedProcess, address: Address) -> None:
+    def __init__(self, network: TcpNetwork, process: SimulatedProcess, address: Address) -> None:
         self.process = process
         self.factory: ProtocolFactory | None = None
         self._network = network

@@ -85,7 +85,7 @@ class AbortingProducer(PipeliningProducer):
             self._send_request(self._leader, {batch.record.partition: batch})
             async with asyncio.timeout(self._rng.choice(TIMEOUTS_S)):
                 (topic,) = (await self._leader.receive(10 * PRODUCE_TIMEOUT_MS / 1000)).responses
-        except (Disconnected, TimeoutError):
+        except Disconnected, TimeoutError:
             # Otherwise the connection still looks open to the broker.
             if self._leader is not None and self._rng.random() < 0.5:
                 self._leader.close()

@@ -50,7 +50,7 @@ async def churn(world: NodeWorld, node: EngineNode, number: int) -> None:
                 await _operate(world, log, topic, rng)
         except Corrupt as error:
             world.auditor.lost.append(str(error))
-        except (TidingsError, TimeoutError):
+        except TidingsError, TimeoutError:
             world.trace.count("churn failed")
 
 
@@ -64,7 +64,7 @@ async def read_retained(world: NodeWorld, node: EngineNode) -> None:
                 await _read(world, log, TopicPartition(STAYS, 0), rng)
         except Corrupt as error:
             world.auditor.lost.append(str(error))
-        except (TidingsError, TimeoutError):
+        except TidingsError, TimeoutError:
             world.trace.count("churn failed")
 
 

@@ -7,14 +7,14 @@ Maelstrom protocol, and `cluster_clients` use the Kafka protocol.
 import asyncio
 from abc import ABC, abstractmethod
 from random import Random
-from typing import Final, Generic
+from typing import Final
 
 from tidings.challenge.checker.history import Event
 from tidings.challenge.workbench.operations import Recorder, WorkloadOperation
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.challenge.workbench.workload import KafkaWorkload, polled_offsets
 from tidings.simulator.clients.recording import RecordedClient, within
-from tidings.simulator.world import N, World
+from tidings.simulator.world import SimNode, World
 from tidings.types import Json
 
 SERVE_S: Final = 30.0
@@ -32,7 +32,7 @@ Records = dict[str, dict[int, Json]]
 """Messages by key and offset."""
 
 
-class Clients(ABC, Generic[N]):
+class Clients[N: SimNode](ABC):
     """All clients of a world, and the history that they write."""
 
     def __init__(self, world: World[N], *, key_count: int, messages_per_key: int) -> None:
@@ -72,7 +72,7 @@ class Clients(ABC, Generic[N]):
     def _next_operation(self) -> WorkloadOperation:
         return self._workload.next_operation(self._loop.time())
 
-    async def _check_before_operation(self, client: RecordedClient, rng: Random) -> None:
+    async def _check_before_operation(self, client: RecordedClient, rng: Random) -> None:  # noqa: B027 -- a subclass may add a check
         """Run the additional checks of a subclass before an operation."""
 
     async def work(self, number: int) -> None:

@@ -118,7 +118,7 @@ async def churn_compacted(world: NodeWorld, node: EngineNode, number: int) -> No
             world.auditor.lost.append(str(error))
         except OffsetOutOfRange:
             world.trace.count("compacted read too late")
-        except (TidingsError, TimeoutError):
+        except TidingsError, TimeoutError:
             world.trace.count("compacted change given up")
 
 

@@ -40,7 +40,7 @@ async def churn_conditionally(world: NodeWorld, node: EngineNode) -> None:
                     await _count(world, log)
         except Conflict:
             world.trace.count("conditional change refused")
-        except (TidingsError, TimeoutError):
+        except TidingsError, TimeoutError:
             world.trace.count("conditional change given up")
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from tidings.errors import TidingsError
 from tidings.inputs.topic_configs import BLOB_LINGER, BLOB_MERGE_AGE
-from tidings.simulator.world import N, World
+from tidings.simulator.world import SimNode, World
 
 LINGER_SHARE: Final = 0.25
 """The share of runs with lingering topics, in the kinds of runs that have them."""
@@ -23,7 +23,7 @@ def draw_blob_linger_ms(seed: int) -> int:
     return rng.choice((20, 250)) if rng.random() < LINGER_SHARE else 0
 
 
-async def switch_lingering(world: World[N]) -> None:
+async def switch_lingering[N: SimNode](world: World[N]) -> None:
     """Alter topics through random nodes, until cancelled."""
     rng = Random(f"{world.plan.seed}/linger churn")
     while True:

@@ -44,7 +44,7 @@ class LoopProducer:
     @classmethod
     async def register(
         cls, log: Log, clock: Clock, name: str, *, is_new: bool, timeout_ms: int
-    ) -> "LoopProducer":
+    ) -> LoopProducer:
         """Register a new producer that resumes the loop where the previous one stopped."""
         held = await TransactionCoordinator(log, clock).register(name, timeout_ms)
         # No earlier producer can change the offset from now on.

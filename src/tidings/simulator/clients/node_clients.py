@@ -7,7 +7,7 @@ from typing import Final
 from tidings.challenge.checker.history import Event
 from tidings.challenge.workbench.client import KafkaClient, NodeConnection, RequestFailed
 from tidings.challenge.workbench.operations import Completion, WorkloadOperation
-from tidings.challenge.workbench.replies import AnyReply, CommitOk, CommittedOk
+from tidings.challenge.workbench.replies import CommitOk, CommittedOk, Reply
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
 from tidings.challenge.workbench.workload import LIVE_KEYS, sent_offsets
 from tidings.errors import Unavailable
@@ -39,7 +39,7 @@ class _CheckedConnection(NodeConnection):
         self._trace = world.trace
         self._committed = promises.committed
 
-    async def request(
+    async def request[AnyReply: Reply](
         self, body: dict[str, Json], reply_type: type[AnyReply], *, timeout_s: float
     ) -> AnyReply:
         floor = dict(self._committed)
@@ -85,7 +85,7 @@ class NodeClients(Clients[EngineNode]):
             for key, offset in sent_offsets(event).items():
                 self.promises.ends[key] = max(offset + 1, self.promises.ends.get(key, 0))
 
-    def _connect(self, rng: Random, timeout_s: float, node: EngineNode | None = None) -> "_Client":
+    def _connect(self, rng: Random, timeout_s: float, node: EngineNode | None = None) -> _Client:
         if node is None:
             up = [candidate for candidate in self._world.nodes if candidate.life is not None]
             node = rng.choice(up or self._world.nodes)
@@ -111,7 +111,7 @@ class NodeClients(Clients[EngineNode]):
         try:
             async with asyncio.timeout(CLIENT_TIMEOUT_S):
                 end = await log.end_offset(TopicPartition(key, 0))
-        except (TimeoutError, Unavailable):
+        except TimeoutError, Unavailable:
             self._world.trace.count("end_offset info")
         else:
             self._world.trace.count("end_offset ok")

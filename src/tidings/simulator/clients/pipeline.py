@@ -34,7 +34,7 @@ class Pipeline:
         self._in_flight: deque[tuple[int, str, int]] = deque()
 
     @classmethod
-    async def open(cls, host: str) -> "Pipeline":
+    async def open(cls, host: str) -> Pipeline:
         """Connect to a broker.
 
         Raises:

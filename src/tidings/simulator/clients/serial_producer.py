@@ -87,7 +87,7 @@ class SerialProducer:
                 pipeline = await self._send(request, acks=-1)
                 async with asyncio.timeout(self._rng.choice(TIMEOUTS_S)):
                     (topic,) = (await pipeline.receive(PRODUCE_TIMEOUT_MS / 1000)).responses
-            except (Disconnected, TimeoutError):
+            except Disconnected, TimeoutError:
                 self._lose_connection()
                 await asyncio.sleep(self._rng.uniform(0, 0.01))
                 if self._rng.random() < RESTART_SHARE:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine
 from enum import Enum
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from tidings.core.entry import InTransaction, ProducerStamp
 from tidings.core.transactions import ProducerIdentity
@@ -61,7 +61,6 @@ IDLE_S: Final = 2 * TIMEOUT_MS / 1000
 CHECKS_PER_S: Final = 5.0
 """How often each node looks for expired transactions."""
 
-T = TypeVar("T")
 
 _REFUSALS = (Fenced, ProducerFenced, UnknownProducer, NoTransaction, OutOfOrderSequence)
 
@@ -220,7 +219,7 @@ class SteadyProducer:
         await self._ask(append)
         self._sequences[name] += 1
 
-    async def _ask(
+    async def _ask[T](
         self, request: Callable[[Log, TransactionCoordinator], Coroutine[Any, Any, T]]
     ) -> T:
         """Send a request to random nodes until one returns a definite outcome."""
@@ -234,13 +233,13 @@ class SteadyProducer:
                     with contextlib.suppress(TidingsError, TimeoutError):
                         async with asyncio.timeout(max(REQUEST_TIMEOUTS_S)):
                             await log.create_topic(TOPIC, len(PARTITIONS))
-                except (TimeoutError, Unavailable, Indeterminate):
+                except TimeoutError, Unavailable, Indeterminate:
                     self._world.trace.count("steady request sent again")
                 except _REFUSALS as error:
                     self._judge(error)
             await asyncio.sleep(RETRY_S)
 
-    async def _wait(self, request: Coroutine[Any, Any, T]) -> T:
+    async def _wait[T](self, request: Coroutine[Any, Any, T]) -> T:
         """Wait for the response to a request, which keeps running if the producer times out.
 
         Raises:
@@ -276,7 +275,7 @@ class SteadyProducer:
         raise _Replaced
 
 
-async def _hold_error(call: Coroutine[Any, Any, T]) -> tuple[T | None, TidingsError | None]:
+async def _hold_error[T](call: Coroutine[Any, Any, T]) -> tuple[T | None, TidingsError | None]:
     try:
         return await call, None
     except TidingsError as error:

@@ -90,7 +90,7 @@ async def churn_transactions(world: NodeWorld, node: EngineNode) -> None:
                     await _take_over(world, node, log, rng, producers)
         except Corrupt as error:
             world.auditor.lost.append(str(error))
-        except (TidingsError, TimeoutError):
+        except TidingsError, TimeoutError:
             world.trace.count("transaction given up")
 
 
@@ -116,7 +116,7 @@ async def _take_over(
         is_commit = rng.random() < 0.7
         try:
             await producer.write(log, replays_end=rng.random() < 0.2)
-        except (ProducerFenced, UnknownProducer):
+        except ProducerFenced, UnknownProducer:
             world.trace.count("zombie fenced")
             return
         if rng.random() < 0.3:

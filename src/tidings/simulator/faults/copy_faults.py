@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from random import Random
-from typing import Final, NamedTuple, TypeVar, cast
+from typing import Final, NamedTuple, cast
 
 from tidings.deployment.identity import Identity
 from tidings.errors import Unavailable
@@ -17,8 +17,6 @@ from tidings.store_wrappers import (
     Send,
 )
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
-
-T = TypeVar("T")
 
 DELAY_S: Final = (0.0001, 0.002)
 """The shortest and the longest duration of a call."""
@@ -45,7 +43,7 @@ class CopyFaults:
         self._kill_at = kill_at
         self.call_count = 0
 
-    async def call(self, function: Callable[[], Awaitable[T]]) -> T:
+    async def call[T](self, function: Callable[[], Awaitable[T]]) -> T:
         """Call a store. A failure or a kill comes before or after the call takes effect."""
         self.call_count += 1
         is_last = self.call_count == self._kill_at
@@ -61,7 +59,7 @@ class CopyFaults:
             raise Unavailable("the response was lost")
         return result
 
-    async def around(self, call: Call, send: Send[T]) -> T:
+    async def around[T](self, call: Call, send: Send[T]) -> T:
         """Like `call`, for a store wrapper: a failure is reported as the port prescribes."""
         try:
             return await self.call(send)

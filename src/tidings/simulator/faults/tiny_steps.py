@@ -10,14 +10,12 @@ import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from unittest.mock import patch
 
 from tidings.simulator.plan import Plan
 from tidings.stores import memory
 from tidings.topics.workers import NoThreads
-
-T = TypeVar("T")
 
 TINY_SIZES: Final = {
     "BATCHES_PER_PART": 20,
@@ -51,11 +49,11 @@ def tiny_steps(plan: Plan) -> Iterator[None]:
     async def slow_sleep(delay_s: float) -> None:
         await sleep(delay_s or rng.uniform(0, plan.pause_s))
 
-    def without_pauses(call: Coroutine[Any, Any, T]) -> T:
+    def without_pauses[T](call: Coroutine[Any, Any, T]) -> T:
         with patch.object(asyncio, "sleep", sleep):
             return run_at_once(call)
 
-    async def slow_work(_workers: NoThreads, work: Callable[[], T]) -> T:
+    async def slow_work[T](_workers: NoThreads, work: Callable[[], T]) -> T:
         await sleep(rng.uniform(0, 10 * plan.pause_s))
         return work()
 

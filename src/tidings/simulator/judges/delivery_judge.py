@@ -20,7 +20,7 @@ class RecordId(NamedTuple):
         return f"{self.producer} {self.partition} {self.number}".encode().ljust(size_bytes)
 
     @classmethod
-    def decode(cls, value: bytes) -> "RecordId":
+    def decode(cls, value: bytes) -> RecordId:
         """Return the id in a record's value."""
         producer, partition, number = value.decode().split()
         return cls(producer, int(partition), int(number))

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Container, Coroutine, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from tidings.core.blob_numbers import DATA_BLOBS
 from tidings.errors import Corrupt, Unavailable
@@ -25,8 +25,6 @@ from tidings.store_wrappers import (
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore, at_once
 from tidings.types import Slot
 
-T = TypeVar("T")
-
 REFUSAL_S: Final = 0.001
 """How long a refusal takes if a store is unreachable."""
 
@@ -39,7 +37,7 @@ class _NoResponse(Unavailable):
     """A call to the blob store timed out, which is not the same as a refusal."""
 
 
-async def _ask(
+async def _ask[T](
     life: Incarnation,
     kind: str,
     call: Callable[[], Coroutine[Any, Any, T]],
@@ -75,7 +73,7 @@ async def _ask(
         timeout.cancel()
 
 
-def _time_out(response: asyncio.Future[T]) -> None:
+def _time_out[T](response: asyncio.Future[T]) -> None:
     if not response.done():
         response.set_exception(_Lost())
 
@@ -88,7 +86,7 @@ class FaultyOrderStore(OrderStoreWrapper):
         self._life = life
         self._trace = trace
 
-    async def _call(self, call: Call, send: Send[T]) -> T:
+    async def _call[T](self, call: Call, send: Send[T]) -> T:
         try:
             return await _ask(self._life, "append" if call is Call.APPEND else "call", send)
         except _Lost:
@@ -118,7 +116,7 @@ class FaultyOrderStore(OrderStoreWrapper):
         tells = slot % 2 or outcome == Appended()
         return outcome if tells or not isinstance(outcome, Occupied) else Occupied()
 
-    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+    async def around_trim[T](self, below: Slot, send: Send[T]) -> T:
         """See `OrderStoreWrapper`."""
         result = await send()
         if result is None or (result and below):
@@ -161,7 +159,7 @@ class FaultyBlobStore(BlobStoreWrapper):
         # The numbers of the latest put that has begun, and of the latest that has completed.
         self._begun_puts = self._completed_puts = 0
 
-    async def _call(self, call: Call, send: Send[T]) -> T:
+    async def _call[T](self, call: Call, send: Send[T]) -> T:
         del call
         try:
             return await _ask(self._life, "call", send, "blobs-away")

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Sequence
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from tidings.core.entry import Entry, mark_of
 from tidings.core.pages import PageFormat
@@ -30,8 +30,6 @@ from tidings.testing.clock import SimClock
 from tidings.types import Offset, Slot, TopicPartition
 
 RESTART_S_MAX: Final = 3.0
-
-T = TypeVar("T")
 
 
 class RecordedSlots:
@@ -90,7 +88,7 @@ class StoreSnapshot:
 class RestartingNode:
     """A node, across restarts."""
 
-    def __init__(self, world: "RollbackWorld", node_id: str) -> None:
+    def __init__(self, world: RollbackWorld, node_id: str) -> None:
         self.node_id = node_id
         self.node_ids = [f"n{number}" for number in range(world.plan.node_count)]
         self.life_count = 0
@@ -204,7 +202,7 @@ class _StallingSlots(FaultyOrderStore):
 def _stalling_blobs(node: RestartingNode, blobs: BlobStore) -> BlobStore:
     """Return a node's blob store, whose calls may hang across a rollback of the order store."""
 
-    async def stall(call: Call, send: Send[T]) -> T:
+    async def stall[T](call: Call, send: Send[T]) -> T:
         del call
         await _sleep_until(node.blobs_stall_until_s)
         return await send()

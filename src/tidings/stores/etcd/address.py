@@ -36,7 +36,7 @@ class EtcdAddress:
     """The files of the options `ca`, `cert` and `key`."""
 
     @classmethod
-    def parse(cls, url: str) -> "EtcdAddress":
+    def parse(cls, url: str) -> EtcdAddress:
         """Parse a URL, and check that its files can be read.
 
         Raises:

@@ -199,7 +199,7 @@ class KeyValue:
     """The revision at which the key was last written."""
 
     @classmethod
-    def decode(cls, data: bytes) -> "KeyValue":
+    def decode(cls, data: bytes) -> KeyValue:
         """Decode a KeyValue message."""
         fields = Fields(data)
         return cls(fields.one(1), fields.one(5), fields.number(3))
@@ -216,7 +216,7 @@ class RangeResponse:
     """The revision at which the range was read."""
 
     @classmethod
-    def decode(cls, data: bytes) -> "RangeResponse":
+    def decode(cls, data: bytes) -> RangeResponse:
         """Decode a RangeResponse message."""
         fields = Fields(data)
         pairs = [KeyValue.decode(item) for item in fields.all(2)]
@@ -236,7 +236,7 @@ class TxnResponse:
     ranges: list[RangeResponse]
 
     @classmethod
-    def decode(cls, data: bytes) -> "TxnResponse":
+    def decode(cls, data: bytes) -> TxnResponse:
         """Decode a TxnResponse message."""
         fields = Fields(data)
         responses = [Fields(item) for item in fields.all(3)]
@@ -256,7 +256,7 @@ class WatchResponse:
     put: list[KeyValue]
 
     @classmethod
-    def decode(cls, data: bytes) -> "WatchResponse":
+    def decode(cls, data: bytes) -> WatchResponse:
         """Decode a WatchResponse message."""
         fields = Fields(data)
         events = [Fields(event) for event in fields.all(11)]

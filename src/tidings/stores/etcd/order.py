@@ -84,7 +84,7 @@ members' longer timeouts. A new client would never get through to a slow cluster
 @asynccontextmanager
 async def open_etcd(
     url: str, journal: str = "journal", *, timeout_s: float = TIMEOUT_S
-) -> AsyncIterator["EtcdOrderStore"]:
+) -> AsyncIterator[EtcdOrderStore]:
     """Open the order store of a journal. `tidings.stores.etcd.address` describes the URL.
 
     Raises:

@@ -23,7 +23,6 @@ from functools import partial
 from hashlib import sha256
 from itertools import count
 from pathlib import Path
-from typing import TypeVar
 
 from tidings.errors import Corrupt
 from tidings.ports import BlobSpan
@@ -42,8 +41,6 @@ from tidings.stores.files.reader import (
 )
 from tidings.stores.files.system_calls import CREATE, READ, open_file, remove, sync_folder
 from tidings.stores.files.writer import write_blob
-
-T = TypeVar("T")
 
 KNOWN_BLOBS_MAX = 8192
 """The number of blobs whose locations are cached. One call may add its blobs beyond this limit."""
@@ -263,14 +260,14 @@ class BlobFiles:
         """
         return self._read(name, salvage_data)
 
-    def _read(self, name: str, read: Callable[[int, int, BlobHeader], T]) -> T | None:
+    def _read[T](self, name: str, read: Callable[[int, int, BlobHeader], T]) -> T | None:
         try:
             return self._read_once(name, read)
         except Corrupt:
             # If the blob was deleted during the read, its header is marked by now (D5).
             return self._read_once(name, read)
 
-    def _read_once(self, name: str, read: Callable[[int, int, BlobHeader], T]) -> T | None:
+    def _read_once[T](self, name: str, read: Callable[[int, int, BlobHeader], T]) -> T | None:
         with self._opened(name) as blob:
             if blob is None:
                 return None

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from tidings.errors import Indeterminate, Unavailable
 from tidings.ports import BlobSpan, PackedBlobStore, ScatteredBlobStore, SearchableBlobStore
@@ -13,7 +12,6 @@ from tidings.stores.threads import Threads, in_background
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 WRITER_COUNT = 2
 """The number of threads for puts. One can write while the other waits for the disk."""
@@ -117,7 +115,7 @@ class FileBlobStore:
         return await _answer(self._readers, lambda: next(self._files.places(), None) is None)
 
 
-async def _answer(threads: Threads, function: Callable[[], T]) -> T:
+async def _answer[T](threads: Threads, function: Callable[[], T]) -> T:
     try:
         return await threads.call(function)
     except (OSError, Indeterminate) as error:

@@ -182,7 +182,7 @@ def _call(name: str, *type_names: str) -> Callable[..., object]:
 
     try:
         function = getattr(ctypes.CDLL(None), name)
-    except (AttributeError, OSError, TypeError):
+    except AttributeError, OSError, TypeError:
         return lambda *_: None
     function.argtypes = [getattr(ctypes, type_name) for type_name in ("c_int", *type_names)]
     return function  # type: ignore[no-any-return] # ctypes makes attributes of all names

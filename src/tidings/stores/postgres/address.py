@@ -28,7 +28,7 @@ class PostgresAddress:
     """Whether the URL names a user, or a service whose definition may name one."""
 
     @classmethod
-    def parse(cls, url: str) -> "PostgresAddress":
+    def parse(cls, url: str) -> PostgresAddress:
         """Parse a URL. The driver and the server validate the rest of it when it is used.
 
         Raises:
@@ -56,7 +56,7 @@ def check_default_user() -> None:
         return
     try:
         getpass.getuser()
-    except (KeyError, ImportError, OSError) as error:  # OSError since Python 3.13
+    except OSError as error:
         raise InvalidRequest(
             "The PostgreSQL URL has no user, and this process's user id has no name to use "
             "instead. Write postgres://USER@HOST/DATABASE, or set PGUSER."

@@ -5,15 +5,12 @@ deletions go through the server's write-ahead log.
 """
 
 import zlib
-from typing import TypeVar
 
 from tidings.errors import Corrupt, Unavailable
 from tidings.ports import SearchableBlobStore
 from tidings.stores.postgres.connections import Connections
 from tidings.stores.postgres.schema import IS_SAFE, UNSAFE
 from tidings.stores.postgres.session import MARKED
-
-T = TypeVar("T")
 
 RANGE_BYTES_MAX = 2**30
 """An upper bound on the size of a PostgreSQL value."""

@@ -18,7 +18,6 @@ that a proxy closes, and still counts until its mark is gone.
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias, TypeVar
 
 import asyncpg
 
@@ -31,7 +30,6 @@ from tidings.stores.space import StoreFull
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 UNSETTLED_CLASSES = ("08", "57", "58", "F0", "XX")
 """SQLSTATE classes after which a statement may still have been committed.
@@ -56,7 +54,7 @@ CHECK_RETRY_S = 0.25
 
 _NO_CONNECTION = f"{NO_RESPONSE}: no connection is ready"
 
-SessionCall: TypeAlias = Callable[[Session], Awaitable[T]]
+type SessionCall[T] = Callable[[Session], Awaitable[T]]
 
 
 class Connections:
@@ -83,7 +81,6 @@ class Connections:
         self.pool = pool
         self._tasks = pool.tasks
         self._timeout_s = timeout_s
-        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         self._warm_count = warm_count
         self._reserved_count = reserved_count
@@ -103,7 +100,7 @@ class Connections:
         """See `Options`."""
         return self.pool.servers.address.options.trusts_storage
 
-    async def read(self, call: SessionCall[T]) -> T:
+    async def read[T](self, call: SessionCall[T]) -> T:
         """Run a read-only call.
 
         Raises:
@@ -120,7 +117,7 @@ class Connections:
         except FAILURES as error:
             raise _failure(error, Unavailable) from error
 
-    async def write(self, call: SessionCall[T], size_bytes: int = 0) -> T:
+    async def write[T](self, call: SessionCall[T], size_bytes: int = 0) -> T:
         """Run a write, exactly once. `size_bytes` is the size of its arguments, if large.
 
         Its statement must contain `MARKED`.
@@ -145,7 +142,7 @@ class Connections:
         except FAILURES as error:
             raise _failure(error, Indeterminate) from error
 
-    async def change(self, call: SessionCall[T], size_bytes: int = 0) -> T:
+    async def change[T](self, call: SessionCall[T], size_bytes: int = 0) -> T:
         """Run a write that the caller can safely retry.
 
         Raises:
@@ -187,7 +184,7 @@ class Connections:
             self._write_permits.release()
             raise
 
-    def _start(
+    def _start[T](
         self, session: Session, call: SessionCall[T], busy: list[Session], size_bytes: int
     ) -> asyncio.Future[T]:
         """Start a call, and list its session in `busy` until it ends."""
@@ -196,7 +193,7 @@ class Connections:
         self._tasks.create_task(self._carry_out(session, call, outcome, busy, size_bytes))
         return outcome
 
-    async def _carry_out(
+    async def _carry_out[T](
         self,
         session: Session,
         call: SessionCall[T],
@@ -270,7 +267,7 @@ class Connections:
             try:
                 if not await self.read(lambda other: self._is_open(session.key, other)):
                     break
-            except (Unavailable, InvalidRequest):
+            except Unavailable, InvalidRequest:
                 await asyncio.sleep(CHECK_RETRY_S)
             else:
                 await asyncio.sleep(CHECK_INTERVAL_S)
@@ -307,7 +304,7 @@ async def _acquire_permit(permits: asyncio.Semaphore, deadline_s: float) -> None
         await permits.acquire()
 
 
-async def _run(call: SessionCall[T], session: Session) -> T:
+async def _run[T](call: SessionCall[T], session: Session) -> T:
     """Run a call, which raises one of `FAILURES` if another task closes its connection."""
     try:
         return await call(session)

@@ -94,7 +94,7 @@ class Options:
         return setting in self.for_driver or f"{setting}=" in command_line
 
     @classmethod
-    def parse(cls, query: str) -> "Options":
+    def parse(cls, query: str) -> Options:
         """Parse the query string of a URL.
 
         Raises:

@@ -14,7 +14,6 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import asyncpg
 
@@ -42,7 +41,6 @@ from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 ENTRY_BYTES_MAX = 1024 * 1024
 """The largest entry that fits in a message between nodes."""

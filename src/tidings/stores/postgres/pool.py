@@ -50,7 +50,6 @@ class Pool:
         self._count_max = count_max
         self._timeout_s = timeout_s
         self._attempt_interval_s = min(ATTEMPT_INTERVAL_S, timeout_s)
-        # Cached, because Python 3.11 makes a `getpid` system call on every lookup.
         self._loop = asyncio.get_running_loop()
         # The most recently used connection is last. Calls take the last few, so the rest expire.
         self._idle: list[Session] = []

@@ -202,7 +202,7 @@ class Servers:
             try:
                 async with asyncio.timeout(min(timeout_s, OVERDUE_S) * FIRST_SHARE):
                     return await self._open(self._current, timeout_s)
-            except (TimeoutError, Unavailable):
+            except TimeoutError, Unavailable:
                 self._current = None
         return await self._choose(timeout_s)
 
@@ -348,14 +348,14 @@ class Servers:
 
 async def _read_status(connection: DriverConnection) -> Mapping[str, Any]:
     """Return a server's settings, and its history unless it hides that."""
-    status: Mapping[str, Any]
     statements = UnnamedStatements(connection)
     try:
-        (status,) = await statements.fetch(_ABOUT_WITH_HISTORY)
+        rows = await statements.fetch(_ABOUT_WITH_HISTORY)
     except asyncpg.PostgresError as error:
         if isinstance(error, asyncpg.PostgresConnectionError):
             raise
-        (status,) = await statements.fetch(_ABOUT)
+        rows = await statements.fetch(_ABOUT)
+    status: Mapping[str, Any] = rows[0]
     return status
 
 

@@ -13,15 +13,15 @@ PostgreSQL runs all messages up to a Sync in one transaction, and a pooler keeps
 import asyncio
 import struct
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import asyncpg
 
-DriverConnection: TypeAlias = "asyncpg.Connection[Any]"
+type DriverConnection = "asyncpg.Connection[Any]"
 
-Statement: TypeAlias = "asyncpg.prepared_stmt.PreparedStatement[Any]"
+type Statement = "asyncpg.prepared_stmt.PreparedStatement[Any]"
 
-OnResponse: TypeAlias = Callable[[], None]
+type OnResponse = Callable[[], None]
 """Called after each round trip."""
 
 TO_PRIMARY = "/*NO LOAD BALANCE*/"

@@ -69,7 +69,7 @@ class S3Address:
     """The files that a client depends on, by option."""
 
     @classmethod
-    def parse(cls, url: str) -> "S3Address":
+    def parse(cls, url: str) -> S3Address:
         """Parse a URL, and choose the source of AWS credentials.
 
         Raises:
@@ -92,7 +92,7 @@ class S3Address:
 
     def client(
         self, contents: Mapping[str, bytes], timeout_s: float, *, retries_max: int
-    ) -> "ObjectStore":
+    ) -> ObjectStore:
         """Create a client, which connects when it is first used. `contents` are those of `files`.
 
         Raises:

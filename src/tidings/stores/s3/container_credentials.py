@@ -48,7 +48,7 @@ class _Response(msgspec.Struct, rename="pascal"):
     expiration: datetime
 
 
-def container_credentials(options: Mapping[str, str]) -> "ContainerCredentials | None":
+def container_credentials(options: Mapping[str, str]) -> ContainerCredentials | None:
     """Return the container's credentials, if an endpoint is configured.
 
     Raises:
@@ -94,7 +94,7 @@ class ContainerCredentials:
         self._renewal: asyncio.Future[None] | None = None
         self._failure = ""
 
-    async def __call__(self) -> "S3Credential":
+    async def __call__(self) -> S3Credential:
         """Return valid credentials, waiting for the endpoint only if there are none.
 
         Raises:

@@ -66,7 +66,7 @@ class Downloads:
         # The requested and the received size of the latest read that may have been of a block.
         self._open_sizes = 0, 0
 
-    async def get(self, send: Send, size_bytes: int = 0) -> "tuple[GetResult, bytes]":
+    async def get(self, send: Send, size_bytes: int = 0) -> tuple[GetResult, bytes]:
         """Send a request once the window allows it, and return the response and its body.
 
         `size_bytes` is the expected size, or 0 if that is unknown.
@@ -91,7 +91,7 @@ class Downloads:
         finally:
             self._release(share)
 
-    async def _first_response(self, send: Send, share: _Share) -> "GetResult":
+    async def _first_response(self, send: Send, share: _Share) -> GetResult:
         """Hedge a request at growing intervals, and end with the first that ends."""
         loop = asyncio.get_running_loop()
         outcomes: asyncio.Queue[GetResult | Exception] = asyncio.Queue()
@@ -122,7 +122,7 @@ class Downloads:
             raise outcome
         return outcome
 
-    async def _body(self, response: "GetResult") -> bytes:
+    async def _body(self, response: GetResult) -> bytes:
         start, end = response.range
         chunk_bytes = max(CHUNK_BYTES_MIN, int(self._measure(0) / CHUNKS_PER_S))
         async with asyncio.timeout(self._timeout_s) as timeout:

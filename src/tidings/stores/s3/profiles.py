@@ -41,7 +41,7 @@ RECHECK_S = 10
 """How long credentials are used before the profile is consulted again."""
 
 
-def chosen_profile() -> "Profile | None":
+def chosen_profile() -> Profile | None:
     """Return the profile that the environment selects.
 
     Raises:
@@ -74,9 +74,9 @@ def _has_default_credentials(path: str) -> bool:
     try:
         data = read_config_bytes(Path(path).expanduser(), COLLECTION_BYTES_MAX)
         profiles.read_string(data.decode())
-    except (FileNotFoundError, IsADirectoryError, NotADirectoryError, RuntimeError):
+    except FileNotFoundError, IsADirectoryError, NotADirectoryError, RuntimeError:
         return False
-    except (OSError, UnicodeError, configparser.Error):
+    except OSError, UnicodeError, configparser.Error:
         return path == os.environ.get(_CONFIG_FILE)
     sections = filter(profiles.has_section, ("default", "profile default"))
     return any(key.startswith(_CREDENTIAL_KEYS) for name in sections for key in profiles[name])
@@ -140,7 +140,7 @@ class Profile:
             defaults["endpoint"] = self._config["endpoint_url"]
         return defaults
 
-    async def __call__(self) -> "S3Credential":
+    async def __call__(self) -> S3Credential:
         """Return current credentials. This may run a process, or call STS or SSO."""
         try:
             return await asyncio.get_running_loop().run_in_executor(None, self._load)
@@ -158,7 +158,7 @@ class Profile:
             self._excluded = (_MACHINE_ROLE, _CONTAINER_ROLE)
         return credentials
 
-    def _load(self) -> "S3Credential":
+    def _load(self) -> S3Credential:
         credentials = self._renewable or self._find()
         if credentials is None:
             raise InvalidRequest(f"{self._origin} selects a profile without credentials")

@@ -20,7 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from hashlib import sha256
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import obstore
 
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from obstore import GetOptions
     from obstore.store import ObjectStore
 
-T = TypeVar("T")
 
 TIMEOUT_S = 15.0
 """The timeout of a call. A large put gets longer if the link has been slow, and a read for as long
@@ -73,7 +72,7 @@ _CRC = "crc32"
 @asynccontextmanager
 async def open_s3(
     url: str, journal: str = "journal", *, timeout_s: float = TIMEOUT_S
-) -> AsyncIterator["S3BlobStore"]:
+) -> AsyncIterator[S3BlobStore]:
     """Open the blob store of a journal, and check that it responds.
 
     Args:
@@ -109,7 +108,7 @@ class S3BlobStore:
         self._prefix = encoded(journal)
         address = S3Address.parse(url)
 
-        def create_clients(contents: Mapping[str, bytes]) -> "tuple[ObjectStore, ObjectStore]":
+        def create_clients(contents: Mapping[str, bytes]) -> tuple[ObjectStore, ObjectStore]:
             create = partial(address.client, contents, TIMEOUT_S_MAX)
             return create(retries_max=0), create(retries_max=PART_RETRIES_MAX)
 
@@ -117,11 +116,11 @@ class S3BlobStore:
         self._downloads = Downloads(timeout_s)
 
     @property
-    def _client(self) -> "ObjectStore":
+    def _client(self) -> ObjectStore:
         return self._clients.current()[0]
 
     @property
-    def _multipart_client(self) -> "ObjectStore":
+    def _multipart_client(self) -> ObjectStore:
         return self._clients.current()[1]
 
     def _key(self, name: str) -> str:
@@ -213,7 +212,7 @@ class S3BlobStore:
 
         return await self._answer(look)
 
-    async def _answer(self, call: Callable[[], Awaitable[T]], timeout_s: float = 0.0) -> T:
+    async def _answer[T](self, call: Callable[[], Awaitable[T]], timeout_s: float = 0.0) -> T:
         """Send an S3 request and return its response.
 
         Raises:

@@ -24,7 +24,6 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import apsw
 
@@ -66,7 +65,6 @@ from tidings.types import Slot
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 ENTRY_BYTES_MAX = 1024 * 1024
 """The largest entry that fits in a message between nodes; beyond it, a blob is faster."""
@@ -245,7 +243,7 @@ class SqliteOrderStore:
             lambda: read_cell(self._writer_connection, name) == new or None,
         )
 
-    async def _read(self, function: Callable[[], T]) -> T:
+    async def _read[T](self, function: Callable[[], T]) -> T:
         def read() -> T:
             return _with_rechecks(lambda: _in_transaction(self._reader_connection, function))
 
@@ -254,7 +252,7 @@ class SqliteOrderStore:
         except Indeterminate as error:
             raise Unavailable(str(error)) from error
 
-    def _write(
+    def _write[T](
         self, function: Callable[[], T], outcome: Callable[[], T | None] = lambda: None
     ) -> Awaitable[T]:
         """Run a transaction; after an error, `outcome` returns its result if it committed."""
@@ -262,7 +260,7 @@ class SqliteOrderStore:
 
     # With the write connection ------------------------------------------------------------------
 
-    def _guarded(self, function: Callable[[], T], outcome: Callable[[], T | None]) -> T:
+    def _guarded[T](self, function: Callable[[], T], outcome: Callable[[], T | None]) -> T:
         if self._broken:
             raise Corrupt(self._broken)
         try:
@@ -276,7 +274,7 @@ class SqliteOrderStore:
                 raise
             return happened
 
-    def _find_out(self, outcome: Callable[[], T | None], refusal: Unavailable) -> T | None:
+    def _find_out[T](self, outcome: Callable[[], T | None], refusal: Unavailable) -> T | None:
         """Return the result of a transaction that committed despite an error.
 
         Return None if the transaction did not take effect and never will.
@@ -420,7 +418,7 @@ class SqliteOrderStore:
             logger.warning("cannot checkpoint the journal's write-ahead log yet: %s", error)
 
 
-def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T:
+def _in_transaction[T](connection: apsw.Connection, function: Callable[[], T]) -> T:
     """Call `function` in one transaction, so that it reads a consistent state."""
     connection.execute("BEGIN")
     try:
@@ -431,7 +429,7 @@ def _in_transaction(connection: apsw.Connection, function: Callable[[], T]) -> T
             connection.execute("COMMIT")
 
 
-def _with_rechecks(function: Callable[[], T], connection: apsw.Connection | None = None) -> T:
+def _with_rechecks[T](function: Callable[[], T], connection: apsw.Connection | None = None) -> T:
     """Retry a call that reports corruption, to tell transient disk errors from real damage.
 
     Raises:

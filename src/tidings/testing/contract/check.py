@@ -4,14 +4,11 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass
 from random import Random
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 CLIENT_COUNT = 3
 """The number of clients that a check uses."""
 
-Make = Callable[[int], AbstractAsyncContextManager[Sequence[T]]]
+type Make[T] = Callable[[int], AbstractAsyncContextManager[Sequence[T]]]
 """Creates an empty store or network, and yields that many independent clients or nodes."""
 
 
@@ -38,7 +35,6 @@ def first_contract_error() -> Iterator[None]:
     try:
         yield
     except ExceptionGroup as group:
-        # Before Python 3.11.4, `except*` would wrap the error that is raised here in a group.
         if group.split(ContractError)[1] is not None:
             raise
         first: BaseException = group
@@ -57,7 +53,7 @@ def _shortened(value: object) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Trial(Generic[T]):
+class Trial[T]:
     """The clients and the seed that a check runs with."""
 
     clients: Sequence[T]
@@ -70,7 +66,7 @@ class Trial(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Check(Generic[T]):
+class Check[T]:
     """An independent check. Run it with `await check(make, seed)`."""
 
     name: str
@@ -86,6 +82,6 @@ class Check(Generic[T]):
             await self.body(Trial(clients, f"{seed}/contract/{self.name}"))
 
 
-def named(*bodies: Callable[[Trial[T]], Awaitable[None]]) -> dict[str, Check[T]]:
+def named[T](*bodies: Callable[[Trial[T]], Awaitable[None]]) -> dict[str, Check[T]]:
     """Wrap functions as checks, keyed by function name."""
     return {body.__name__: Check(body.__name__, body) for body in bodies}

@@ -1,7 +1,6 @@
 """Records the calls to stores and their results, and checks them for linearizability."""
 
 from itertools import count
-from typing import TypeVar
 
 from tidings.errors import Indeterminate
 from tidings.ports import (
@@ -30,8 +29,6 @@ from tidings.testing.contract.linearizability import (
     only_if,
 )
 from tidings.types import Slot
-
-T = TypeVar("T")
 
 
 class History:
@@ -106,7 +103,7 @@ class RecordingOrderStore(OrderStoreWrapper):
                 add(start + len(entries), None)
         return entries
 
-    async def around_trim(self, below: Slot, send: Send[T]) -> T:
+    async def around_trim[T](self, below: Slot, send: Send[T]) -> T:
         """See `OrderStoreWrapper`."""
         began = self._history.timestamp()
         ended: int | None = None

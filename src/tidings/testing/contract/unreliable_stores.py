@@ -8,15 +8,12 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from random import Random
-from typing import TypeVar
 
 from tidings.errors import TidingsError, Unavailable
 from tidings.store_wrappers import (
     Call,
     Send,
 )
-
-T = TypeVar("T")
 
 PAUSE_S_MAX = 0.004
 """The maximum delay of a request or a response."""
@@ -32,7 +29,7 @@ TRIES_MAX = 100
 """A store is considered down after this many consecutive calls without a response."""
 
 
-async def retry_read(call: Callable[[], Awaitable[T]]) -> T:
+async def retry_read[T](call: Callable[[], Awaitable[T]]) -> T:
     """Retry a read until the store responds.
 
     Raises:
@@ -51,7 +48,7 @@ class FaultyLink:
         self._rng = rng
         self._tasks = tasks
 
-    async def call(self, call: Call, send: Send[T]) -> T:
+    async def call[T](self, call: Call, send: Send[T]) -> T:
         """Make a call for a wrapper. A read is only delayed, but a write may get no response."""
         roll = self._rng.random() if call.is_write else 1.0
         if roll < LATE_CHANCE:

@@ -15,7 +15,6 @@ belongs. It may still be pending on one broker when another one begins the next 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -79,7 +78,6 @@ Kafka has more states, because ending a transaction takes time there.
 _ENDED = (Fenced, NoTransaction, ProducerFenced)
 """The errors that a producer gets after its transaction has ended."""
 
-T = TypeVar("T")
 
 logger = logging.getLogger(__name__)
 
@@ -278,7 +276,7 @@ class TransactionCoordinator:
         try:
             abort = self._abort(transactional_id, known)
             await self._log.end_transaction(replace(abort, is_overdue=is_overdue))
-        except (NoTransaction, ProducerFenced, UnknownProducer):
+        except NoTransaction, ProducerFenced, UnknownProducer:
             return False
         except Unavailable:
             await self._log.barrier()
@@ -301,7 +299,7 @@ class TransactionCoordinator:
             f"{known.timeout_ms} ms"
         )
 
-    async def _try(self, request: Callable[[], Awaitable[T]]) -> T:
+    async def _try[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Run a request based on this node's state, and retry if the journal was ahead."""
         for _ in range(TRIES_MAX - 1):
             try:

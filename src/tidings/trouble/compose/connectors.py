@@ -56,7 +56,7 @@ def connector_states(local_port: int) -> dict[str, list[State]] | None:
     try:
         names = msgspec.json.decode(_get(local_port, ""), type=list[str])
         return {name: _states(local_port, name) for name in names}
-    except (OSError, http.client.HTTPException, msgspec.DecodeError):
+    except OSError, http.client.HTTPException, msgspec.DecodeError:
         return None
 
 

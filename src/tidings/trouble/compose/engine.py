@@ -27,7 +27,7 @@ class EngineError(SetUpFailed):
         super().__init__(message)
         self.output = output
 
-    def with_advice(self, advice: str) -> "EngineError":
+    def with_advice(self, advice: str) -> EngineError:
         """Return the same error with a further sentence."""
         return EngineError(f"{self}. {advice}", self.output)
 

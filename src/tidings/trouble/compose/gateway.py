@@ -12,7 +12,7 @@ from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from tidings.trouble.compose.engine import DOCKER, TIMEOUT_S, EngineError, docker, inspect
 from tidings.trouble.compose.helpers.tunnel import CHUNK_BYTES, Connection, Tunnel
@@ -25,13 +25,11 @@ Route = Callable[[str, int], tuple[str, int] | None]
 
 _Forward = Callable[[Connection], Coroutine[Any, Any, None]]
 
-T = TypeVar("T")
-
 
 class StandIn:
     """A running stand-in."""
 
-    def __init__(self, name: str, tunnel: Tunnel, gateway: "Gateway") -> None:
+    def __init__(self, name: str, tunnel: Tunnel, gateway: Gateway) -> None:
         self.name = name
         self.tunnel = tunnel
         self._gateway = gateway
@@ -85,7 +83,7 @@ class Gateway:
         with suppress(asyncio.CancelledError):
             asyncio.run(serve())
 
-    def call(self, work: Coroutine[Any, Any, T]) -> T:
+    def call[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the gateway's thread, and return its result."""
         try:
             return asyncio.run_coroutine_threadsafe(work, self._loop).result(TIMEOUT_S)
@@ -184,7 +182,7 @@ async def _handle(
 ) -> None:
     try:
         await forward((reader, writer))
-    except* (OSError, asyncio.CancelledError):
+    except* OSError, asyncio.CancelledError:
         pass  # One side, or `close`, has ended the connection.
     finally:
         writer.close()

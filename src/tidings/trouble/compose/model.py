@@ -91,7 +91,7 @@ class Definition:
         policy = (self.spec.get("deploy") or {}).get("restart_policy") or {"condition": "none"}
         return self.spec.get("restart", "no") != "no" or policy.get("condition") != "none"
 
-    def ports_named(self, other: "Definition") -> list[int]:
+    def ports_named(self, other: Definition) -> list[int]:
         """Return the ports of another service that this service's variables or command name."""
         pattern = rf"(?<![\w.-])(?:{other.host_pattern}):([0-9]{{1,5}})\b"
         ports = [port for port in map(int, re.findall(pattern, self.text)) if 0 < port < 2**16]
@@ -105,7 +105,7 @@ class Definition:
         names = "|".join(map(re.escape, MACHINE_NAMES))
         return list(map(int, re.findall(rf"(?:{names}):([0-9]{{1,5}})\b", self.text)))
 
-    def names(self, other: "Definition") -> bool:
+    def names(self, other: Definition) -> bool:
         """Whether this service's variables or command contain the address of another service."""
         pattern = rf"(?://|@|(?i:host\w{{0,4}})[= ]|\s-h ?)(?:{other.host_pattern})(?![\w.-])"
         return other is not self and bool(self.ports_named(other) or re.search(pattern, self.text))

@@ -28,7 +28,7 @@ from tidings.trouble.compose.engine import (
 )
 from tidings.trouble.compose.isolation import LABEL
 
-PYTHON_IMAGE = "python:3.13-alpine"
+PYTHON_IMAGE = "python:3.14-alpine"
 """Runs the helpers if the engine cannot run this machine's Python, as on macOS."""
 
 _FOLDER_LABEL = "tidings.folder"
@@ -132,7 +132,9 @@ class Sandbox:
             image, archive = f"{self.project}-helper", io.BytesIO()
             tarfile.open(fileobj=archive, mode="w").close()
             program = Path(sys.executable).resolve()
-            paths = dict.fromkeys((*_PYTHON_PATHS, sys.base_prefix, str(program)))
+            # pyenv and uv may name an installation by a symbolic link.
+            prefix = Path(sys.base_prefix).resolve()
+            paths = dict.fromkeys((*_PYTHON_PATHS, str(prefix), str(program)))
             self._python = [
                 *(
                     mount_option("bind", path, path, is_read_only=True)

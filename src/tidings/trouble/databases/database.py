@@ -118,7 +118,7 @@ class Database:
             yield
 
     @contextmanager
-    def copy(self, number: int, folder: Path, is_ignored: IsIgnored) -> Iterator["RunDatabase"]:
+    def copy(self, number: int, folder: Path, is_ignored: IsIgnored) -> Iterator[RunDatabase]:
         """Provide the database of a run, whose files belong in `folder`.
 
         Raises:
@@ -200,7 +200,7 @@ class RunDatabase:
         values = (spelling.values(self._location.name, port, adapt) for spelling in self._spellings)
         return dict(ChainMap(*values))
 
-    def gate(self, databases: Sequence["RunDatabase"]) -> Gate | None:
+    def gate(self, databases: Sequence[RunDatabase]) -> Gate | None:
         """Return a new gate for a relay to this database, or None if it needs no gate.
 
         `databases` are all databases of the run.

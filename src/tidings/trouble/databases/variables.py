@@ -43,14 +43,14 @@ class Variables:
             if not {"address", "port", "both"}.intersection(self._parts.values()):
                 raise InvalidRequest(f"{names} needs a variable for the port, such as DB_PORT")
 
-    def is_beside(self, other: "Variables") -> bool:
+    def is_beside(self, other: Variables) -> bool:
         """Whether both databases are on one server."""
         ours, theirs = self.engine.original.dependency, other.engine.original.dependency
         return bool(
             ours and theirs and ours.port == theirs.port and is_same_host(ours.host, theirs.host)
         )
 
-    def is_same(self, other: "Variables") -> bool:
+    def is_same(self, other: Variables) -> bool:
         """Whether both options lead to the same database."""
         ours, theirs = self.engine.original, other.engine.original
         if ours.dependency or theirs.dependency:

@@ -75,7 +75,7 @@ class CommitChecks:
             async with asyncio.timeout(DELAY_MAX_S):
                 for sink in self.sinks:
                     await loop.run_in_executor(None, sink.read, self._note, self._now)
-        except (TimeoutError, InvalidRequest):
+        except TimeoutError, InvalidRequest:
             return False  # The table may be locked. The final reading reports lasting errors.
         finally:
             self._total_delay_s += self._now() - started_s

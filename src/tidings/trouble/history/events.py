@@ -11,7 +11,6 @@ Keys, values and headers are strings where possible: see `Data`.
 import base64
 from collections.abc import Iterable
 from enum import Enum
-from typing import TypeAlias
 
 import msgspec
 
@@ -93,7 +92,7 @@ class Binary(msgspec.Struct, frozen=True, gc=False):
     base64: str
 
 
-Data: TypeAlias = str | Binary | None
+type Data = str | Binary | None
 """Bytes, as a string if they are valid UTF-8. None stands for null."""
 
 

@@ -44,7 +44,7 @@ def is_application_history(path: Path) -> bool:
         with _open(path) as file:
             first = next((line for line in file if not line.isspace()), b"")
         fields = msgspec.json.decode(first)
-    except (OSError, EOFError, zlib.error, msgspec.MsgspecError, UnicodeDecodeError):
+    except OSError, EOFError, zlib.error, msgspec.MsgspecError, UnicodeDecodeError:
         return False
     return isinstance(fields, dict) and "what" in fields and "process" not in fields
 

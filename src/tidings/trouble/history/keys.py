@@ -55,7 +55,7 @@ def fields_of(content: Content) -> dict[str, Any]:
         return {}
     try:
         fields = msgspec.json.decode(value)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return {}
     return fields if isinstance(fields, dict) else {}
 

@@ -31,6 +31,6 @@ class Response(NamedTuple):
             value = json.loads(self.body)
             for field, index, quoted in steps:
                 value = value[int(index) if index else field or quoted]
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             return None if steps else self.body
         return value if isinstance(value, str) else json.dumps(value)

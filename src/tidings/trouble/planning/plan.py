@@ -34,7 +34,7 @@ class Plan(NamedTuple):
         """Whether the plan includes the event with this name."""
         return self.only is None or name in self.only
 
-    def with_only(self, names: Iterable[str]) -> "Plan":
+    def with_only(self, names: Iterable[str]) -> Plan:
         """Return the plan restricted to these events."""
         return self._replace(only=frozenset(names))
 

@@ -112,7 +112,7 @@ class Schedule:
         name = f"{zlib.crc32(label.encode()) & 0xFFFF:04x}"
         return None if kind is None else DrawnEvent(name, kind, position)
 
-    def _new_subject(self, at: At, name: str) -> "_Subject":
+    def _new_subject(self, at: At, name: str) -> _Subject:
         stable_name = without_random_parts(name)
         count = self._name_counts[at, stable_name] = self._name_counts.get((at, stable_name), 0) + 1
         name = f"{at.value} {stable_name} {count}"

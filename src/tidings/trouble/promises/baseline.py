@@ -142,7 +142,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """
         return any(len(o.columns) > 1 and not medium_of(o.name).is_stream for o in self.outputs)
 
-    def only(self, names: Collection[str]) -> "Baseline":
+    def only(self, names: Collection[str]) -> Baseline:
         """Return the baseline with only some of its outputs."""
         outputs = tuple(output for output in self.outputs if output.name in names)
         return msgspec.structs.replace(self, outputs=outputs)

@@ -124,7 +124,7 @@ def with_batching(output: Output, samples: Sequence[Results]) -> Output:
     varying = _spoilers(output, samples, lambda first, *others: all(o == first for o in others))
     if len({len(sample.rows[output.name]) for sample in samples}) == 1:
         sizes = [c for c in varying if all(_is_size(s.values(output.name, c)) for s in samples)]
-        generated = output.generated | {column: [] for column in sizes}
+        generated = {**output.generated, **{column: [] for column in sizes}}
         return replace(output, generated=generated, unstable=[c for c in varying if c not in sizes])
     plain = replace(output, running=[], has_updates=False)
     summed = [

@@ -74,17 +74,17 @@ class Promise(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     checks_late_commits: bool = True
     source_traits: SourceTraits = SourceTraits()
 
-    def with_baseline(self, **changes: object) -> "Promise":
+    def with_baseline(self, **changes: object) -> Promise:
         """Return the promise with some fields of its baseline replaced."""
         baseline = self.baseline and msgspec.structs.replace(self.baseline, **changes)
         return msgspec.structs.replace(self, baseline=baseline)
 
-    def requiring(self, sinks: tuple[str, ...]) -> "Promise":
+    def requiring(self, sinks: tuple[str, ...]) -> Promise:
         """Return the promise with these `required_sinks`."""
         return msgspec.structs.replace(self, required_sinks=sinks)
 
     @property
-    def parts(self) -> "list[Promise]":
+    def parts(self) -> list[Promise]:
         """One promise for each required sink, or else this promise. All parts must be judged."""
         alternatives = tuple(name for name in self.sinks if name not in self.required_sinks)
         parts: list[Promise] = []

@@ -119,7 +119,7 @@ class Dependency(NamedTuple):
 
         return "".join(map(render, self.parts))
 
-    def with_database(self, name: str) -> "Dependency":
+    def with_database(self, name: str) -> Dependency:
         """Return the address of another database on this server. `name` must need no quoting.
 
         Raises:

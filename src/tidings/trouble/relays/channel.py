@@ -8,11 +8,8 @@ import asyncio
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 CHUNK_BYTES = 64 * 1024
-
-T = TypeVar("T")
 
 
 class Channel:
@@ -41,7 +38,7 @@ class Channel:
         self._tls = context.wrap_bio(self._incoming, self._outgoing, not server_name, server_name)
         await self._complete(self._tls.do_handshake)
 
-    async def _complete(self, operation: Callable[[], T]) -> T:
+    async def _complete[T](self, operation: Callable[[], T]) -> T:
         while True:
             try:
                 with suppress(ssl.SSLWantReadError):

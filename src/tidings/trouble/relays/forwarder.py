@@ -62,7 +62,7 @@ class Forwarder:
                 with closing(await self._connect(adopted)) as server:
                     session = await self._log_in(client, server, is_adopted=adopted is not None)
                     await self._forward(instance, client, server, session)
-        except* (OSError, asyncio.CancelledError):
+        except* OSError, asyncio.CancelledError:
             pass  # One side, the gate, trouble or `close` has ended the connection.
         finally:
             self._tasks.discard(task)

@@ -31,7 +31,7 @@ class Gate:
     """The rules for the connections of one relay, and what has happened on them."""
 
     def __init__(
-        self, new_session: "NewSession", host: str, tls: Tls, originals: Collection[str]
+        self, new_session: NewSession, host: str, tls: Tls, originals: Collection[str]
     ) -> None:
         """`originals` are the databases on the server that no client may use."""
         self.new_session = new_session

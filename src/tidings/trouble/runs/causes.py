@@ -7,17 +7,16 @@ these kinds, which gives another cause.
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Generic
 
 from tidings.trouble.planning.plan import Plan
-from tidings.trouble.runs.search import Finding, Run, T
+from tidings.trouble.runs.search import Finding, Run
 
 CAUSES_MAX = 5
 """The maximum number of failures that are shrunk. Later ones are only listed."""
 
 
 @dataclass(slots=True)
-class Cause(Generic[T]):
+class Cause[T]:
     """A shrunk failure, and all seeds that failed for the same reason."""
 
     finding: Finding[T]
@@ -31,7 +30,7 @@ class Cause(Generic[T]):
         return frozenset(event.kind for event in self.finding.smallest.events)
 
 
-def group_by_cause(
+def group_by_cause[T](
     failures: Sequence[Run[T]],
     run: Callable[[Plan], Run[T]],
     shrink: Callable[[Run[T]], Finding[T]],

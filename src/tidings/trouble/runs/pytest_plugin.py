@@ -3,6 +3,8 @@
 Every pytest session loads this module, so it imports the rest of the package only when needed.
 """
 
+from __future__ import annotations
+
 import copy
 from collections import Counter
 from typing import TYPE_CHECKING, Any
@@ -42,7 +44,7 @@ _LIMITS = {
 
 _KNOWN_BUGS = "--kafka-trouble-known-bugs"
 
-_RUNNER: "pytest.StashKey[TroubleRunner]" = pytest.StashKey()
+_RUNNER: pytest.StashKey[TroubleRunner] = pytest.StashKey()
 _SHARE = pytest.StashKey[tuple[str, int, int]]()
 """The test's original node id, the shard index, and the shard count."""
 
@@ -96,7 +98,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(_Summary())
 
 
-def _replayed_plan(config: pytest.Config) -> "Plan | None":
+def _replayed_plan(config: pytest.Config) -> Plan | None:
     text = config.getoption("kafka_trouble_seed")
     if text is None:
         return None
@@ -137,7 +139,7 @@ def _declares_broker(item: pytest.Item) -> bool:
     return is_marked or BROKER_FIXTURE in getattr(item, "fixturenames", ())
 
 
-def _scope_of(item: pytest.Item) -> "Scope":
+def _scope_of(item: pytest.Item) -> Scope:
     """Return the limits from a test's mark, together with those from the command line."""
     from tidings.errors import InvalidRequest  # noqa: PLC0415 -- see above
     from tidings.trouble.cluster.scope import OUTAGE_S, Scope  # noqa: PLC0415
@@ -254,7 +256,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 
 def pytest_exception_interact(
-    node: "pytest.Item | pytest.Collector", call: "pytest.CallInfo[Any]"
+    node: pytest.Item | pytest.Collector, call: pytest.CallInfo[Any]
 ) -> None:
     """Note the exception of a failed run."""
     runner = node.stash.get(_RUNNER, None)
@@ -284,7 +286,7 @@ class _Summary:
         if self._has_tested_nothing:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
-    def pytest_terminal_summary(self, terminalreporter: "pytest.TerminalReporter") -> None:
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         """List the kinds of trouble that occurred."""
         write, tallies = terminalreporter.write_line, self._tallies
         if self._has_tested_nothing:

@@ -7,15 +7,13 @@ blamed, and a result is repeated before it is reported. Only runs that fail in t
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.planning.moment_classes import ObservedClass
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.planning.seeds import Opportunity, choose_seeds
 from tidings.trouble.planning.targeting import plan_runs
-
-T = TypeVar("T")
 
 REPEATS = 3
 """How often a failing run is repeated, to measure how reliably it fails."""
@@ -30,7 +28,7 @@ SHRINK_RUNS_MIN = 12
 """The time budget for shrinking is at least the duration of this many failing runs."""
 
 
-class Run(NamedTuple, Generic[T]):
+class Run[T](NamedTuple):
     """The result of one run."""
 
     plan: Plan
@@ -45,7 +43,7 @@ class Run(NamedTuple, Generic[T]):
     classes: Sequence[ObservedClass] = ()
     """The classes of moments of a baseline run, if the runner collects them."""
 
-    def fails_like(self, other: "Run[T]") -> bool:
+    def fails_like(self, other: Run[T]) -> bool:
         """Whether this run has failed, and has a symptom in common with the run `other`."""
         return self.has_failed and (not other.symptoms or bool(self.symptoms & other.symptoms))
 
@@ -63,7 +61,7 @@ class Tally(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding(Generic[T]):
+class Finding[T]:
     """A failure, shrunk as far as possible."""
 
     first: Run[T]
@@ -83,7 +81,7 @@ class Finding(Generic[T]):
         return self.smallest is not self.first or self.tally.failures > 1
 
 
-def plans_after(
+def plans_after[T](
     baseline: Run[T], count: int, *, is_targeted: bool = False, has_request_file: bool = False
 ) -> list[Plan]:
     """Return `count` plans that suit the baseline run; none if no trouble can happen to it."""
@@ -94,7 +92,7 @@ def plans_after(
     return [Plan(seed) for seed in choose_seeds(baseline.opportunities, count)]
 
 
-def finding_by_suspect(
+def finding_by_suspect[T](
     first: Run[T], suspect: Run[T], run_control: Callable[[Plan], Run[T]] | None
 ) -> Finding[T] | None:
     """Return a finding if `suspect`, a run with one event of `first`, has failed in the same way.
@@ -110,7 +108,7 @@ def finding_by_suspect(
     return Finding(first, suspect, Tally(1, 1), Tally(0, 1 if control else 0), is_minimal=True)
 
 
-def shrink_with_short_waits(
+def shrink_with_short_waits[T](
     first: Run[T],
     run: Callable[[Plan], Run[T]],
     run_briefly: Callable[[Plan], Run[T]],
@@ -135,7 +133,7 @@ def shrink_with_short_waits(
     return Search(run, now_s).shrink(first)
 
 
-class Search(Generic[T]):
+class Search[T]:
     """Looks for a failure, and for the fewest events that cause it."""
 
     def __init__(self, run: Callable[[Plan], Run[T]], now_s: Callable[[], float]) -> None:

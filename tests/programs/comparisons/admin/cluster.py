@@ -81,7 +81,7 @@ class Cluster:
         self._coordinators: dict[str, int] = {}
 
     @classmethod
-    async def connect(cls, addresses: Sequence[str]) -> "Cluster":
+    async def connect(cls, addresses: Sequence[str]) -> Cluster:
         """Connect, and wait until all brokers know each other."""
         pairs = [address.split(":") for address in addresses]
         cluster = cls([Client(*await asyncio.open_connection(*pair)) for pair in pairs])

@@ -87,7 +87,7 @@ class ProcessApplication:
         )
         self._thread.start()
 
-    def _start(self) -> "subprocess.Popen[bytes]":
+    def _start(self) -> subprocess.Popen[bytes]:
         return subprocess.Popen(self._command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def _restart_on_crash(self) -> None:
@@ -105,7 +105,7 @@ class ProcessApplication:
 class ReusedProcessApplication:
     """An application whose process is reused across runs, because it starts slowly."""
 
-    _processes: ClassVar[dict[tuple[str, ...], "subprocess.Popen[str]"]] = {}
+    _processes: ClassVar[dict[tuple[str, ...], subprocess.Popen[str]]] = {}
 
     def __init__(self, command: Sequence[str], servers: str) -> None:
         process = self._processes.get(tuple(command))

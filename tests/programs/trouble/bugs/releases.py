@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 import time
 from functools import partial
 from pathlib import Path
@@ -34,7 +33,7 @@ class Release(NamedTuple):
     """A file or folder in `apps`."""
     requirements: tuple[str, ...] = ()
     """Additional Python packages, at versions from the time of the release."""
-    python: str = ""
+    python: str = "3.11"
     """The Python version, if the release does not run on the current one."""
 
     @property
@@ -71,7 +70,7 @@ class Release(NamedTuple):
 
     @property
     def _python(self) -> str:
-        return dependencies.python(self.python) if self.python else sys.executable
+        return dependencies.python(self.python)
 
     def _install_python(self, folder: Path) -> None:
         packages = [f"{self.package}=={self.version}", *self.requirements]

@@ -178,7 +178,7 @@ def commits_stop_at_bad_record() -> None:
     for record in records(consumer):
         try:
             id_ = order_id(record)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             unacknowledged[record.partition()].update([record.offset()] * IS_FAULTY)
         else:
             store(id_)

@@ -6,14 +6,12 @@ the dots, the node was behind. If it ends below them, the node never returned th
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from tidings.challenge.workbench.report.charts import Frame, fault_legend, legend, linear
 from tidings.challenge.workbench.report.fault_periods import FaultPeriod
 from tidings.challenge.workbench.report.record import RunRecord
 from tidings.web.markup import Markup, join, tag
-
-_T = TypeVar("_T")
 
 LIFE_MIN_S: Final = 0.2
 """The minimum key lifetime used to compute a chart's time range."""
@@ -138,7 +136,7 @@ def _steps(frame: Frame, front: Sequence[tuple[float, int]], end_s: float) -> st
     return " ".join(points)
 
 
-def thin(items: Sequence[_T]) -> Sequence[_T]:
+def thin[T](items: Sequence[T]) -> Sequence[T]:
     """Return an even sample of at most `POINTS_MAX` items, including the last."""
     if len(items) <= POINTS_MAX:
         return items

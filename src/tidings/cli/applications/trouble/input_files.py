@@ -61,7 +61,7 @@ class InputOptions(NamedTuple):
     input_message: tuple[str, ...]
     input_key_schema: tuple[Path, ...]
 
-    def without_direct_input(self) -> "tuple[InputOptions, DirectInput | None]":
+    def without_direct_input(self) -> tuple[InputOptions, DirectInput | None]:
         """Return the options for records, and the input of other files, such as `.http` files.
 
         Raises:
@@ -82,7 +82,7 @@ class InputOptions(NamedTuple):
             )
         return self._replace(input_paths=()), read(list(readers), say)
 
-    def read(self, topics: Sequence[str]) -> "InputFiles":
+    def read(self, topics: Sequence[str]) -> InputFiles:
         """Read the file of each of the first topics.
 
         Raises:
@@ -104,7 +104,7 @@ class InputOptions(NamedTuple):
         self._register(topics, schemas)
         return schemas.records
 
-    def _register(self, topics: Sequence[str], schemas: "_Schemas") -> list[Encoders]:
+    def _register(self, topics: Sequence[str], schemas: _Schemas) -> list[Encoders]:
         return [
             Encoders(
                 schemas.register(f"{topic}-key", key_schema, None) if key_schema else None,

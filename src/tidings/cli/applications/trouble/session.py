@@ -334,7 +334,7 @@ class Session:
         """Repeat the doubts so far if Ctrl-C or an error ends the search."""
         try:
             yield
-        except (KeyboardInterrupt, TidingsError, OSError):
+        except KeyboardInterrupt, TidingsError, OSError:
             self._out.progress("")
             if self._cases and not self._failures:
                 doubts = self._doubts.describe(self._doubts.current)

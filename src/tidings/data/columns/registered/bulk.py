@@ -62,7 +62,7 @@ class _Place(NamedTuple):
     labels: Mapping[str, object] = {}
     """Fields that a record at this place gets besides its own."""
 
-    def inside(self, step: str | ItemStep, type_: Type, source: str | None = None) -> "_Place":
+    def inside(self, step: str | ItemStep, type_: Type, source: str | None = None) -> _Place:
         """`source` is the name of the field in the schema, if that is not `step`."""
         path = f"{self.path}.{step}" if isinstance(step, str) else f"{self.path}[]"
         renames = self.renames.inner.get(source or step, _NO_RENAMES)

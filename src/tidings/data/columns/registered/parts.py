@@ -7,7 +7,7 @@ is inferred from the values.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import pyarrow as pa
 
@@ -91,7 +91,7 @@ class Slot(NamedTuple):
     """A field of a record, or a member of a union."""
 
     name: str
-    part: "Part"
+    part: Part
     fallback: Fallback | None = None
     needs_fallback: bool = False
 
@@ -109,9 +109,9 @@ class Items(NamedTuple):
     """A list. With `entry` and `key`, it is a map."""
 
     node: Node
-    item: "Part"
+    item: Part
     entry: Node | None = None
-    key: "Part | None" = None
+    key: Part | None = None
 
 
 class Union(NamedTuple):
@@ -125,7 +125,7 @@ class Union(NamedTuple):
     """Whether records get their name in the field `TYPE`."""
 
 
-Part: TypeAlias = Leaf | Constant | Open | Record | Items | Union
+type Part = Leaf | Constant | Open | Record | Items | Union
 
 
 class Root(NamedTuple):

@@ -57,7 +57,7 @@ class Node:
     """A step of a plan."""
 
     op: Op
-    children: Sequence["Node"] = ()
+    children: Sequence[Node] = ()
     low: int = -(2**63)
     high: int = 2**63 - 1
     size: int = 0
@@ -68,7 +68,7 @@ class Node:
     skips_unknown: bool = False
     """Whether a message may have fields that the plan lacks."""
 
-    def having(self, children: Sequence["Node"]) -> "Node":
+    def having(self, children: Sequence[Node]) -> Node:
         """Return a copy with these children."""
         if self.op is Op.MESSAGE:
             children = sorted(children, key=lambda field: field.number)

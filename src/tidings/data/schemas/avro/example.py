@@ -46,7 +46,7 @@ def example_payload(schema: AvroType) -> bytes | None:
 
     try:
         return encoded(schema, [])
-    except (OverflowError, RecursionError, ValueError):  # ValueError: a union has no members.
+    except OverflowError, RecursionError, ValueError:  # ValueError: a union has no members.
         return None
 
 

@@ -41,7 +41,7 @@ def time_of(logical: str, count: int) -> object:
     """Convert a count to a date or time, so that one out of range does not spoil its record."""
     try:
         return TIMES[logical](count)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         return OutOfRangeTime(count)
 
 

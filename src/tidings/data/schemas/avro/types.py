@@ -58,7 +58,7 @@ class AvroType:
 
     kind: str
     """The name of a primitive type, or record, enum, fixed, array, map or union."""
-    parts: list["AvroType"] = field(default_factory=list)
+    parts: list[AvroType] = field(default_factory=list)
     """The child types: a record's field types, a union's members, an array's item type or a map's
     value type.
     """

@@ -116,7 +116,7 @@ class _Old(NamedTuple):
         """Return the properties that every object in this set is guaranteed to have."""
         return frozenset(name for part in self.parts for name in part.get("required") or ())
 
-    def also(self, schemas: Iterable[Node]) -> "_Old":
+    def also(self, schemas: Iterable[Node]) -> _Old:
         """Return the subset of values that are also valid under these schemas."""
         more = tuple(part for schema in schemas for part in conjuncts(schema))
         types = self.types.intersection(*(types_of(conjunct) for conjunct in more))
@@ -141,7 +141,7 @@ class Containment:
         """Return the reasons why a value valid under `old` may be invalid under `new`."""
         try:
             return list(dict.fromkeys(self._fits(new, [old], "#")))
-        except (_TooComplex, RecursionError):
+        except _TooComplex, RecursionError:
             return ["#: the schemas are too complex to be compared"]
         except Unresolvable as error:
             return [f"#: unresolvable reference: {error}"]

@@ -41,14 +41,14 @@ class Node(NamedTuple):
     resolver: Any
     document: Document
 
-    def part(self, schema: Json) -> "Node":
+    def part(self, schema: Json) -> Node:
         """Return the node for a subschema of this node."""
         if not isinstance(schema, dict) or not isinstance(schema.get("$id", schema.get("id")), str):
             return Node(schema, self.resolver, self.document)
         resource = self.document.specification.create_resource(schema)
         return Node(schema, self.resolver.in_subresource(resource), self.document)
 
-    def referred(self) -> "Node | None":
+    def referred(self) -> Node | None:
         """Return the target of `$ref`.
 
         Raises:

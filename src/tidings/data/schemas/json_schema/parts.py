@@ -6,13 +6,11 @@ Registries compare schemas in this form. `{"type": "object", "if": …}` has two
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 from urllib.parse import unquote, urldefrag, urljoin
 
 from tidings.data.schemas.parsed_schema import InvalidSchema
 from tidings.types import Json
-
-T = TypeVar("T")
 
 ANY, NOTHING, REFERENCE, COMBINED = "any", "nothing", "reference", "combined"
 ALL_OF, ANY_OF, ONE_OF = "allOf", "anyOf", "oneOf"
@@ -26,7 +24,7 @@ class SchemaNode:
     """`any`, `nothing`, `reference`, `combined`, `enum`, `const`, `not`, `if` or a type."""
     rules: dict[str, Any] = field(default_factory=dict)
     """The limits and the subschemas for properties and items, keyed by keyword."""
-    parts: list["SchemaNode"] = field(default_factory=list)
+    parts: list[SchemaNode] = field(default_factory=list)
     """The members of a combined schema, or the target of a reference once it has been loaded."""
     criterion: str = ""
     """The keyword that joins the members of a combined schema: `allOf`, `anyOf` or `oneOf`."""
@@ -38,7 +36,7 @@ class SchemaNode:
     source: object = None
     """A key that is equal for parts with the same source text."""
 
-    def target(self) -> "SchemaNode":
+    def target(self) -> SchemaNode:
         """Follow references, and return the `SchemaNode` that they resolve to."""
         part, hops = self, 0
         while part.kind == REFERENCE and hops < REFERENCES_MAX:
@@ -109,7 +107,7 @@ class Keywords:
             wrong(f"{self.where}/{name}", "an integer", value)
         return value
 
-    def _checked(self, name: str, kind: type[T], expected: str) -> T:
+    def _checked[T](self, name: str, kind: type[T], expected: str) -> T:
         value = self.schema[name]
         if type(value) is not kind:
             wrong(f"{self.where}/{name}", expected, value)

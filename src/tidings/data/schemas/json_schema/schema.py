@@ -88,7 +88,7 @@ class JsonSchema:
             problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- of the same class
         except InvalidSchema as error:
             return [f"a schema cannot be compared: {error}"]
-        except (TooComplex, RecursionError):
+        except TooComplex, RecursionError:
             return ["#: the schemas are too complex to be compared"]
         return problems[:PROBLEMS_MAX] if problems and not self.accepts_all_of(writer) else []
 
@@ -98,14 +98,14 @@ class JsonSchema:
         problems = objections(self._parts, writer._parts, is_lenient=is_lenient)  # noqa: SLF001 -- see above
         return problems[:PROBLEMS_MAX]
 
-    def accepts_all_of(self, writer: "JsonSchema") -> bool:
+    def accepts_all_of(self, writer: JsonSchema) -> bool:
         """Return whether all of the writer's values are provably valid under this schema.
 
         A required property that has a default counts as optional.
         """
         try:
-            return not Containment().problems(self._node, writer._node)  # noqa: SLF001 -- see above
-        except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+            return not Containment().problems(self._node, writer._node)
+        except AttributeError, KeyError, TypeError, ValueError, RecursionError:
             return False  # Registries also accept keywords with meaningless values.
 
     def rendered(self, form: str) -> str:
@@ -173,7 +173,7 @@ class JsonSchema:
         )
 
     @cached_property
-    def _referred(self) -> dict[str, "JsonSchema"]:
+    def _referred(self) -> dict[str, JsonSchema]:
         """The directly and indirectly referenced schemas, by name."""
         by_name: dict[str, JsonSchema] = {}
         waiting = list(self.references)
@@ -236,7 +236,7 @@ def _without_draft(document: Json) -> Json:
     return {key: value for key, value in document.items() if key != "$schema"}
 
 
-def _registry(base: str, references: Sequence[Referenced], draft: int) -> "Registry[Json]":
+def _registry(base: str, references: Sequence[Referenced], draft: int) -> Registry[Json]:
     """Return a registry of referenced schemas, keyed by name and by URL relative to `base`."""
     resources: dict[str, Resource[Json]] = {}
     waiting = [(base, reference) for reference in references]

@@ -7,7 +7,7 @@ together with its oneof.
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from google.protobuf.descriptor_pb2 import (
     DescriptorProto,
@@ -38,7 +38,7 @@ _INTERCHANGEABLE: Final[Mapping[int, str]] = {
 """Groups of wire-compatible field types."""
 
 
-_Fields: TypeAlias = dict[int, FieldDescriptorProto]
+type _Fields = dict[int, FieldDescriptorProto]
 """Fields keyed by field number."""
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from math import isfinite
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
@@ -44,8 +44,8 @@ UNKNOWN: Final = "@unknown"
 DURATION_S_MAX: Final = 315_576_000_000
 """The longest duration that Protobuf's JSON mapping allows."""
 
-MessageType: TypeAlias = Any
-Field: TypeAlias = Any
+type MessageType = Any
+type Field = Any
 """Descriptors. Protobuf's Python and C implementations use different classes."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -272,7 +272,7 @@ def _mapped_text(message: Message) -> str | None:
         mapped: Json = json_format.MessageToDict(message)
         parsed = type(message)()
         json_format.ParseDict(mapped, parsed)
-    except (json_format.Error, ValueError, OverflowError):
+    except json_format.Error, ValueError, OverflowError:
         return None
     return str(mapped) if parsed == message else None
 

@@ -322,7 +322,7 @@ def _descriptor(text: str) -> FileDescriptorProto | None:
     """Decode a base64-encoded descriptor, or return None if the text is not a descriptor."""
     try:
         descriptor = FileDescriptorProto.FromString(base64.b64decode(text, validate=True))
-    except (binascii.Error, DecodeError, ValueError):
+    except binascii.Error, DecodeError, ValueError:
         return None
     return descriptor if descriptor.ByteSize() else None
 

@@ -321,11 +321,6 @@ class TcpPeers:
                 del self._links[name]
                 if name not in self._addresses:
                     self._outboxes.pop(name, None)
-        task = asyncio.current_task()
-        if task is not None and task.cancelling():
-            # In Python 3.11 and 3.12, a task group loses a cancellation that coincides with an
-            # error.
-            raise asyncio.CancelledError
         if self._tasks is not None and not self._is_closed and self._is_lost(name):
             self._tasks.create_task(self._probe(name, self._addresses[name]))
 

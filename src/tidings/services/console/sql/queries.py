@@ -55,7 +55,7 @@ def routes(pool: ConnectionPool, queries: Queries) -> list[Route]:
         query = QueryRequest(parameters.get("q", ""), time_zone=time_zone, download=download)
         return StreamingResponse(_lines(_steps(query)), media_type="application/x-ndjson")
 
-    async def _steps(query: QueryRequest) -> AsyncGenerator[Progress | Done, None]:
+    async def _steps(query: QueryRequest) -> AsyncGenerator[Progress | Done]:
         async with (
             pool.cluster() as cluster,
             aclosing(queries.execute(ClusterSource(cluster), query)) as steps,
@@ -70,7 +70,7 @@ def routes(pool: ConnectionPool, queries: Queries) -> list[Route]:
     ]
 
 
-async def _lines(steps: AsyncGenerator[Progress | Done, None]) -> AsyncIterator[bytes]:
+async def _lines(steps: AsyncGenerator[Progress | Done]) -> AsyncIterator[bytes]:
     async with aclosing(steps):
         try:
             async for step in steps:

@@ -8,7 +8,6 @@ import hmac
 import random
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from hashlib import sha256
-from typing import TypeVar
 
 import msgspec
 
@@ -47,8 +46,6 @@ class TableKey(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 Use = UserKey | TableKey
 
-T = TypeVar("T", UserKey, TableKey)
-
 
 class AccessKey(msgspec.Struct, frozen=True):
     """An issued key."""
@@ -66,7 +63,7 @@ class Keys:
         self._clock = clock
         self._rng = rng
 
-    async def make(self, use: type[T], *parts: object) -> AccessKey:
+    async def make[T: (UserKey, TableKey)](self, use: type[T], *parts: object) -> AccessKey:
         """Return a new key.
 
         Raises:
@@ -89,7 +86,7 @@ class Keys:
             document = self._log.state.shared.by_name[SECRET]
         return document.content
 
-    async def open(self, key_id: str, use: type[T]) -> tuple[T, str] | None:
+    async def open[T: (UserKey, TableKey)](self, key_id: str, use: type[T]) -> tuple[T, str] | None:
         """Return the purpose and secret of a key, or None if it is invalid or has expired."""
         if self._log.state.shared.by_name.get(SECRET) is None:
             # Another broker may just have created the secret.
@@ -100,7 +97,7 @@ class Keys:
         try:
             padded = key_id + "=" * (-len(key_id) % 4)
             purpose = msgspec.msgpack.decode(urlsafe_b64decode(padded), type=use)
-        except (ValueError, msgspec.DecodeError):
+        except ValueError, msgspec.DecodeError:
             return None
         if not 0 < purpose.expires_ms - self._clock.now_ms() <= KEY_MS + CLOCK_SKEW_MS_MAX:
             return None

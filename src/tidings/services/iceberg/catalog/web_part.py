@@ -39,7 +39,7 @@ def catalog_part(
     straight from the store with their own credentials and the client properties in `direct`.
     """
 
-    def application(broker: Broker) -> "ASGIApp":
+    def application(broker: Broker) -> ASGIApp:
         # Imported when the first reader connects.
         from tidings.services.iceberg.catalog.application import catalog_application  # noqa: PLC0415
 

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -35,7 +34,6 @@ process has a low priority.
 
 _MODULE = "tidings.services.iceberg.worker.process"
 
-T = TypeVar("T")
 
 ReadFile = Callable[[str], Awaitable[bytes | None]]
 """Returns a file's contents by name, or None if it does not exist."""
@@ -157,7 +155,7 @@ class WorkerProcess:
         request = messages.Replace(base, names, self._clock.now_ms())
         return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
-    async def _call(self, request: messages.WorkerRequest, kind: type[T]) -> T:
+    async def _call[T](self, request: messages.WorkerRequest, kind: type[T]) -> T:
         """Send a request, and return its result.
 
         Raises:

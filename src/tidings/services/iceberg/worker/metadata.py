@@ -31,7 +31,7 @@ class Metadata:
         self._fields = fields
 
     @classmethod
-    def new(cls, topic: str, topic_id: bytes, location: str, now_ms: int) -> "Metadata":
+    def new(cls, topic: str, topic_id: bytes, location: str, now_ms: int) -> Metadata:
         """Return the metadata of a table without columns."""
         return cls(
             {
@@ -58,7 +58,7 @@ class Metadata:
         )
 
     @classmethod
-    def decode(cls, data: bytes) -> "Metadata":
+    def decode(cls, data: bytes) -> Metadata:
         """Parse the contents of a metadata file."""
         return cls(msgspec.json.decode(data))
 

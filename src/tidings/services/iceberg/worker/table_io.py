@@ -17,7 +17,7 @@ class Store(NamedTuple):
     read: Callable[[str], bytes]
     """Returns a file's contents by name."""
 
-    def open(self, location: str, names: Names) -> "TableIO":
+    def open(self, location: str, names: Names) -> TableIO:
         """Return a `TableIO` for the table at `location`. New files are named from `names`."""
         return TableIO(self.addresses.at(location), self.read, names)
 

@@ -78,7 +78,7 @@ class Tunnel:
                 while True:
                     kind, id_, size = _HEADER.unpack(await self._incoming.readexactly(_HEADER.size))
                     self._receive(_Frame(kind), id_, await self._incoming.readexactly(size), tasks)
-        except* (EOFError, OSError):
+        except* EOFError, OSError:
             for reply in self._replies.values():
                 if not reply.done():
                     reply.set_exception(ConnectionAbortedError("the tunnel has closed"))

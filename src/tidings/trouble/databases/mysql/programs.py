@@ -47,7 +47,7 @@ class Program(NamedTuple):
         text = self.definition if self.kind == "VIEW" else re.sub(r"(?i)^\s*begin\b", "", self.body)
         return (name for name in databases if reaches(text, name))
 
-    def read_only(self) -> "Program":
+    def read_only(self) -> Program:
         """Return a view through which nothing can be written."""
         definition = re.sub(r"ALGORITHM=\w+", "ALGORITHM=TEMPTABLE", self.definition, count=1)
         return self._replace(definition=re.sub(r" WITH \w+ CHECK OPTION$", "", definition))

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncpg
 
@@ -12,8 +12,6 @@ from tidings.stores.postgres.address import check_default_user
 from tidings.trouble.databases.engine import (
     CONNECT_TIMEOUT_S,
 )
-
-T = TypeVar("T")
 
 
 class Session:
@@ -31,7 +29,7 @@ class Session:
             raise
         self._terminate = self._connection.terminate
 
-    def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         task = self._loop.create_task(coroutine)
         try:
             return self._loop.run_until_complete(task)
@@ -42,7 +40,7 @@ class Session:
         except (asyncpg.PostgresError, asyncpg.InterfaceError, OSError) as error:
             raise InvalidRequest(f"PostgreSQL: {str(error) or 'no response'}") from error
 
-    def _abandon(self, task: "asyncio.Task[T]") -> None:
+    def _abandon[T](self, task: asyncio.Task[T]) -> None:
         """Drop the connection, and let all tasks of the driver end."""
         self._terminate()
         for pending in (task, *asyncio.all_tasks(self._loop)):

@@ -41,7 +41,7 @@ class SlotUse(NamedTuple):
     parameter: int = 0
     """The number of the parameter that has the name, if any."""
 
-    def bound(self, values: Sequence[bytes]) -> "SlotUse":
+    def bound(self, values: Sequence[bytes]) -> SlotUse:
         """Return this use with the name that the values of the parameters give it."""
         if not 0 < self.parameter <= len(values):
             return self

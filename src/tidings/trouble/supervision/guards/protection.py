@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.escaping import visible
@@ -24,8 +24,6 @@ from tidings.trouble.supervision.guards.written_files import (
     describe_files,
 )
 from tidings.trouble.supervision.task import FOLDER_VARIABLE
-
-T = TypeVar("T")
 
 DENIALS_MAX = 20
 """The most denied files and servers that a search lists."""
@@ -122,7 +120,7 @@ class Protection:
             "any server that no option names, including your own database"
         )
 
-    def settle(self, run: Callable[[], T]) -> T:
+    def settle[T](self, run: Callable[[], T]) -> T:
         """Perform a run, and repeat the run whenever it has had to give up a protective measure."""
         while True:
             with suppress(_Outdated):

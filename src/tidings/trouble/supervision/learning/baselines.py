@@ -80,7 +80,7 @@ class Baselines:
         assert self.learned.stated is not None
         return self.learned.stated
 
-    def ignoring(self, names: Sequence[str]) -> "Baselines | None":
+    def ignoring(self, names: Sequence[str]) -> Baselines | None:
         """Return a copy of these baselines, relearned with additional `--ignore` options.
 
         The copy raises NotRun instead of running a new baseline. The result is None if the options

@@ -72,7 +72,7 @@ class Examiner:
         """The differences that only the user can judge, in the baselines and the runs so far."""
         return {**self._doubts, **self.baselines.learned.doubts, **self._scheduler.doubts}
 
-    def ignoring(self, names: Sequence[str]) -> "Examiner | None":
+    def ignoring(self, names: Sequence[str]) -> Examiner | None:
         """Return an examiner with additional `--ignore` options; see `Baselines.ignoring`."""
         baselines = self.baselines.ignoring(names)
         return None if baselines is None else Examiner(baselines, self._scheduler, self._histories)

@@ -66,7 +66,7 @@ class Footprints:
                 self._owners |= dict.fromkeys(folder.iterdir())
 
     @contextmanager
-    def watching(self, folder: Path, *, moves_ports: bool) -> Iterator["Footprint"]:
+    def watching(self, folder: Path, *, moves_ports: bool) -> Iterator[Footprint]:
         """Yield the footprint of the run whose own files are in `folder`."""
         footprint = Footprint(self, folder.resolve(), moves_ports=moves_ports)
         try:

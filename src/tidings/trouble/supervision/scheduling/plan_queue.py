@@ -65,7 +65,7 @@ class PlanQueue:
                 self._suspect_run = self.run_alone(plan, has_short_waits=len(suspects) == 1)
             yield self._suspect_run
 
-    def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result], None, None]:
+    def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result]]:
         """Yield the run of each plan. Closing the iterator cancels the remaining runs."""
         self.finished_count = 0
         if self._neighbors.capacity == 1 or self._neighbors.obstacle:

@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
-from typing import TypeVar
 
 from tidings.errors import InvalidRequest
 from tidings.trouble.planning.plan import Plan
@@ -37,8 +36,6 @@ _NO_CONNECTION_LEFT = re.compile(
 _IS_ALONE = ContextVar("is_alone", default=False)
 """Whether the current thread is within `repeat_alone`."""
 
-_T = TypeVar("_T")
-
 
 class Scheduler:
     """Decides when each run of a search takes place. Only `prepare` is not thread-safe."""
@@ -57,7 +54,7 @@ class Scheduler:
         self._attempt = attempt
         self._have_runs_overlapped = False
 
-    def repeat_alone(self, work: Callable[[], _T]) -> _T:
+    def repeat_alone[T](self, work: Callable[[], T]) -> T:
         """Call `work`. Every run that it starts, including any baseline, has no neighbors."""
         token = _IS_ALONE.set(True)
         try:

@@ -1,7 +1,4 @@
-"""Rerun the SQL tests with DuckDB 2.
-
-The other tests use DuckDB 1, whose extensions can be installed as packages.
-"""
+"""Rerun the SQL tests with DuckDB 1, which an application may still have."""
 
 import os
 import subprocess
@@ -10,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.servers.dependencies import duckdb_2
+from tests.support.servers.dependencies import duckdb_1
 from tests.support.servers.skipping import skip_if_missing
 from tests.support.sweeps import sample
 
@@ -30,17 +27,19 @@ SUITE = [
 ]
 
 RUNNER = """
-import sys, duckdb, pytest
-assert duckdb.__version__.startswith("2.")
-sys.exit(pytest.main(sys.argv[1:]))
+import gc, sys, duckdb, pytest
+assert duckdb.__version__.startswith("1.")
+status = pytest.main(sys.argv[1:])
+gc.unfreeze()  # conftest.py has frozen all objects. DuckDB 1 aborts unless Python frees its module.
+sys.exit(status)
 """
 
 
 @pytest.mark.extended
 @pytest.mark.real
-def test_queries_work_with_duckdb_2() -> None:
+def test_queries_work_with_duckdb_1() -> None:
     with skip_if_missing():
-        folder = duckdb_2()
+        folder = duckdb_1()
     process = subprocess.run(
         [sys.executable, "-c", RUNNER, "-q", "-p", "no:cacheprovider", *SUITE],
         env={**os.environ, "TIDINGS_SQL_QUERIES": "30", "PYTHONPATH": str(folder)},
