@@ -19,7 +19,7 @@ TABLE = "SKIP LOCKED"
 
 RATE = "jobs/s"
 
-JOBS = Backlog(6, 200, share=0.5)
+JOBS = Backlog(6, 200, share=0.25)
 
 ONE_AT_A_TIME = ("max.poll.records=1", "share.acquire.mode=record_limit")
 
@@ -89,8 +89,8 @@ def on_table(workers: Workers, load: Load) -> Figures:
 
 WORKERS = {
     "queue-1": Workers(1, 500, share=1),
-    "queue-4": Workers(4, 1, share=0.015),
-    "queue-50": Workers(50, 1, share=0.025),
+    "queue-4": Workers(4, 1, share=0.012),
+    "queue-50": Workers(50, 1, share=0.016),
 }
 """A poll returns about 500 records by default."""
 
