@@ -7,7 +7,10 @@ from tests import ROOT
 
 
 def code_blocks(page):
-    return re.findall(r"^```(\w+)\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+    """Return the language and the text of each block, also of one in a list item."""
+    pattern = r"^( *)```(\w+)\n(.*?)^\1```"
+    blocks = re.findall(pattern, (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
+    return [(language, re.sub(f"(?m)^{indent}", "", text)) for indent, language, text in blocks]
 
 
 def apply_diff(file, diff):
