@@ -32,6 +32,9 @@ BATCH_RECORDS = 10_000 if IS_COMPILED else 2000
 Each request waits for the one before it, so larger batches save time.
 """
 
+REQUEST_BYTES = BATCH_BYTES
+"""The size limit of a request with several batches. Some services accept no more."""
+
 CHECKED_FROM_BYTES = 2 * 1024 * 1024
 """A larger record is compared with the topic's limit first, because encoding it holds the loop."""
 
@@ -156,7 +159,7 @@ class Producer:
             UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was sent.
         """
         groups, sizes = await self._group(records, partitions)
-        delivery = _Delivery(records, skipped_max, isolates_invalid)
+        delivery = _Delivery(records, sizes, skipped_max, isolates_invalid)
         if skipped_max and max(sizes, default=0) > CHECKED_FROM_BYTES:
             await self._skip_oversized(groups, sizes, delivery)
         queues = {
@@ -252,12 +255,8 @@ class Producer:
         return False
 
     async def _drain(self, leader: int, queues: dict[int, _Queue], delivery: _Delivery) -> None:
-        """Send requests with one batch for each partition until no queue can continue."""
-        while batches := {
-            number: queue.batches.popleft()
-            for number, queue in queues.items()
-            if queue.batches and queue.interruption is None
-        }:
+        """Send requests until no queue can continue."""
+        while batches := _next_request(queues, delivery.sizes):
             try:
                 responses = await self._produce(leader, batches, delivery)
             except (TidingsError, BrokerRefused) as error:
@@ -380,10 +379,25 @@ class _Queue:
         """Whether an earlier attempt may have stored the first batch."""
 
 
+def _next_request(queues: Mapping[int, _Queue], sizes: Sequence[int]) -> dict[int, list[int]]:
+    """Take the next batch of as many partitions as fit into one request."""
+    batches: dict[int, list[int]] = {}
+    total_bytes = 0
+    for number, queue in queues.items():
+        if queue.batches and queue.interruption is None:
+            if len(queues) > 1:
+                total_bytes += sum(map(sizes.__getitem__, queue.batches[0]))
+            if batches and total_bytes > REQUEST_BYTES:
+                break
+            batches[number] = queue.batches.popleft()
+    return batches
+
+
 class _Delivery(msgspec.Struct):
     """The state of one call of `Producer.send`."""
 
     records: RecordColumns
+    sizes: list[int]
     skips_left: int
     isolates_invalid: bool
     results: SendResults = msgspec.field(default_factory=SendResults)

@@ -107,6 +107,36 @@ def test_resume_position_is_tracked_per_partition(run, kafka) -> None:
     assert sorted(stored(kafka), key=int) == LINES
 
 
+@pytest.mark.parametrize("retry_timeout", ["60s", "0s"])
+def test_keyed_file_survives_a_fault_between_the_requests_of_a_chunk(
+    run, kafka, monkeypatch, tmp_path, retry_timeout
+) -> None:
+    kafka.create_topic("orders", partitions=20)
+    monkeypatch.setattr(producer, "REQUEST_BYTES", 200)
+    produce, requests = producer.Producer._produce, []
+
+    async def produce_and_fail(self, leader, batches, delivery):
+        requests.append(sum(delivery.sizes[index] for batch in batches.values() for index in batch))
+        assert len(delivery.sizes) > outgoing.CHUNK_RECORDS, "the chunks were not joined"
+        if len(requests) == 3:
+            kafka.fail("Produce", "NOT_ENOUGH_REPLICAS", times=1)
+        return await produce(self, leader, batches, delivery)
+
+    monkeypatch.setattr(producer.Producer, "_produce", produce_and_fail)
+    file = tmp_path / "keyed.txt"
+    file.write_text("".join(f"k{int(line) % 30}:{line}\n" for line in LINES))
+    command = "produce", "orders", "-K", ":", "--file", str(file)
+    result = run(*command, "--retry-timeout", retry_timeout, status=retry_timeout == "0s")
+    if retry_timeout == "0s":
+        monkeypatch.setattr(producer.Producer, "_produce", produce)
+        run(*command, "--resume-at", re.search(r"--resume-at (\S+)\.", result.stderr)[1])
+    assert max(requests) <= 200
+    assert sorted(stored(kafka), key=int) == LINES
+    for key in range(30):
+        values = [line for line in stored(kafka) if int(line) % 30 == key]
+        assert values == sorted(values, key=int)
+
+
 def test_keyless_records_spread_across_partitions_between_runs(run, kafka) -> None:
     kafka.create_topic("orders", partitions=50)
     for line in LINES[:8]:

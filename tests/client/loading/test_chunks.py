@@ -1,6 +1,7 @@
 """Similar records and spooled chunks stand for the same records as a list does."""
 
 import io
+from itertools import chain, count
 
 import pytest
 from hypothesis import given
@@ -13,6 +14,7 @@ from tidings.client.loading.outgoing import (
     SimilarRecords,
     Survey,
     columns_to_send,
+    gathered,
     plain_chunks,
     readdressed,
     samples,
@@ -80,3 +82,33 @@ def test_spool_gives_up_on_what_it_cannot_keep(file, record, monkeypatch):
     spool.add([record], ())
     spool.add(CHUNKS[0], ())
     assert not spool.is_intact
+
+
+@given(st.lists(st.lists(st.tuples(CONTENTS, CONTENTS), min_size=1, max_size=2), max_size=5))
+def test_gathered_chunks_have_the_same_records_and_true_samples(runs):
+    numbers = count(1)
+    chunks = [
+        chunk
+        for pairs in runs
+        for chunk in plain_chunks(
+            [next(numbers) for _ in pairs], *map(list, zip(*pairs, strict=True))
+        )
+    ]
+    joined = list(gathered(chunks, partition_count=1))
+    assert [*chain(*joined)] == [*chain(*chunks)]
+    for chunk in joined:
+        assert {*map(traits, samples(chunk))} == {*map(traits, chunk)}
+
+
+@pytest.mark.parametrize(
+    ("key", "partition_count", "sizes"),
+    [
+        (b"k", 1, [100] * 25),
+        (b"k", 10, [1000, 1000, 500]),
+        (b"k", 99, [2000, 500]),
+        (None, 99, [100] * 25),
+    ],
+)
+def test_keyed_chunks_grow_with_the_partitions_up_to_a_limit(key, partition_count, sizes):
+    chunks = [SimilarRecords(range(100), [key] * 100, [b"v"] * 100)] * 25
+    assert [len(chunk) for chunk in gathered(chunks, partition_count)] == sizes

@@ -17,7 +17,14 @@ from tidings.cli.records.produce_input import Input
 from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
-from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing, Survey, in_chunks, readdressed
+from tidings.client.loading.outgoing import (
+    RESEND_RECORDS,
+    Outgoing,
+    Survey,
+    gathered,
+    in_chunks,
+    readdressed,
+)
 from tidings.inputs.quantities import counted
 
 _report = partial(say, err=True)
@@ -38,7 +45,7 @@ async def send_all(
     """Send all records. However that ends, print what was sent and how to continue."""
 
     async def send(signals: _Signals) -> None:
-        for chunk in _chunks(records, destination, loader):
+        for chunk in _chunks(records, survey, destination, loader):
             await plain_json.check(records.unserialized)
             await guard.prepare(chunk)
             with signals.deferred():
@@ -78,9 +85,13 @@ async def send_all(
 
 
 def _chunks(
-    records: Input, destination: Destination, loader: Loader
+    records: Input, survey: Survey | None, destination: Destination, loader: Loader
 ) -> Iterator[Sequence[Outgoing]]:
-    for chunk in records.chunks():
+    chunks = records.chunks()
+    # Reading ahead in a validated file can neither block nor fail.
+    if survey is not None and destination.partition is None:
+        chunks = gathered(chunks, loader.partition_count)
+    for chunk in chunks:
         if loader.counts_records and not records.is_repeatable and _has_offsets(chunk):
             destination.warn_once(
                 "position",

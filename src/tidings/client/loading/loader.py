@@ -87,7 +87,7 @@ class Loader:
         )
         required = start.partitioner if isinstance(start, ResumePoint) else None
         partitioner = partitioner or required or JAVA
-        self._partition_count = len(leaders)
+        self.partition_count = len(leaders)
         self._point = _checked(start, f"{partitioner}/{len(leaders)}")
         self._numbers_in_doubt: list[int] = []
         self._cluster = cluster
@@ -116,7 +116,7 @@ class Loader:
         """Change the partitioner, unless the position to start at depends on it."""
         if self._point.partitioner is None:
             self._producer.partitioner = partitioner
-            partitioning = f"{partitioner}/{self._partition_count}"
+            partitioning = f"{partitioner}/{self.partition_count}"
             self._point = self._point._replace(partitioning=partitioning)
 
     def partition_of(self, record: Outgoing) -> int | None:

@@ -1,6 +1,7 @@
 """Turns the rows of a file into records, for `tidings produce` and the console."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 from typing import BinaryIO, NamedTuple, Protocol, overload
 from zlib import crc32
 
@@ -20,6 +21,10 @@ from tidings.system import extras
 CHUNK_BYTES = RUN_BYTES
 CHUNK_RECORDS = 10_000
 """The size limits of a chunk. All records in a chunk are read before any of them is sent."""
+
+PARTITION_RECORDS = 100
+GATHERED_CHUNKS_MAX = 20
+"""`gathered` aims at that many records for each partition, and joins at most that many chunks."""
 
 RESEND_RECORDS = 500
 """The limit for records that are resent. A failure scatters the outcomes of one chunk over the
@@ -233,6 +238,41 @@ def in_chunks(records: Iterable[Outgoing], count: int | None = None) -> Iterator
             chunk, size = [], 0
     if chunk:
         yield chunk
+
+
+def gathered(
+    chunks: Iterable[Sequence[Outgoing]], partition_count: int
+) -> Iterator[Sequence[Outgoing]]:
+    """Join consecutive chunks of a file whose keys would spread them over many tiny batches.
+
+    Call it before `readdressed`.
+    """
+    held: list[Sequence[Outgoing]] = []
+    for chunk in chunks:
+        is_spread = len(chunk) > 0 and chunk[0].is_placed_by_key and chunk[0].source is None
+        if held and not is_spread:
+            yield _joined(held)
+            held = []
+        held.append(chunk)
+        is_enough = sum(map(len, held)) >= PARTITION_RECORDS * partition_count
+        if not is_spread or is_enough or len(held) == GATHERED_CHUNKS_MAX:
+            yield _joined(held)
+            held = []
+    if held:
+        yield _joined(held)
+
+
+def _joined(chunks: Sequence[Sequence[Outgoing]]) -> Sequence[Outgoing]:
+    if len(chunks) == 1:
+        return chunks[0]
+    similar = [chunk for chunk in chunks if isinstance(chunk, SimilarRecords)]
+    if len(similar) < len(chunks) or not all(chunk.keys[0] for chunk in similar):
+        return [*chain(*chunks)]
+    return SimilarRecords(
+        [*chain(*(chunk.numbers for chunk in similar))],
+        [*chain(*(chunk.keys for chunk in similar))],
+        [*chain(*(chunk.values for chunk in similar))],
+    )
 
 
 def plain_chunks(
