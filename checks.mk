@@ -138,6 +138,7 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 bench: setup  ## Run every benchmark that the manual cites (two hours; needs idle cores).
 	tests/support/servers/install_from_debian
 	$(BIN)/python benchmarks/broker --perf-tools write-6 "write-100*" "read-*" keyed
+	$(BIN)/python benchmarks/broker --peers Tidings PostgreSQL Kafka --perf-tools "queue-*"
 	$(BIN)/python benchmarks/broker --peers Tidings "Kafka, flush" Kafka
 	$(BIN)/python benchmarks/broker --peers "Tidings --memory" Kafka kfake --scenarios typical-test typical-test-java
 	$(BIN)/python benchmarks/broker --secured tls --peers Tidings "Kafka, flush" Kafka --scenarios produce-large one-by-one connections-50

@@ -39,8 +39,11 @@ DIRECTIVES = {
     "binding": False,
 }
 
-LIMITED_API = "0x030E0000"
-"""Python 3.14: one wheel serves it and all later versions."""
+LIMITED_API = "0x030B0000"
+"""With the limited API, one wheel serves all versions of Python.
+
+From its version 3.12, each change of a reference count is a call, which costs a tenth of the time.
+"""
 
 REASON_LENGTH_MAX = 2000
 
