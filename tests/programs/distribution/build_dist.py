@@ -47,7 +47,8 @@ def build(scratch):
 def check():
     wheels = sorted(DIST.glob("*.whl"))
     run(TOOLS / "twine", "check", "--strict", *DIST.iterdir())
-    run(TOOLS / "check-wheel-contents", *wheels)
+    # The compiled modules are not at importable paths on purpose; `tidings.compiled` loads them.
+    run(TOOLS / "check-wheel-contents", "--ignore=W004", *wheels)
     for wheel in wheels:
         if "-linux_" in wheel.name:
             sys.exit(f"Package indexes refuse the platform tag of {wheel.name}")
