@@ -164,7 +164,9 @@ def console_application(
             *users.routes(pool),
             *quotas.routes(pool),
             files.route(),
-            _PageRoute("/{path:path}", partial(files.index, is_read_only=is_read_only)),
+            _PageRoute(
+                "/{path:path}", partial(files.index, is_read_only=is_read_only), name="page"
+            ),
         ],
         middleware=middleware,
         exception_handlers=dict.fromkeys(FAILURES, explain),
