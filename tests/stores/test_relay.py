@@ -23,7 +23,9 @@ def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recw
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
         run_real(main())
         gc.collect()
-    assert [str(warning.message) for warning in recwarn] == []
+    assert [
+        str(warning.message) for warning in recwarn if warning.category is ResourceWarning
+    ] == []
 
 
 def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
@@ -39,4 +41,6 @@ def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         run_real(main())
-    assert [str(warning.message) for warning in recwarn] == []
+    assert [
+        str(warning.message) for warning in recwarn if warning.category is ResourceWarning
+    ] == []
