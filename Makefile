@@ -34,11 +34,11 @@ COMPILED := hatch_build.py $(DECLARATIONS) $(DECLARATIONS:.pxd=.py) $(shell find
 RUN_LOCKS := requirements/tables.lock requirements/examples.lock
 
 $(VENV)/.installed: $(RUN_LOCKS) pyproject.toml $(COMPILED)
-	@echo "Installing Tidings into $(VENV): about 480 MB, once"
+	@echo "Installing Tidings into $(VENV): about 500 MB, once"
 	$(call install_checkout,available $(RUN_LOCKS))
 
 $(VENV)/.done: requirements/dev.lock pyproject.toml $(COMPILED)
-	@echo "Installing Tidings and the development tools into $(VENV): about 890 MB, once"
+	@echo "Installing Tidings and the development tools into $(VENV): about 950 MB, once"
 	$(call install_checkout,all requirements/dev.lock)
 
 define install_checkout
