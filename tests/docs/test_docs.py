@@ -117,8 +117,9 @@ def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each 
                 assert not argument.startswith("tests") or (ROOT / argument).exists()
         case ["python", "billing.py"] | ["pytest", "test_orders.py"]:
             pass  # test_tutorial.py runs it
-        case [".venv/bin/python", "-m", module, *_]:
-            assert (ROOT / f"{module.replace('.', '/')}.py").exists()
+        case ["python" | ".venv/bin/python", "-m", module, *_]:
+            path = ROOT / module.replace(".", "/")
+            assert path.with_suffix(".py").exists() or (path / "__main__.py").exists()
         case ["python" | ".venv/bin/python", script, *_]:
             assert (ROOT / script).exists()
         case ["echo" | "seq", _, "|", "tidings", *arguments] | [
@@ -160,6 +161,10 @@ def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each 
             pass
         case [".", "venv/bin/activate" | ".venv/bin/activate"]:
             pass
+        case ["git", "clone" | "sparse-checkout", *_]:
+            pass  # test_task_guides.py runs them
+        case ["pip", "install", requirement] if " @ git+" in requirement:
+            check_extras(requirement.partition(" @ ")[0].replace("tidings", "."))
         case ["pip", "install", requirement, *_] if requirement.startswith("."):
             check_extras(requirement)
         case [program, *_] if program.startswith(("bin/", "examples/")):

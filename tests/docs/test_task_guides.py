@@ -1,12 +1,14 @@
-"""The guides to replaying and erasing, run as printed against a broker with a data folder."""
+"""The guides to replaying, erasing and getting the examples, run as printed."""
 
 import os
+import subprocess
 import sys
 
 import pytest
 
+from tests import ROOT
 from tests.kafka.metrics.test_broker_metrics import running_broker
-from tests.support.pages import follow_page
+from tests.support.pages import code_blocks, follow_page
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
 
@@ -41,3 +43,11 @@ def test_no_file_has_the_erased_values(follow, tmp_path):
     assert b"Elm Street 2" in stored
     assert b"cleo@example.com" not in stored
     assert b"Oak Lane" not in stored
+
+
+def test_sparse_clone_has_the_examples_but_not_the_source(tmp_path):
+    (script,) = [text for _, text in code_blocks("docs/guides/installing.md") if "sparse" in text]
+    environment = os.environ | {"TIDINGS_URL": str(ROOT)}
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
+    assert (tmp_path / "tidings/examples/queue_worker.py").exists()
+    assert not (tmp_path / "tidings/src").exists()
