@@ -11,6 +11,12 @@ from tests.support.stores.real_loop import run_real
 from tidings.inputs.addresses import read_address
 
 
+def own_warnings(recwarn) -> list[str]:
+    """Return all warnings but the one that uvloop 0.22 causes on Python 3.14."""
+    texts = [str(warning.message) for warning in recwarn]
+    return [text for text in texts if "'asyncio.iscoroutinefunction' is deprecated" not in text]
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("iteration_count", range(1, 4))
 def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recwarn) -> None:
@@ -23,9 +29,7 @@ def test_connection_that_arrives_during_shutdown_is_closed(iteration_count, recw
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as client:
         run_real(main())
         gc.collect()
-    assert [
-        str(warning.message) for warning in recwarn if warning.category is ResourceWarning
-    ] == []
+    assert own_warnings(recwarn) == []
 
 
 def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
@@ -41,6 +45,4 @@ def test_lost_connection_is_closed_after_both_ends_have_left(recwarn) -> None:
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         run_real(main())
-    assert [
-        str(warning.message) for warning in recwarn if warning.category is ResourceWarning
-    ] == []
+    assert own_warnings(recwarn) == []

@@ -238,9 +238,8 @@ def _read_offset(event: Event, offset: Json) -> int:
 def _read_message(event: Event, message: Json) -> MessageValue:
     try:
         hashable = hashable_message(message)
-        plain(
-            hashable
-        )  # An anomaly shows this, and the decoder nests less deeply than the encoder.
+        # An anomaly decodes the message again, and the decoder accepts less nesting.
+        plain(hashable)
     except (TypeError, ValueError, OverflowError, RecursionError) as error:
         raise _invalid_event(event, f"a message cannot be expressed in JSON: {error}") from error
     return hashable
