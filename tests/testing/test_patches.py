@@ -123,23 +123,38 @@ assert before_ms <= min(readings.result()) <= max(readings.result()) <= time.tim
 """
 
 FREEZES = """
-import concurrent.futures, sys, time, freezegun
+import itertools, sys, time, freezegun
 from tidings.clock import SystemClock
 
-def freeze():
-    for _ in range(100):
-        with freezegun.freeze_time("1970-01-01"):
-            time.sleep(0.001)
+def interrupt(action, line, other):
+    # Runs `other` before that line of `action`, and returns whether `action` has so many lines.
+    lines = itertools.count()
+    def trace(frame, event, _):
+        if event == "line" and next(lines) == line:
+            other()
+        return trace
+    sys.settrace(trace)
+    action()
+    sys.settrace(None)
+    return next(lines) > line
 
-sys.setswitchinterval(1e-6)
-readings, before_ms = set(), int(time.time() * 1000)
-with concurrent.futures.ThreadPoolExecutor() as pool:
-    freezes = pool.submit(freeze)
-    while not freezes.done():
-        readings.add(SystemClock().now_ms())
-frozen, first, *_, last = sorted(readings)
-assert frozen == 0 and before_ms <= first <= last <= time.time() * 1000
+def read():
+    readings.append(SystemClock().now_ms())
+
+before_ms = int(time.time() * 1000)
+for order in (1, -1):
+    readings = []
+    for line in itertools.count():
+        freeze = freezegun.freeze_time("1970-01-01")
+        freeze.start()
+        action, other = [read, freeze.stop][::order]
+        if not interrupt(action, line, other):
+            other()
+            break
+    real = [reading for reading in readings if reading != 0]
+    assert 0 in readings and before_ms <= min(real) <= max(real) <= time.time() * 1000
 """
+"""Ends a freeze at each line of a reading, and reads at each line of the end, as a thread could."""
 
 SCOPES = pytest.mark.parametrize("scope", ["session", "function"])
 """The patch begins before the broker is imported, or after it has started."""
