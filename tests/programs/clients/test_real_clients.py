@@ -38,7 +38,7 @@ def client_command(name: str) -> Sequence[str]:
     ("name", "scenarios", "unsupported_count"),
     [
         ("Java-4.2.0", [*EXPECTED, *BASIC_SCENARIOS], 0),
-        ("franz-go-1.22.4", [*EXPECTED, *BASIC_SCENARIOS], 0),
+        ("franz-go-1.22.6", [*EXPECTED, *BASIC_SCENARIOS], 0),
         ("KafkaJS-2.2.4", [*EXPECTED, *BASIC_SCENARIOS], 2),
         ("kafka-tools-4.2.0", list(EXPECTED), 10),
         ("kcat-1.7.1", list(EXPECTED), 8),
@@ -61,7 +61,7 @@ def test_client_release_results_match_kafka(
 
 
 @pytest.mark.parametrize(
-    ("name", "scenario"), combinations(["franz-go-1.22.4", "Java-4.2.0"], BASIC_SCENARIOS)
+    ("name", "scenario"), combinations(["franz-go-1.22.6", "Java-4.2.0"], BASIC_SCENARIOS)
 )
 def test_group_scenario_results_match_kafka_with_consumer_protocol(
     target: matrix.Target, name: str, scenario: str, monkeypatch: pytest.MonkeyPatch

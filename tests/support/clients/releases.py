@@ -143,7 +143,8 @@ def _streams(version: str) -> Release:
 
 
 def _spring_boot(version: str) -> Release:
-    command = partial(_application, "spring-boot", "orders.SpringOrders", version)
+    pom = "spring-boot" if version.startswith(("2.", "3.")) else "spring-boot-4"
+    command = partial(_application, pom, "orders.SpringOrders", version)
     scenarios = ["spring-listeners", "spring-transactions", "login-scram"]
     return Release("Spring Boot", version, command, scenarios)
 
@@ -175,13 +176,13 @@ RELEASES = {
         *_library(
             "franz-go",
             _franz_go,
-            "1.0.0 1.7.0 1.15.3 1.18.0 1.20.5 1.22.4",
+            "1.0.0 1.7.0 1.15.3 1.18.0 1.20.5 1.22.6",
             consumer_protocol_since="1.20",
         ),
         *_library("KafkaJS", _kafkajs, "1.15.0 1.16.0 2.2.4"),
         Release("kafka-tools", "4.2.0", _kafka_tools, list(EXPECTED)),
         Release("kcat", "1.7.1", _kcat, list(EXPECTED)),
         *map(_streams, ("3.0.2", "3.3.2", "3.6.2", "3.9.2", "4.4.0")),
-        *map(_spring_boot, ("2.7.18", "3.0.13", "3.3.13", "3.5.7")),
+        *map(_spring_boot, ("2.7.18", "3.0.13", "3.3.13", "3.5.16", "4.2.0")),
     )
 }

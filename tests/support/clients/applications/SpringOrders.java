@@ -16,8 +16,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.beans.factory.annotation.Value;
-import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
-import org.springframework.boot.autoconfigure.kafka.KafkaAutoConfiguration;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.annotation.Bean;
 import org.springframework.kafka.annotation.KafkaListener;
@@ -32,7 +31,7 @@ import org.springframework.kafka.core.ProducerFactory;
  * <p>KafkaAdmin creates two topics. One listener writes an invoice for each order, and fails once after
  * writing the second. Another listener collects the invoices. Without transactions the retry writes a duplicate.
  */
-@ImportAutoConfiguration(KafkaAutoConfiguration.class)
+@EnableAutoConfiguration
 public class SpringOrders {
     private static final long TIMEOUT_S = 90;
 

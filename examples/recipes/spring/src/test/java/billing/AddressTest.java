@@ -6,9 +6,9 @@ import java.util.List;
 import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.WebApplicationType;
-import org.springframework.boot.autoconfigure.kafka.KafkaProperties;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.kafka.autoconfigure.KafkaProperties;
 
 /** Shows which address wins. No client is started. */
 class AddressTest {
@@ -37,10 +37,10 @@ class AddressTest {
       var kafka = context.getBean(KafkaProperties.class);
       for (Map<String, Object> client :
           List.of(
-              kafka.buildConsumerProperties(null),
-              kafka.buildProducerProperties(null),
-              kafka.buildStreamsProperties(null),
-              kafka.buildAdminProperties(null))) {
+              kafka.buildConsumerProperties(),
+              kafka.buildProducerProperties(),
+              kafka.buildStreamsProperties(),
+              kafka.buildAdminProperties())) {
         Object servers = client.get("bootstrap.servers");
         assertEquals(address, servers instanceof List<?> list ? list.get(0) : servers);
       }

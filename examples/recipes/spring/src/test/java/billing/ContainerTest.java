@@ -15,7 +15,7 @@ import org.testcontainers.kafka.KafkaContainer;
 @Testcontainers
 class ContainerTest {
   // The only line that has changed.
-  @Container KafkaContainer kafka = new tidings.TidingsContainer("apache/kafka:4.1.0");
+  @Container KafkaContainer kafka = new tidings.TidingsContainer("apache/kafka:4.4.0");
 
   @RepeatedTest(2)
   void firstPaymentHasOffsetZero() throws Exception {

@@ -5,7 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
-import org.springframework.boot.autoconfigure.kafka.KafkaAutoConfiguration;
+import org.springframework.boot.kafka.autoconfigure.KafkaAutoConfiguration;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
 import org.springframework.kafka.core.KafkaTemplate;
@@ -31,7 +31,7 @@ class EmbeddedBrokerTest {
 
   @Test
   void firstRefundHasOffsetZero() {
-    var settings = KafkaTestUtils.consumerProps("test", "false", broker);
+    var settings = KafkaTestUtils.consumerProps(broker, "test", false);
     try (var consumer = new DefaultKafkaConsumerFactory<Integer, String>(settings).createConsumer()) {
       broker.consumeFromAnEmbeddedTopic(consumer, "refunds");
       kafka.send("refunds", "apples");
