@@ -47,7 +47,7 @@ class TableDocument(msgspec.Struct, frozen=True, array_like=True):
     committed_ms: int = 0
     """When the offsets last advanced."""
     data_files: list[str] | None = None
-    """Always saved as None. If set, older versions of Tidings would query these files."""
+    """Files of the table, in a document of an early version. Each commit saves None."""
     raw_rows: int | None = None
     """The rows that did not convert exactly; None if version 0.6.0 saved the document last."""
     is_repaired: bool = False

@@ -98,8 +98,8 @@ of Kafka's `remote.fetch.max.wait.ms`.
 """
 
 OWN_CLIENT_ID = "tidings"
-"""Every release of Tidings' own client concludes from an empty response that the records are gone.
-So its requests wait for their reads, as all requests to a local store do.
+"""Tidings' own client fails after a number of empty responses, which a slow store could exceed. So
+its requests wait for their reads, as all requests to a local store do.
 """
 
 

@@ -30,7 +30,7 @@ class FaultOptions(NamedTuple):
 
         Args:
             has_input: Whether it has `--input`.
-            has_promise: Whether it names sources or sinks.
+            has_promise: Whether it searches a service, or a suite with a stated promise.
 
         Raises:
             InvalidRequest: A kind is unknown, or none is left.

@@ -75,8 +75,6 @@ def without_old(
         return None
     snapshot = SnapshotBuilder(metadata, io)
     snapshot.remove(is_old)
-    # Earlier Tidings versions query a table's files unless this property is set.
-    metadata.properties["tidings.dropped"] = "true"
     snapshot.finish("delete", now_ms)
     return change_of(metadata, io)
 
