@@ -15,7 +15,6 @@ from tests import ROOT
 from tests.support.servers.dependencies import (
     cached_build,
     conda_programs,
-    java,
     run,
     spark,
     trino,
@@ -37,7 +36,10 @@ STARTING = "SERVER_STARTING_UP"
 NO_NODES = "NO_NODES_AVAILABLE"
 """Trino can accept a query before its only node is ready to run it."""
 
-TRINO_JAVA_MIN = 24
+TRINO_JAVAS = (24, 25)
+
+SPARK_JAVAS = (17, 21)
+"""Spark 4.1 does not start on Java 25, and Iceberg has no runtime for a later Spark."""
 
 CHDB = "chdb-core==26.11.1"
 """ClickHouse as a Python library, from its makers."""
@@ -67,12 +69,11 @@ def query_spark(catalog: str, query: str) -> Row:
     Raises:
         Missing: Spark cannot be installed.
     """
-    java()
     packages, jars = spark()
     settings = documented_config("py", "spark.conf.set", catalog)
     result = subprocess.run(
         [sys.executable, HERE / "spark_reader.py", jars, settings, query],
-        env={**os.environ, "PYTHONPATH": str(packages), "SPARK_LOCAL_IP": "127.0.0.1"},
+        env=_with_java(SPARK_JAVAS) | {"PYTHONPATH": str(packages), "SPARK_LOCAL_IP": "127.0.0.1"},
         capture_output=True,
         text=True,
         timeout=WAIT_TIMEOUT_S,
@@ -115,7 +116,6 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
     Raises:
         Missing: Trino cannot be installed.
     """
-    home = _java_home(TRINO_JAVA_MIN)
     server, port = trino(), free_port()
     settings: Mapping[str, str] = {
         "node.properties": f"node.environment=test\nnode.id=tidings\nnode.data-dir={folder}/data\n"
@@ -132,12 +132,7 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
     command = [server / "bin" / "launcher", "run", f"--etc-dir={folder}/etc"]
     with (folder / "trino.log").open("wb") as log:
         # The launcher execs the server, so terminating this process stops Trino.
-        process = subprocess.Popen(
-            command,
-            stdout=log,
-            stderr=log,
-            env={**os.environ, "JAVA_HOME": str(home), "PATH": f"{home}/bin:{os.environ['PATH']}"},
-        )
+        process = subprocess.Popen(command, stdout=log, stderr=log, env=_with_java(TRINO_JAVAS))
     with process:
         try:
             return _run_trino_query(f"http://127.0.0.1:{port}", query, process)
@@ -145,15 +140,21 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
             process.terminate()
 
 
-def _java_home(version_min: int) -> Path:
-    """Return the home folder of this Java version or a newer one, if need be from conda-forge."""
+def _with_java(versions: Sequence[int]) -> dict[str, str]:
+    """Return the environment of a program that needs one of these Java versions."""
+    home = _java_home(versions)
+    return {**os.environ, "JAVA_HOME": str(home), "PATH": f"{home}/bin:{os.environ['PATH']}"}
+
+
+def _java_home(versions: Sequence[int]) -> Path:
+    """Return the home folder of one of these Java versions, if need be from conda-forge."""
     configured = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
     for home in [*configured, *sorted(Path("/usr/lib/jvm").glob("*"))]:
         release = home / "release"
         match = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
-        if match and int(match[1]) >= version_min:
+        if match and int(match[1]) in versions:
             return home
-    return conda_programs("openjdk", f"={version_min}").parent / "lib" / "jvm"
+    return conda_programs("openjdk", f"={versions[-1]}").parent / "lib" / "jvm"
 
 
 def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes]) -> Row:
