@@ -262,6 +262,24 @@ async def test_cancelled_join_is_removed_from_the_waiting_list() -> None:
 
 
 @on_virtual_time
+async def test_session_does_not_expire_while_the_coordinator_stops(monkeypatch) -> None:
+    async def save_that_is_slow_to_cancel(*_, **__):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(2 * SESSION_S)
+
+    log = GroupsLog()
+    async with asyncio.TaskGroup() as tasks, running_coordinator(log) as coordinator:
+        await become_stable(coordinator)
+        monkeypatch.setattr(log, "save_group", save_that_is_slow_to_cancel)
+        waiting = tasks.create_task(coordinator.join("other", join(new="b")))
+        await asyncio.sleep(1)
+    assert waiting.result().error is NOT_AVAILABLE
+    assert not asyncio.get_running_loop().unhandled
+
+
+@on_virtual_time
 async def test_requests_wait_for_journal_recovery() -> None:
     log = GroupsLog()
     coordinator = GroupCoordinator(log, CLOCK, random.Random(1))

@@ -112,8 +112,8 @@ class LiveGroups:
 
     async def run(self) -> None:
         """Load the non-empty groups, then track ownership changes until cancelled."""
-        try:
-            async with asyncio.TaskGroup() as self._tasks:
+        async with asyncio.TaskGroup() as self._tasks:
+            try:
                 while True:
                     self._ownership_changed.clear()
                     await self._barrier_with_retries()
@@ -123,11 +123,12 @@ class LiveGroups:
                     self._load_groups_with_members()
                     self._is_running.set()
                     await self._ownership_changed.wait()
-        finally:
-            self._is_running.clear()
-            self._tasks = None
-            for live in list(self._live.values()):
-                self._give_up(live)
+            finally:
+                # The task group accepts no save while it ends, so the groups' timers stop first.
+                self._is_running.clear()
+                self._tasks = None
+                for live in list(self._live.values()):
+                    self._give_up(live)
 
     def refresh_ownership(self) -> None:
         """Drop the groups that moved to another coordinator, and load those that moved here."""
