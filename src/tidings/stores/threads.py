@@ -12,6 +12,7 @@ from threading import Thread
 from typing import Any
 
 from tidings.errors import Indeterminate, Unavailable
+from tidings.system.shielding import shielded
 
 logger = logging.getLogger(__name__)
 
@@ -111,7 +112,7 @@ class Threads:
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 for ended in self._ended:
-                    await asyncio.shield(ended)
+                    await shielded(ended)
         except TimeoutError:
             return False
         return True

@@ -193,12 +193,13 @@ def test_ctrl_c_in_shell_cancels_only_current_query(capsys: pytest.CaptureFixtur
     assert capsys.readouterr().err == "Stopped.\n"
 
 
-def test_second_ctrl_c_still_waits_for_the_thread_of_the_query() -> None:
+def test_second_ctrl_c_still_waits_for_the_thread_of_the_query(caplog) -> None:
     started, may_end = threading.Event(), threading.Event()
 
     def take(_rows) -> None:
         started.set()
         may_end.wait()
+        raise InterruptedError
 
     async def main() -> None:
         async with tidings.open("memory:") as log:
@@ -215,3 +216,4 @@ def test_second_ctrl_c_still_waits_for_the_thread_of_the_query() -> None:
             assert (has_left_its_thread, query.cancelled()) == (False, True)
 
     asyncio.run(main())
+    assert not caplog.records

@@ -36,7 +36,7 @@ class Node:
     async def call(self, kind, key, **fields):
         reply = self.calls[number := next(self.ids)] = asyncio.Future()
         self.write("lin-kv", type=kind, key=key, msg_id=number, **fields)
-        return await asyncio.shield(reply)
+        return await asyncio.shield(reply)  # noqa: TID251 -- a node without Tidings
 
     async def read(self, key):
         return (await self.call("read", key)).get("value", [])

@@ -22,6 +22,7 @@ from tidings.protocol.batches.record_batch import TRANSACTIONAL, Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
 from tidings.services.iceberg.lag import behind
 from tidings.services.iceberg.writer import Writer
+from tidings.system.shielding import shielded
 from tidings.testing.clock import SimClock
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import Offset, TopicPartition
@@ -202,7 +203,7 @@ class TableWorld:
         process = self._tasks.create_task(run_process())
         faults.crash = process.cancel
         try:
-            await asyncio.shield(process)
+            await shielded(process)
         except asyncio.CancelledError:
             if not process.done():
                 process.cancel()

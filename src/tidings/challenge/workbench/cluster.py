@@ -19,6 +19,7 @@ from tidings.challenge.workbench.processes import (
 )
 from tidings.challenge.workbench.replies import InitOk
 from tidings.challenge.workbench.settings import INIT_TIMEOUT_S, Settings
+from tidings.system.shielding import shielded
 
 LOGS: Final = "node-logs"
 """The subfolder of the store folder that holds each node's stderr."""
@@ -93,7 +94,7 @@ class NodeCluster:
         Raises:
             NodeFailed: A node exited, or wrote an invalid line.
         """
-        raise await asyncio.shield(self._failure)
+        raise await shielded(self._failure)
 
     def read_logs(self) -> dict[str, NodeLog]:
         """Return excerpts from what each node has printed to stderr so far."""

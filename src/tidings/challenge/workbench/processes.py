@@ -18,6 +18,7 @@ from tidings.challenge.workbench.diagnostics import Diagnostics, excerpt
 from tidings.challenge.workbench.envelope import MalformedMessage, format_line, parse_line
 from tidings.challenge.workbench.network import ClientClosed, Envelope, UnknownAddress
 from tidings.system.process_group import ProcessGroup
+from tidings.system.shielding import shielded
 from tidings.types import Json
 
 LINE_BYTES_MAX: Final = 16 * 2**20
@@ -109,7 +110,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         """Kill the process, as a crash would, and wait for it to exit."""
         self._is_stopping = True
         self.group.kill()
-        await asyncio.shield(self._exited)
+        await shielded(self._exited)
 
     async def stop(self) -> None:
         """Stop the process with SIGTERM, then SIGKILL, and wait for it to exit."""
@@ -118,7 +119,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self.group.pause(is_paused=False)
         try:
             async with asyncio.timeout(TERMINATION_S):
-                await asyncio.shield(self._exited)
+                await shielded(self._exited)
         except TimeoutError:
             await self.kill()
 
@@ -137,7 +138,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
             self._stdin = None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_S):
-                await asyncio.shield(self._exited)
+                await shielded(self._exited)
         # A node that is still writing lines may just be in the middle of one.
         if self._line_count == line_count:
             self._check_unterminated_line()

@@ -21,6 +21,7 @@ from tidings.data.sql.steps import QueryStep, steps_of
 from tidings.data.sql.table import TopicTable
 from tidings.errors import InvalidRequest, Unavailable, UnknownTopicOrPartition
 from tidings.inputs.query_hints import QueryHints, read_hints
+from tidings.system.shielding import shielded
 
 BATCH_ROWS = 10_000
 """The number of rows per result batch. DuckDB keeps reading until a batch is full."""
@@ -234,7 +235,7 @@ class QuerySession:
         )
         running = asyncio.get_running_loop().run_in_executor(None, execute)
         try:
-            return await asyncio.shield(running)
+            return await shielded(running)
         except asyncio.CancelledError:
             # Wait for the thread before the connection is closed. Repeat the interrupt, because a
             # query that has not started yet would miss it.
@@ -243,7 +244,8 @@ class QuerySession:
                 # A second Ctrl-C must not let the next query share the connection with this one.
                 with suppress(Exception, asyncio.CancelledError):
                     async with asyncio.timeout(STOP_PAUSE_S):
-                        await asyncio.shield(running)
+                        await shielded(running)
+            running.exception()  # The interrupt's error is expected, so asyncio must not log it.
             raise
 
     def stop(self) -> None:

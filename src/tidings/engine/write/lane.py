@@ -58,6 +58,7 @@ from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import SLOW_APPEND_S, Publisher, WantedPart
 from tidings.engine.write.sizes import ALL_IN_BLOB
 from tidings.errors import Indeterminate, Unavailable
+from tidings.system.shielding import shielded
 from tidings.types import Slot
 
 _DOOMED = Refused(Reason.BLOB_DOOMED)
@@ -354,7 +355,7 @@ class Lane:
         assert self._outcome is not None
         try:
             async with asyncio.timeout(timeout_s):
-                await asyncio.shield(self._outcome)
+                await shielded(self._outcome)
         except TimeoutError:
             return False
         except asyncio.CancelledError:

@@ -31,6 +31,7 @@ from tidings.engine.write.request_queue import RequestQueue
 from tidings.engine.write.sizes import ALL_IN_BLOB, ENVELOPE_BYTES
 from tidings.engine.write.upload import Fate, Upload
 from tidings.errors import Unavailable
+from tidings.system.shielding import shielded
 
 SPILL_PAUSE_S = 30.0
 """How long small batches stay inline after an upload has failed, unless another one succeeds."""
@@ -323,7 +324,7 @@ class Uploader:
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SPARE_S):
-                    return await asyncio.shield(upload.fate)
+                    return await shielded(upload.fate)
             if upload in self._queue.spare_uploads:
                 self._discard(upload)
 

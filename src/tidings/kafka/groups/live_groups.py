@@ -112,7 +112,8 @@ class LiveGroups:
 
     async def run(self) -> None:
         """Load the non-empty groups, then track ownership changes until cancelled."""
-        async with asyncio.TaskGroup() as self._tasks:
+        async with asyncio.TaskGroup() as tasks:
+            self._tasks = tasks
             try:
                 while True:
                     self._ownership_changed.clear()

@@ -29,6 +29,7 @@ from tidings.errors import (
 )
 from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
+from tidings.system.shielding import shielded
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.types import TopicPartition
 
@@ -247,7 +248,7 @@ class SteadyProducer:
         """
         request_task = self._tasks.create_task(_hold_error(request))
         async with asyncio.timeout(self._rng.choice(REQUEST_TIMEOUTS_S)):
-            result, error = await asyncio.shield(request_task)
+            result, error = await shielded(request_task)
         if error is not None:
             raise error
         return cast("T", result)

@@ -19,6 +19,7 @@ from tidings.ports import AccessDenied, Room
 from tidings.stores.etcd.address import EtcdAddress
 from tidings.stores.etcd.client import EtcdClient
 from tidings.stores.etcd.messages import Fields
+from tidings.system.shielding import shielded
 
 logger = logging.getLogger(__name__)
 
@@ -77,7 +78,7 @@ class Quota:
             if previous is None:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(TIMEOUT_S):
-                        await asyncio.shield(self._refreshing)
+                        await shielded(self._refreshing)
         return self._metric_bytes
 
     def _refresh(self) -> None:

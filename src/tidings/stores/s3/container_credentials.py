@@ -22,6 +22,7 @@ from tidings.errors import InvalidRequest, Unavailable
 from tidings.inputs.config_files import read_config_bytes
 from tidings.stores.s3.failures import NO_CONTAINER_CREDENTIALS
 from tidings.stores.s3.options import option
+from tidings.system.shielding import shielded
 
 if TYPE_CHECKING:
     from obstore.store import S3Credential
@@ -103,7 +104,7 @@ class ContainerCredentials:
         if self._renewal is None or (self._renewal.done() and _now() >= self._renew_at):
             self._renewal = asyncio.get_running_loop().run_in_executor(None, self._renew)
         if self._current is None or self._current.expiration <= _now():
-            await asyncio.shield(self._renewal)
+            await shielded(self._renewal)
         current = self._current
         if current is None or current.expiration <= _now():
             self._renew_at = _now()
