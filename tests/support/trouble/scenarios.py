@@ -69,6 +69,8 @@ SEND_PAUSE_S = 0.5
 FILLER_COMMITS = 500
 """Enough data in `__consumer_offsets` that a new coordinator takes a while to load it."""
 
+COORDINATOR_MOVES_MAX = 10
+
 
 in_thread = asyncio.to_thread  # noqa: TID251 -- the proxies must keep running meanwhile
 
@@ -222,6 +224,15 @@ async def while_loading(cluster: KafkaCluster, retry: Callable[[str], object]) -
         return await in_thread(retry, new.target)
 
 
+async def _refusal_with_kafka(cluster: KafkaCluster) -> object:
+    # The new coordinator can finish loading between two commits. Each move gives it more to load.
+    for _ in range(COORDINATOR_MOVES_MAX):
+        results = await while_loading(cluster, _last_two_results)
+        if results[0] != ErrorCode.not_coordinator.name:
+            break
+    return results
+
+
 # Second member: the simulated member causes the same rebalance callbacks as a real one.
 
 
@@ -362,9 +373,7 @@ SCENARIOS = {
     "unnoticed loss": Scenario(_loss_with_tidings, _loss_with_kafka),
     "outage": _lasting_failure("outage", lose_replica, regain_replica),
     "failed delivery": _lasting_failure("failed delivery", _max_age(1000), _max_age(3_600_000)),
-    "refused commit": Scenario(
-        _refusal_with_tidings, lambda cluster: while_loading(cluster, _last_two_results)
-    ),
+    "refused commit": Scenario(_refusal_with_tidings, _refusal_with_kafka),
     "second member, eager": _second_member("eager", _classic("range")),
     "second member, cooperative": _second_member("cooperative", _classic("cooperative-sticky")),
     "second member, broker-side": _second_member("broker-side", {"group.protocol": "consumer"}),
