@@ -14,7 +14,7 @@ from urllib.error import URLError
 from tests import ROOT
 from tests.support.servers.dependencies import (
     cached_build,
-    conda_programs,
+    java_home,
     run,
     spark,
     trino,
@@ -122,7 +122,7 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
         "node.bind-ip=127.0.0.1\nnode.internal-address=127.0.0.1\n",
         "config.properties": "coordinator=true\nnode-scheduler.include-coordinator=true\n"
         f"http-server.http.port={port}\ndiscovery.uri=http://127.0.0.1:{port}\n",
-        "jvm.config": "-server\n-Xmx2G\n-XX:+UseSerialGC\n-XX:TieredStopAtLevel=1\n",
+        "jvm.config": "-server\n-Xmx4G\n-XX:+UseSerialGC\n-XX:TieredStopAtLevel=1\n",
         "catalog/tidings.properties": documented_config("properties", "connector.name", catalog),
     }
     for name, text in settings.items():
@@ -142,19 +142,8 @@ def query_trino(catalog: str, query: str, folder: Path) -> Row:
 
 def _with_java(versions: Sequence[int]) -> dict[str, str]:
     """Return the environment of a program that needs one of these Java versions."""
-    home = _java_home(versions)
+    home = java_home(versions)
     return {**os.environ, "JAVA_HOME": str(home), "PATH": f"{home}/bin:{os.environ['PATH']}"}
-
-
-def _java_home(versions: Sequence[int]) -> Path:
-    """Return the home folder of one of these Java versions, if need be from conda-forge."""
-    configured = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
-    for home in [*configured, *sorted(Path("/usr/lib/jvm").glob("*"))]:
-        release = home / "release"
-        match = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
-        if match and int(match[1]) in versions:
-            return home
-    return conda_programs("openjdk", f"={versions[-1]}").parent / "lib" / "jvm"
 
 
 def _run_trino_query(address: str, query: str, process: subprocess.Popen[bytes]) -> Row:

@@ -65,16 +65,21 @@ def java_client_jars(version: str) -> Path:
 
 
 def _java(version: str) -> list[str]:
-    jars = java_client_jars(version)
-    return dependencies.java("-cp", f"{dependencies.java_client()}:{jars}/*", "Client")
+    return _java_program(dependencies.java_client(), java_client_jars(version), "Client")
 
 
 def _application(pom: str, main_class: str, version: str) -> list[str]:
     jars = dependencies.release_jars(HERE / "maven" / f"{pom}.xml", version)
     source = HERE / "applications" / f"{main_class.rpartition('.')[2]}.java"
-    return dependencies.java(
-        "-cp", f"{dependencies.java_classes(source, jars)}:{jars}/*", main_class
-    )
+    return _java_program(dependencies.java_classes(source, jars), jars, main_class)
+
+
+def _java_program(classes: Path, jars: Path, main_class: str) -> list[str]:
+    (client,) = jars.glob("kafka-clients-*.jar")
+    # Older clients cannot log in on Java 24 or later, which has no `Subject.getSubject`.
+    is_current = _is_at_least(client.stem.removeprefix("kafka-clients-"), "3.9.1")
+    versions = () if is_current else (17, 21)
+    return dependencies.java("-cp", f"{classes}:{jars}/*", main_class, versions=versions)
 
 
 _CODECS = (

@@ -6,6 +6,7 @@ its inputs, and entries never change, so many processes can share the cache.
 
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -38,6 +39,9 @@ QUICK_JVM = (
     "-XX:-BytecodeVerificationRemote",
 )
 """Options for programs that run for seconds, and so spend most of their time on startup."""
+
+JAVA_TARGET = "--release=17"
+"""Our programs also run with old clients, which need an old Java."""
 
 GO_FLAGS = "-gcflags=all=-dwarf=false" + (" -l" if "PYTEST_VERSION" in os.environ else "")
 """Debug information and inlining slow a build down. Benchmarks need inlining, and tests do not."""
@@ -73,10 +77,11 @@ def find_program(name: str) -> str:
     return path
 
 
-def java(*options: str, is_measured: bool = False) -> list[str]:
+def java(*options: str, is_measured: bool = False, versions: Sequence[int] = ()) -> list[str]:
     """Return the command prefix for a Java program, with JVM logging redirected to stderr.
 
-    Pass `is_measured` to keep the JVM's default compilers and collector, for benchmarks.
+    Pass `is_measured` to keep the JVM's default compilers and collector, for benchmarks. Pass
+    `versions` if the program runs only on those versions of Java.
 
     Raises:
         Missing: Java is not installed.
@@ -84,7 +89,23 @@ def java(*options: str, is_measured: bool = False) -> list[str]:
     # The JVM logs to stdout by default, for example when it starts at the same time as another.
     log = ["-Xlog:disable", "-Xlog:all=warning:stderr", "-XX:+DisplayVMOutputToStderr"]
     tuning = () if is_measured else QUICK_JVM
-    return [find_program("java"), *log, *tuning, *options]
+    program = str(java_home(versions) / "bin" / "java") if versions else find_program("java")
+    return [program, *log, *tuning, *options]
+
+
+def java_home(versions: Sequence[int]) -> Path:
+    """Return the home folder of one of these Java versions, if need be from conda-forge.
+
+    Raises:
+        Missing: None is installed, and micromamba cannot install one.
+    """
+    configured = [Path(os.environ["JAVA_HOME"])] if "JAVA_HOME" in os.environ else []
+    for home in [*configured, *sorted(Path("/usr/lib/jvm").glob("*"))]:
+        release = home / "release"
+        match = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
+        if match and int(match[1]) in versions:
+            return home
+    return conda_programs("openjdk", f"={versions[-1]}").parent / "lib" / "jvm"
 
 
 def kafka_jars(version: str | None = None) -> Path:
@@ -208,7 +229,7 @@ def java_client() -> Path:
     def build(folder: Path) -> None:
         _compile_java(sources, jars, folder)
 
-    return cached_build("java-client", [*sources, HERE / "kafka" / "pom.xml"], build)
+    return cached_build("java-client", [*sources, HERE / "kafka" / "pom.xml", JAVA_TARGET], build)
 
 
 def java_applications() -> Path:
@@ -241,12 +262,12 @@ def java_classes(source: Path, jars: Path) -> Path:
     def build(folder: Path) -> None:
         _compile_java([source], jars, folder)
 
-    return cached_build(source.stem, [source, jars.name], build)
+    return cached_build(source.stem, [source, jars.name, JAVA_TARGET], build)
 
 
 def _compile_java(sources: Sequence[Path], jars: Path, folder: Path) -> None:
     options = [*(f"-J{option}" for option in QUICK_JVM), "-cp", f"{jars}/*", "-d", str(folder)]
-    run([find_program("javac"), *options, *map(str, sources)])
+    run([find_program("javac"), JAVA_TARGET, *options, *map(str, sources)])
 
 
 def _copy_jars(pom: Path, folder: Path, *properties: str) -> None:
