@@ -7,7 +7,7 @@ ClickHouse and Trino join the table with a second one and count the rows. The ex
 unless each record appears exactly once. Several fields get their first fraction on the way, so that
 the table widens, and the next kill then comes during that widening.
 
-Unavailable engines are reported and skipped.
+An engine that is not available fails the check.
 """
 
 import argparse
@@ -19,7 +19,9 @@ import tempfile
 import threading
 import time
 import urllib.request
-from functools import cache
+from collections import Counter
+from collections.abc import Callable
+from functools import cache, partial
 from pathlib import Path
 from random import Random
 from urllib.error import HTTPError
@@ -136,33 +138,47 @@ def is_widening(console: str) -> bool:
         return bool((json.load(response) or {}).get("is_held"))
 
 
-def kill_repeatedly(broker: Broker, console: str, kills: int, rng: Random) -> int:
-    """Return the number of kills during a widening."""
-    counts = {"broker": 0, "writer": 0, "widening": 0}
-    was_widening = False
-    for _ in range(kills):
-        end_s, is_hit = time.perf_counter() + rng.uniform(*LIFETIME_S), False
-        while time.perf_counter() < end_s and not is_hit:
-            time.sleep(0.05)
-            # Only the first attempt is cut short, so that a later one can finish.
-            is_held = is_widening(console)
-            is_hit, was_widening = is_held and not was_widening, is_held
-        time.sleep(rng.uniform(0, 0.3) * is_hit)
-        counts["widening"] += is_widening(console)
+class Killer:
+    """Kills the broker or its table writer, and counts the kills."""
+
+    def __init__(self, broker: Broker, console: str, rng: Random) -> None:
+        self._broker, self._console, self._rng = broker, console, rng
+        self._was_widening = False
+        self.counts = Counter[str]()
+
+    def kill_after_a_lifetime(self) -> None:
+        """Kill after a random time, or earlier if a widening begins."""
+        end_s = time.perf_counter() + self._rng.uniform(*LIFETIME_S)
+        while time.perf_counter() < end_s:
+            if self.kill_if_a_widening_begins():
+                return
+        self._kill()
+
+    def kill_if_a_widening_begins(self) -> bool:
+        """Wait for a moment, and return whether a process was killed."""
+        time.sleep(0.05)
+        # Only the first attempt is cut short, so that a later one can finish.
+        is_held = is_widening(self._console)
+        has_begun, self._was_widening = is_held and not self._was_widening, is_held
+        if has_begun:
+            time.sleep(self._rng.uniform(0, 0.3))
+            self._kill()
+        return has_begun
+
+    def _kill(self) -> None:
+        broker = self._broker
+        self.counts["widening"] += is_widening(self._console)
         writers = broker.table_writers()
-        if writers and rng.random() < 0.5:
+        if writers and self._rng.random() < 0.5:
             os.kill(writers[0], signal.SIGKILL)
-            counts["writer"] += 1
-            continue
+            self.counts["writer"] += 1
+            return
         broker.kill()
         broker.start()
         assert broker.is_ready_within(START_TIMEOUT_S), (
             f"the broker did not start; see {broker.log}"
         )
-        counts["broker"] += 1
-    print_line(f"kills: {counts['broker']} of the broker, {counts['writer']} of the table writer")
-    print_line(f"{counts['widening']} of them came during a widening")
-    return counts["widening"]
+        self.counts["broker"] += 1
 
 
 def row_count(catalog: str, topic: str) -> int:
@@ -176,14 +192,14 @@ def row_count(catalog: str, topic: str) -> int:
     return int(snapshots[-1]["summary"]["total-records"])
 
 
-def wait_for_rows(catalog: str, topic: str, count: int) -> None:
+def wait_for_rows(catalog: str, topic: str, count: int, pause: Callable[[], object]) -> None:
     rows, since_s = 0, time.perf_counter()
     while rows < count:
         current = row_count(catalog, topic)
         if current > rows:
             rows, since_s = current, time.perf_counter()
         assert time.perf_counter() < since_s + TABLE_TIMEOUT_S, f"the table stopped at {rows} rows"
-        time.sleep(1)
+        pause()
 
 
 def check_result(row: Row, count: int) -> bool:
@@ -228,12 +244,18 @@ def main() -> int:
             )
             orders.start()
             console = f"http://127.0.0.1:{console_port}"
-            hits = kill_repeatedly(broker, console, arguments.kills, Random(arguments.seed))
+            killer = Killer(broker, console, Random(arguments.seed))
+            for _ in range(arguments.kills):
+                killer.kill_after_a_lifetime()
+            # On a slow machine, the table reaches its first fraction only now.
+            wait_for_rows(catalog, "orders", arguments.records, killer.kill_if_a_widening_begins)
+            wait_for_rows(catalog, "payments", PAYMENTS, partial(time.sleep, 1))
+            kills, hits = killer.counts, killer.counts["widening"]
+            print_line(f"kills: {kills['broker']} of the broker, {kills['writer']} of the writer")
+            print_line(f"{hits} came during a widening, and {arguments.widening_kills} must")
             orders.join()
             assert not orders.failures, orders.failures[:3]
             print_line(f"{arguments.records} records are acknowledged")
-            wait_for_rows(catalog, "orders", arguments.records)
-            wait_for_rows(catalog, "payments", PAYMENTS)
             print_line("the table has all records")
             results = []
             for reader, run_query in (
