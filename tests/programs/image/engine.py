@@ -1,7 +1,8 @@
 """Runs a private Docker engine, for machines without Docker or access to an image registry.
 
-This needs root on Debian, and micromamba for Compose, because Debian's is too old. As a program, it
-prints the variables for the clients of an empty engine, and runs that until its input is closed.
+This needs root on Debian, and micromamba for Compose and Python, because Debian's are too old. As a
+program, it prints the variables for the clients of an empty engine, and runs that until its input
+is closed.
 """
 
 import contextlib
@@ -29,11 +30,10 @@ _ENGINE_PACKAGES = (
     *("libip6tc2", "libxtables12", "libnftnl11", "libnetfilter-conntrack3", "libnfnetlink0"),
 )
 
-_BASE_PACKAGES = (
-    *("ca-certificates", "python3-pip", "python3-dev", "python-is-python3", "gcc", "libc6-dev"),
-    *("netcat-openbsd", "postgresql"),
-)
+_BASE_PACKAGES = ("ca-certificates", "gcc", "libc6-dev", "netcat-openbsd", "postgresql")
 """Everything that the Dockerfile and examples/compose.yaml would download."""
+
+_PYTHON = (ROOT / ".python-version").read_text().strip()
 
 _LOCK = ROOT / "requirements" / "tables.lock"
 
@@ -53,7 +53,9 @@ def prepare() -> tuple[Path, Path]:
     """Return the engine's programs and the base image's archive. This needs the network."""
     programs = _programs()
     base = dependencies.cached_build(
-        "docker-base", [*_BASE_PACKAGES, _LOCK], lambda folder: _build_base(programs, folder)
+        "docker-base",
+        [*_BASE_PACKAGES, _PYTHON, _LOCK],
+        lambda folder: _build_base(programs, folder),
     )
     return programs, base / "root.tar"
 
@@ -89,17 +91,23 @@ def _build_base(programs: Path, folder: Path) -> None:
     )
     # With no sources, `apt-get install` succeeds offline for packages that are already installed.
     (root / "etc/apt/sources.list").write_text("")
-    version = (root / "usr/bin/python3").readlink().name.removeprefix("python")
+    # The official images also have their Python in /usr/local.
+    shutil.rmtree(root / "usr/local")
+    dependencies.run(
+        [
+            *("micromamba", "create", "--yes", "--quiet", "--channel=conda-forge", "--copy"),
+            *(f"--prefix={root}/usr/local", "--relocate-prefix=/usr/local"),
+            *(f"python={_PYTHON}", "pip"),
+        ]
+    )
     download = [
         "download",
         "--only-binary=:all:",
-        f"--python-version={version}",
+        f"--python-version={_PYTHON}",
         "--require-hashes",
     ]
     dependencies.run([sys.executable, "-m", "pip", *download, f"-r{_LOCK}", f"-d{root}/wheelhouse"])
-    (root / "etc/pip.conf").write_text(
-        "[global]\nno-index = true\nfind-links = /wheelhouse\nbreak-system-packages = true\n"
-    )
+    (root / "etc/pip.conf").write_text("[global]\nno-index = true\nfind-links = /wheelhouse\n")
     dependencies.run(["tar", "-cf", "root.tar", "--remove-files", "-C", "root", "."], folder)
 
 
