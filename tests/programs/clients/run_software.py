@@ -74,12 +74,17 @@ def section() -> str:
 # Python -----------------------------------------------------------------------------------------
 
 
-def program(name: str, package: str) -> Callable[[str], Json]:
-    """Return a runner for a program in software/, whose last line of output is JSON."""
+def program(name: str, package: str, python: str = "") -> Callable[[str], Json]:
+    """Return a runner for a program in software/, whose last line of output is JSON.
+
+    `python` is a version of Python, for a package that has no wheel for ours.
+    """
 
     def run(address: str) -> Json:
-        command = [sys.executable, str(PROGRAMS / f"{name}.py"), address]
-        environment = {**os.environ, "PYTHONPATH": str(dependencies.software_packages(package))}
+        interpreter = dependencies.python(python) if python else sys.executable
+        command = [interpreter, str(PROGRAMS / f"{name}.py"), address]
+        packages = dependencies.software_packages(package, interpreter)
+        environment = {**os.environ, "PYTHONPATH": str(packages)}
         process = subprocess.run(
             command,
             capture_output=True,
@@ -334,7 +339,7 @@ SOFTWARE: Sequence[Software] = (
         "Bytewax",
         VERSIONS["bytewax"],
         "runs a dataflow from one topic to another",
-        program("bytewax_doubles", "bytewax"),
+        program("bytewax_doubles", "bytewax", python="3.11"),
         ["00", "11", "22", "33", "44"],
     ),
     Software(

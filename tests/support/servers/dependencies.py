@@ -142,7 +142,7 @@ def software_jars() -> Path:
     return cached_build("software-jars", [recipe, source], build)
 
 
-def software_packages(name: str) -> Path:
+def software_packages(name: str, interpreter: str) -> Path:
     """Return a folder with a Python framework for Kafka and its dependencies.
 
     Each framework has its own folder, because they need different versions of the same client.
@@ -155,9 +155,9 @@ def software_packages(name: str) -> Path:
 
     def build(folder: Path) -> None:
         options = ["--quiet", "--target", str(folder), *requirements.split()]
-        run([sys.executable, "-m", "pip", "install", *options])
+        run([interpreter, "-m", "pip", "install", *options])
 
-    return cached_build(f"software-{name}", [recipe], build)
+    return cached_build(f"software-{name}", [recipe, interpreter], build)
 
 
 def duckdb_1() -> Path:

@@ -25,7 +25,8 @@ const emit = (line) => process.stdout.write(`${JSON.stringify(line)}\n`);
 // The TLS and SASL settings, if the listener needs them.
 const { CLIENT_CA, CLIENT_MECHANISM, CLIENT_USER, CLIENT_PASSWORD } = process.env;
 const security = CLIENT_CA && {
-  ssl: { ca: [readFileSync(CLIENT_CA, "utf8")] },
+  // KafkaJS 1 would send the IP address as the server name, which Node.js refuses.
+  ssl: { ca: [readFileSync(CLIENT_CA, "utf8")], servername: "localhost" },
   sasl: {
     mechanism: CLIENT_MECHANISM.toLowerCase(),
     username: CLIENT_USER,
