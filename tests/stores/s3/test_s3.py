@@ -195,7 +195,7 @@ def test_modified_blob_raises_corrupt(url: str) -> None:
     ("replacement", "reason"),
     [
         (("blobs/some", "nowhere/some"), "NoSuchBucket"),
-        (("region=us-east-1", "region=us-east-1&access_key_id=stranger"), "UserNotFound"),
+        (("region=us-east-1", "region=us-east-1&access_key_id=stranger"), "InvalidAccessKey"),
         (("region=us-east-1", "region=us-east-1&secret_access_key=guess"), "refused"),
     ],
 )
