@@ -18,6 +18,10 @@ HERE = Path(__file__).parent
 
 PROGRAMS = ("python", "pytest", "tidings")
 
+PRELOADER = "/usr/lib/wine/wine64-preloader"
+"""Reserves the addresses that Wine needs. Without it, Linux puts the heap of about one process in
+7,000 there, and that process exits with status 1."""
+
 
 def windows_python() -> Path:
     """Return a folder with CPython for Windows, and with the packages that the tests need.
@@ -61,7 +65,7 @@ class Windows:
             "PATH": f"{self.checkout / '.venv/bin'}:{os.defpath}",
             "HOME": str(folder),
             "LANG": "C.UTF-8",
-            "WINEDEBUG": "-all",
+            "WINEDEBUG": "-all,err+all",
             "WINEDLLOVERRIDES": "mscoree,mshtml,winemenubuilder.exe=",
             "WINEPATH": ";".join(map(windows_path, path)),
             "WINEPREFIX": str(folder / "prefix"),
@@ -71,7 +75,7 @@ class Windows:
         """Run a command that must succeed, with `text` as its input. Return its output."""
         result = self.attempt(*command, folder=folder, text=text)
         output = (result.stdout + result.stderr).decode(errors="replace")
-        assert result.returncode == 0, output
+        assert result.returncode == 0, f"exit status {result.returncode}: {output}"
         return result.stdout
 
     def attempt(
@@ -121,8 +125,9 @@ def start_windows(folder: Path) -> Iterator[Windows]:
     """Install the checkout on a new Windows, in a network of its own. Its processes end with it.
 
     Raises:
-        Missing: Wine is not installed, or as for `windows_python`.
+        Missing: Wine or its preloader is not installed, or as for `windows_python`.
     """
+    find_program(PRELOADER)
     server, python = find_program("wineserver"), windows_python()
     system = Windows(folder, python)
     for name in ("src", "tests", "examples"):
