@@ -1,6 +1,5 @@
 """Runs conda-forge's Python for ARM64 under qemu, with Tidings compiled for that processor."""
 
-import os
 from pathlib import Path
 
 from tests.programs.sanitizers import compiled_copy
@@ -53,7 +52,8 @@ def create_python(folder: Path) -> Path:
     # The script passes its own name as the program's, so that child processes use qemu too.
     script = folder / "python"
     script.write_text(
-        f'#!/bin/sh\nexport PYTHONHOME="{root}/usr" PYTHONPATH="{source}{os.pathsep}$PYTHONPATH"\n'
+        f'#!/bin/sh\nexport PYTHONHOME="{root}/usr"\n'
+        f'export PYTHONPATH="${{PYTHONPATH:+$PYTHONPATH:}}{source}"\n'
         f'exec {qemu} -L {C_LIBRARY} -0 "$0" "{root}/usr/bin/{PYTHON}" "$@"\n'
     )
     script.chmod(0o755)
