@@ -52,7 +52,7 @@ def main(versions, python, *arguments):
     # The test tools get the newest versions that are compatible with the pinned dependencies.
     group = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["dev"]
     tools = [requirement for requirement in group if isinstance(requirement, str)]
-    omitted = ["duckdb>", "mypy", "ruff", "types-"]
+    omitted = ["duckdb>", "import-linter", "mypy", "ruff", "types-"]
     omitted.append("duckdb-extension")  # Each of these requires one exact version of DuckDB.
     tools = [name for name in tools if not name.startswith(tuple(omitted))]
     install(programs, "--requirement", pins, "--editable", ROOT, *tools)
