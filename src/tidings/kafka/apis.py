@@ -103,7 +103,7 @@ class Api(msgspec.Struct, frozen=True):
     begin: Begin | None = None
     """A variant of the handler that runs inline, without an asyncio task.
 
-    It halves the CPU time of Produce requests that cannot join a round, such as those with acks=0.
+    It halves the CPU time of Produce requests that cannot join a round.
     """
 
     burst_handler: BurstHandler | None = None
