@@ -4,6 +4,7 @@ import gc
 import logging
 import os
 import shutil
+import signal
 import sys
 from pathlib import Path
 
@@ -39,6 +40,9 @@ pytest.MonkeyPatch().setattr(providers, "_get_local_constants", providers.Consta
 SHARED_MEMORY = Path("/dev/shm")
 if os.access(SHARED_MEMORY, os.W_OK) and shutil.disk_usage(SHARED_MEMORY).free > 4 * 1024**3:
     os.environ.setdefault("TIDINGS_TEST_SERVER_FOLDER", str(SHARED_MEMORY))
+
+# A script's background jobs inherit an ignored SIGINT, but some tests press Ctrl-C.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # macOS starts with 256, but some tests open hundreds of connections.
 allow_open_files(OPEN_MAX)
