@@ -1,10 +1,9 @@
 """Brokers, consoles and clients that several tests of the console need."""
 
-import os
 from contextlib import contextmanager
 from itertools import count
-from unittest import mock
 
+import pytest
 from confluent_kafka import Producer
 
 from tests.support.servers.console_pages import Page
@@ -32,10 +31,10 @@ def secured_or_open(*, has_acls):
         if has_acls
         else None
     )
-    with broker(security=security) as kafka, mock.patch.dict(os.environ):
+    with broker(security=security) as kafka, pytest.MonkeyPatch.context() as patch:
         registry = kafka.schema_registry_url
         if has_acls:
-            os.environ["TIDINGS_PASSWORD"] = PASSWORD
+            patch.setenv("TIDINGS_PASSWORD", PASSWORD)
             registry = registry.replace("://", f"://admin:{PASSWORD}@")
         options = ["--broker", kafka.bootstrap_servers, "--schema-registry", registry]
         options += ["--user", "admin"] * has_acls
@@ -47,7 +46,9 @@ def transactional(kafka, transactional_id, topic, *, has_acls=False):
     """Return a producer with an open transaction, which has one record."""
     address = {"bootstrap.servers": kafka.bootstrap_servers}
     settings = kafka.client("admin").confluent_kafka if has_acls else address
-    producer = Producer({**settings, "transactional.id": transactional_id})
+    # Some transactions stay open during all tests of a module, which can take many minutes.
+    longest = {"transaction.timeout.ms": 900_000}
+    producer = Producer({**settings, **longest, "transactional.id": transactional_id})
     producer.init_transactions()
     begin(producer, topic)
     return producer
