@@ -169,10 +169,10 @@ def duckdb_1() -> Path:
     recipe = SQL_TESTS / "duckdb_1.txt"
 
     def build(folder: Path) -> None:
-        options = ["--quiet", "--no-deps", "--target", str(folder), "--requirement", str(recipe)]
-        run([sys.executable, "-m", "pip", "install", *options])
+        options = ["--quiet", "--no-deps", "--only-binary=:all:", f"--target={folder}"]
+        run([sys.executable, "-m", "pip", "install", *options, f"--requirement={recipe}"])
 
-    return cached_build("duckdb-1", [recipe], build)
+    return cached_build("duckdb-1", [recipe, sys.implementation.cache_tag], build)
 
 
 def spark() -> tuple[Path, Path]:
