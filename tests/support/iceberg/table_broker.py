@@ -43,7 +43,7 @@ class TableBroker(NamedTuple):
         return result.output
 
     def alter(self, topic: str, *configs: str) -> None:
-        self.run("topics", "alter", topic, *(f"--config={config}" for config in configs))
+        self.run("topics", "alter", "--yes", topic, *(f"--config={config}" for config in configs))
 
     def row_count(self, topic: str) -> int:
         try:
