@@ -135,7 +135,7 @@ isolation: setup  ## Test that trouble spares the user's database on MySQL 8.4 a
 ## Benchmarks
 
 # These are the manual's commands, except `deletion.py full`. A test compares the two lists.
-bench: setup  ## Run every benchmark that the manual cites (two hours; needs idle cores).
+bench: setup  ## Run every benchmark that the manual cites (three hours; needs idle cores).
 	tests/support/servers/install_from_debian
 	$(BIN)/python benchmarks/broker --perf-tools write-6 "write-100*" "read-*" keyed
 	$(BIN)/python benchmarks/broker --peers Tidings PostgreSQL Kafka --perf-tools "queue-*"
