@@ -23,7 +23,7 @@ from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, PageFormat, covers
 from tidings.engine.read.blob_cache import EAGER_BLOCKS, BlobCache
 from tidings.engine.read.remote.horizon import DEFERRED_FETCHES_MAX, DEFERRED_S_MAX, set_horizon
-from tidings.engine.read.remote.streams import RemoteStream
+from tidings.engine.read.remote.streams import STREAMS_PER_TURN, RemoteStream
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt
 from tidings.types import TopicPartition
@@ -68,6 +68,32 @@ async def test_partitions_that_skip_most_blobs_read_each_block_about_once(member
     async with history.broker() as broker:
         assert await replay(broker, 100, member_count) == history.size_bytes
         assert history.blobs.counts["range_bytes"] <= 1.3 * history.size_bytes
+
+
+@on_virtual_time
+async def test_fetch_of_many_partitions_lets_other_requests_run(monkeypatch):
+    history = History(200, 12, 8000, settings=SMALL)
+    await history.write()
+    async with history.broker() as broker:
+        streams, loop = broker.log._reader.streams, asyncio.get_running_loop()
+        resume, in_turn, counts = streams.resume, set(), []
+
+        def end_turn():
+            counts.append(len(in_turn))
+            in_turn.clear()
+
+        def counting_resume(name, *arguments, **options):
+            if asyncio.current_task() is consumer:
+                if not in_turn:
+                    loop.call_soon(end_turn)
+                in_turn.add(name)
+            return resume(name, *arguments, **options)
+
+        consumer = asyncio.current_task()
+        monkeypatch.setattr(streams, "resume", counting_resume)
+        assert await consume(broker, range(200)) == history.size_bytes
+        # A turn may end one pass over the partitions, and begin the next.
+        assert STREAMS_PER_TURN <= max(counts) <= 2 * STREAMS_PER_TURN
 
 
 @on_virtual_time

@@ -40,6 +40,7 @@ from tidings.engine.calls.base import reader_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.remote.background_reads import BackgroundReads
+from tidings.engine.read.remote.streams import STREAMS_PER_TURN
 from tidings.engine.read.watch import Watch
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
@@ -429,7 +430,7 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
     fetched: dict[int, FetchedPartition] = {}
     has_batch = is_full = False
     topic, refusal = None, None
-    announced = 0
+    announced = remote_count = 0
     has_begun = False
     reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
     loop, reader = asyncio.get_running_loop(), reader_of(log)
@@ -478,12 +479,17 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
                     len(turn.wanted),
                 )
             has_batch = has_batch or bool(partition.records)
+            remote_count += reads is not None
             # The topic may have been deleted meanwhile.
             topic = None
         fetched[place] = partition
-        if not len(fetched) % PARTITIONS_PER_TURN or paused_at_bytes - left_bytes > BYTES_PER_TURN:
+        if (
+            not len(fetched) % PARTITIONS_PER_TURN
+            or paused_at_bytes - left_bytes > BYTES_PER_TURN
+            or remote_count == STREAMS_PER_TURN
+        ):
             await asyncio.sleep(0)
-            topic, paused_at_bytes = None, left_bytes
+            topic, paused_at_bytes, remote_count = None, left_bytes, 0
     return fetched
 
 

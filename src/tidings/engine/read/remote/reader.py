@@ -15,9 +15,9 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.read.record_bytes import IsIntact
 from tidings.engine.read.remote.horizon import set_horizon
 from tidings.engine.read.remote.read_ahead import ReadAhead
-from tidings.engine.read.remote.streams import RemoteStream, RemoteStreams
+from tidings.engine.read.remote.streams import STREAMS_PER_TURN, RemoteStream, RemoteStreams
 from tidings.engine.settings import Settings
-from tidings.pacing import pause_after, slices
+from tidings.pacing import Pace, pause_after, slices
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
@@ -152,11 +152,15 @@ class RemoteReader(Reader):
     async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
         """Set the horizons for the background reads of a consumer that is at these positions."""
         by_topic: dict[str, list[RemoteStream]] = {}
+        pace = Pace()
         async for chunk in slices(positions):
             for name, offset in chunk:
                 if stream := self.streams.resume(name, offset):
-                    stream.horizon_ms = math.inf
                     if self._has_backlog(name, offset) and not self._live_entry(name, offset):
+                        # It keeps its horizon for now, because reads continue during the pauses.
                         by_topic.setdefault(name.topic, []).append(stream)
+                    else:
+                        stream.horizon_ms = math.inf
+                    await pace.add(1, per_turn=STREAMS_PER_TURN)
         for streams in by_topic.values():
             set_horizon(streams, self.blob_cache, self._bytes.window_blocks)

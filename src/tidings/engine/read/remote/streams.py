@@ -11,6 +11,12 @@ from tidings.engine.read.streams import STREAM_ENTRIES, Stream, Streams
 from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
+STREAMS_PER_TURN = 50
+"""The number of partitions whose streams a request resumes before it lets others run.
+
+Each takes up to 0.1 ms, even if it has no records yet.
+"""
+
 
 class RemoteStream(Stream):
     """A stream with index entries, and with the progress of its read-ahead."""
