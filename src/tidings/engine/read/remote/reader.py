@@ -157,7 +157,7 @@ class RemoteReader(Reader):
             for name, offset in chunk:
                 if stream := self.streams.resume(name, offset):
                     if self._has_backlog(name, offset) and not self._live_entry(name, offset):
-                        # It keeps its horizon for now, because reads continue during the pauses.
+                        # The stream keeps its old horizon, because reads run during the pauses.
                         by_topic.setdefault(name.topic, []).append(stream)
                     else:
                         stream.horizon_ms = math.inf

@@ -12,9 +12,9 @@ from tidings.errors import TidingsError
 from tidings.types import Offset, TopicPartition
 
 STREAMS_PER_TURN = 50
-"""The number of partitions whose streams a request resumes before it lets others run.
+"""The number of partitions that a Fetch request looks up in the streams per event loop iteration.
 
-Each takes up to 0.1 ms, even if it has no records yet.
+A partition takes about 0.1 ms, even if its records have not arrived from the store yet.
 """
 
 
