@@ -20,8 +20,11 @@ CELL = "brokers"
 BROKERS_MAX = 1000
 """The maximum number of registrations."""
 
-RELEASE = (0, 7)
-"""See `Registration.release`."""
+type Release = tuple[int, int]
+"""The first two numbers of a version of Tidings."""
+
+RELEASE: Release = (0, 7)
+"""The release of this code."""
 
 _NOBODY = ""
 """The placeholder incarnation of an unregistered broker."""
@@ -59,8 +62,7 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     """Version 0.6.0 sends peer heartbeats only to brokers that set this."""
     tests_blob_store: bool = False
     """Whether the broker tests the blob store when a peer asks it to, as all do since 0.6.0."""
-    release: tuple[int, int] = (0, 6)
-    """The first two numbers of the broker's version."""
+    release: Release = (0, 6)
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> Registration:

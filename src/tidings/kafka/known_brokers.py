@@ -6,6 +6,7 @@ from functools import lru_cache
 from typing import NamedTuple, Protocol
 
 from tidings.deployment.location import Listener as Listener  # noqa: PLC0414 -- part of this API
+from tidings.deployment.registrations import RELEASE, Release
 from tidings.types import TopicPartition
 
 REPLICA_ORDERS_MAX = 256
@@ -52,8 +53,8 @@ class KnownBrokers(Protocol):
         """Whether leaders can change, so that some clients must not see the constant epoch."""
 
     @property
-    def has_older_release(self) -> bool:
-        """Whether a broker of an earlier release is registered."""
+    def oldest_release(self) -> Release:
+        """The oldest release among the registered brokers."""
 
     def live(self, listener: Listener) -> Sequence[KnownBroker]:
         """Return the addresses of the live brokers that have this listener, sorted by node id."""
@@ -88,7 +89,7 @@ class OneBroker:
     may_count_as_dead = False
     is_dropped = False
     hides_leader_epochs = False
-    has_older_release = False
+    oldest_release = RELEASE
 
     def __init__(self, node_id: int, rack: str | None = None) -> None:
         self._node_id = node_id

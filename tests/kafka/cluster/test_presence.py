@@ -238,17 +238,17 @@ async def test_broker_is_not_listed_before_it_serves() -> None:
 
 
 @on_virtual_time
-async def test_broker_knows_whether_an_older_release_is_registered() -> None:
+async def test_broker_knows_the_oldest_registered_release() -> None:
     store = ScriptedOrder()
     own = msgspec.structs.replace(new_registration(9), release=RELEASE)
     async with cluster(store, 1) as (old,), asyncio.TaskGroup() as tasks:
         new = Broker(store, await register_broker(store, own), ())
         serving = tasks.create_task(new.presence.serve())
         await asyncio.sleep(2 * SETTINGS.beat_interval_s)
-        assert (old.presence.has_older_release, new.presence.has_older_release) == (False, True)
+        assert old.presence.oldest_release == new.presence.oldest_release == (0, 6)
         old.task.cancel()
         await asyncio.sleep(2 * SETTINGS.forget_s)
-        assert not new.presence.has_older_release
+        assert new.presence.oldest_release == RELEASE
         serving.cancel()
     assert __version__.startswith("{}.{}.".format(*RELEASE))
 

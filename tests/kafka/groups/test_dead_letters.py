@@ -277,10 +277,12 @@ def test_configs_are_refused_beside_an_older_broker_and_for_internal_topics(monk
         assert (
             "must not start with '__'" in (await set_configs(broker, {NAME: "__a"})).error_message
         )
-        monkeypatch.setattr(type(broker.brokers), "has_older_release", True)
+        monkeypatch.setattr(type(broker.brokers), "oldest_release", (0, 6))
         for configs in ({NAME: "dlq.a"}, {"share.redelivery.backoff.ms": "1"}):
             assert "upgrade all brokers" in (await set_configs(broker, configs)).error_message
         assert (await set_configs(broker, {NAME: ""})).error_code is ErrorCode.none
+        monkeypatch.setattr(type(broker.brokers), "oldest_release", (0, 7))
+        assert (await set_configs(broker, {NAME: "dlq.a"})).error_code is ErrorCode.none
 
     test()
 

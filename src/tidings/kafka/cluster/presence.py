@@ -18,6 +18,7 @@ import msgspec
 from tidings.deployment.registrations import (
     CELL,
     Registration,
+    Release,
     decode_brokers,
     registered,
     update_brokers,
@@ -124,10 +125,10 @@ class Presence:
         return list(self._roster.absent())
 
     @property
-    def has_older_release(self) -> bool:
+    def oldest_release(self) -> Release:
         """See `KnownBrokers`."""
-        brokers = self._roster.registered
-        return any(b.release < self.own.release for b in brokers if not b.is_unregistered)
+        brokers = self.own, *self._roster.registered
+        return min(broker.release for broker in brokers if not broker.is_unregistered)
 
     @property
     def beat_age_s(self) -> float:

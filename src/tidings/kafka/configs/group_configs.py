@@ -44,8 +44,8 @@ _BACKOFF = "share.redelivery.backoff.ms"
 _DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name"
 _COPY = "errors.deadletterqueue.copy.record.enable"
 
-CONFIGS_FOR_UPGRADED = (_BACKOFF, _DEAD_LETTER_TOPIC, _COPY)
-"""The configs that a broker of 0.6.0 would ignore in the partitions that it leads."""
+FIRST_RELEASES = {_BACKOFF: (0, 7), _DEAD_LETTER_TOPIC: (0, 7), _COPY: (0, 7)}
+"""The release that introduced a config. An older broker would ignore it in its partitions."""
 
 READ_COMMITTED = "read_committed"
 LATEST = "latest"

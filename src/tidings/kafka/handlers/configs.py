@@ -37,7 +37,7 @@ from tidings.kafka.configs.client_metrics import (
     subscriptions,
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.group_configs import CONFIGS_FOR_UPGRADED, GROUP_CONFIGS
+from tidings.kafka.configs.group_configs import FIRST_RELEASES, GROUP_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
@@ -519,9 +519,9 @@ async def _alter_group(
 
     def parse(configs: Mapping[str, str]) -> dict[str, str]:
         parsed = broker.group_configs.parse(configs)
-        for name in CONFIGS_FOR_UPGRADED:
+        for name, release in FIRST_RELEASES.items():
             default = GROUP_CONFIGS[name].default
-            if parsed.get(name, default) != default and broker.brokers.has_older_release:
+            if parsed.get(name, default) != default and broker.brokers.oldest_release < release:
                 raise InvalidConfig(f"upgrade all brokers before you set {name}")
         return parsed
 

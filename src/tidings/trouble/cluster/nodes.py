@@ -9,6 +9,7 @@ Each instance of the application has its own three ports, which identify the sen
 import zlib
 from collections.abc import Sequence
 
+from tidings.deployment.registrations import RELEASE
 from tidings.kafka.known_brokers import KnownBroker, KnownBrokers, Listener, transaction_key
 from tidings.kafka.server.listeners import Listening, listen_for_clients
 from tidings.types import TopicPartition
@@ -37,7 +38,7 @@ class ThreeNodes:
     may_count_as_dead = False
     is_dropped = False
     hides_leader_epochs = False
-    has_older_release = False
+    oldest_release = RELEASE
 
     def __init__(self) -> None:
         self._first_id = 0

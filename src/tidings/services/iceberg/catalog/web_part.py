@@ -23,6 +23,9 @@ CHECK_INTERVAL_S = 1.0
 DOCUMENTS = "table"
 """The common prefix of all table-related document names."""
 
+WIDENING_RELEASE = (0, 7)
+"""The first release that widens fields. Tables are not repaired beside an older broker."""
+
 
 def catalog_part(
     host: str,
@@ -78,7 +81,7 @@ async def _write(url_affixes: tuple[str, str], broker: Broker, address: WebAddre
         process,
         is_preferred,
         rng=broker.rng,
-        may_repair=lambda: not broker.brokers.has_older_release,
+        may_repair=lambda: broker.brokers.oldest_release >= WIDENING_RELEASE,
     )
     metrics = partial(families, log, clock, writer)
     broker.more_metrics.append(metrics)
