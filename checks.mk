@@ -3,7 +3,7 @@
 # tests/programs/test_long_checks.py, and a row in docs/testing.md.
 
 # The last release, for upgrades, downgrades and `regressions`.
-RELEASED := 6ca36f2d
+RELEASED := 104b679e
 
 # The weekly workflow chooses its samples by this number, so that they take turns.
 WEEK := $(shell echo $$(($$(date +%s) / 604800)))

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from tidings.embedded import EmbeddedLog
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 
 def open(  # noqa: A001 -- as of gzip and tarfile; nobody imports it by itself

@@ -23,34 +23,10 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 REFERENCE = (ROOT / "docs" / "reference" / "api.md").read_text()
 RELEASED_NAMES = json.loads(lzma.decompress((HERE / "surface.json.xz").read_bytes()))["offered"]
 
-REMOVED_NAMES = {
-    "tidings produce --key",
-    "tidings trouble --all-faults",
-    "tidings trouble --any-sink",
-    "tidings trouble --failed-deliveries",
-    "tidings.embedded.EmbeddedLog(blobs)",
-    "tidings.embedded.Reading.spans",
-    "tidings.embedded.Reading.spans(self)",
-    "tidings.embedded.Reading.stop_at",
-    "tidings.embedded.Reading.stop_at(ends)",
-    "tidings.embedded.Reading.stop_at(self)",
-    "tidings.engine.log.Log.follows_upload",
-    "tidings.engine.log.Log.follows_upload(appends)",
-    "tidings.engine.log.Log.follows_upload(self)",
-    "tidings.engine.log.Log.follows_upload(sender)",
-    "tidings.engine.log.Log.note_refused(may_skip)",
-    "tidings.engine.log.Log.save_group(level)",
-    "tidings.engine.log.Log.successors",
-    "tidings.engine.log.Log.upload_keys",
-    "tidings.testing.loop.T",
-    "tidings.testing.loop.Ts",
-}
+REMOVED_NAMES = set()
 """The names that the next release removes on purpose. A documented one needs an upgrade step."""
 
-NEW_NAMES = {
-    "tidings.embedded.EmbeddedLog.read_past_transactions",
-    "tidings.trouble.history.Event.connection",
-}
+NEW_NAMES = set()
 """The Python names that become public with the next release."""
 
 

@@ -23,7 +23,7 @@ BROKERS_MAX = 1000
 type Release = tuple[int, int]
 """The first two numbers of a version of Tidings."""
 
-RELEASE: Release = (0, 7)
+RELEASE: Release = (0, 8)
 """The release of this code."""
 
 _NOBODY = ""

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from io import BytesIO
@@ -13,9 +14,6 @@ from zipfile import ZipFile
 
 from tests import ROOT
 from tests.support.servers import dependencies
-
-OLD_KIO = "kio==0.6.5"
-"""The releases before 0.7.0 need this, because later versions have renamed some fields."""
 
 
 def last_release() -> str:
@@ -32,11 +30,14 @@ def install(commit: str) -> Path:
         with TemporaryDirectory() as source:
             with ZipFile(BytesIO(_git("archive", "--format=zip", commit_hash))) as archive:
                 archive.extractall(source)
+            # Releases of kio rename fields, so a commit needs the release that it names.
+            project = tomllib.loads(Path(source, "pyproject.toml").read_text())["project"]
+            kio = [line for line in project["dependencies"] if line.startswith("kio")]
             options = ["--quiet", "--no-deps", "--target", str(folder)]
             pip = [sys.executable, "-m", "pip", "install"]
-            subprocess.run([*pip, *options, source, OLD_KIO], check=True)
+            subprocess.run([*pip, *options, source, *kio], check=True)
 
-    return dependencies.cached_build("tidings", [commit_hash, OLD_KIO], build)
+    return dependencies.cached_build("tidings", [commit_hash], build)
 
 
 @contextmanager
