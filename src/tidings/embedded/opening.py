@@ -6,6 +6,7 @@ import random
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from tidings.clock import SystemClock
@@ -40,6 +41,7 @@ from tidings.ports import Clock
 from tidings.stores.folder import IDENTITY_FILE, open_folder
 from tidings.system.memory_limit import read_memory_limit
 from tidings.topics.compaction_keys import KeyedBatches
+from tidings.topics.share_retention import first_unfinished
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 
 _NODE = "n1"
@@ -136,6 +138,7 @@ async def _running(
         settings=replace(settings, is_read_only=is_read_only),
         batch_format=KeyedBatches(),
     )
+    log.hold_records(partial(first_unfinished, log))
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
     eraser_of(log).set_max_lag(int(configs.effective.get(ERASURE_LAG, ERASURE_LAG_MS)))
     defaults = topic_defaults_of(configs.effective)

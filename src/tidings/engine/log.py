@@ -148,9 +148,16 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         """Protect records that are still needed from retention and compaction on this node.
 
         `hold` returns the lowest offset that must be retained in a partition, or None for no limit.
+        The holds of earlier calls still apply.
         """
         workers = self._parts.executor.workers
-        workers.retention.hold = workers.compactor.hold = hold
+        earlier = workers.retention.hold
+
+        def lowest(name: TopicPartition) -> Offset | None:
+            offsets = (offset for offset in (earlier(name), hold(name)) if offset is not None)
+            return min(offsets, default=None)
+
+        workers.retention.hold = workers.compactor.hold = lowest
 
     async def first_retained_offset(self, name: TopicPartition) -> Offset:
         """Return the offset to which retention would move a partition's start now, without holds.

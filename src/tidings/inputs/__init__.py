@@ -17,6 +17,7 @@ shows a valid form.
 - `properties`: Java's properties files.
 - `quantities`: `64MiB`, `7d`.
 - `query_hints`: `/*+ types(value.total:double) */`.
+- `queues`: the configs that make a job queue.
 - `record_formats`: `key:long`.
 - `rows`: CSV, JSON and Parquet files.
 - `setting_keys`: `log.retention.ms` and `log-retention-ms`.

@@ -2,7 +2,7 @@
 
 import math
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from enum import Enum, IntEnum
 
@@ -69,6 +69,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None
     """A validator for string and list values. It raises InvalidRequest if the value is invalid."""
+    first_release: tuple[int, int] = (0, 0)
+    """The release of Tidings that introduced the config, if earlier ones would ignore it."""
 
     @property
     def integer_range(self) -> tuple[int, int]:
@@ -114,6 +116,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
                 return tuple(split_list(stored))
             case ConfigType.STRING:
                 return duration_ms(stored) if self.is_duration else stored
+
+
+def check_release(
+    rows: Mapping[str, Config], parsed: Mapping[str, str], oldest_release: tuple[int, ...]
+) -> None:
+    """Check that the oldest broker of a cluster would obey these values.
+
+    Raises:
+        InvalidConfig: That broker would ignore one of them.
+    """
+    for name, value in parsed.items():
+        if value != rows[name].default and oldest_release < rows[name].first_release:
+            raise InvalidConfig(f"upgrade all brokers before you set {name}")
 
 
 def _refuse(config: Config, value: str, expected: str) -> InvalidConfig:

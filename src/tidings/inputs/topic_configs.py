@@ -22,6 +22,8 @@ UNLIMITED = -1
 
 BLOB_LINGER = "blob.linger.ms"
 BLOB_MERGE_AGE = "blob.merge.age.ms"
+DEAD_LETTERS_ENABLE = "errors.deadletterqueue.group.enable"
+RETENTION_GROUPS = "retention.share.groups"
 TABLE_ENABLE = "table.enable"
 TABLE_REBUILD = "table.rebuild"
 
@@ -101,7 +103,7 @@ _ROWS = (
         keeps_all=_FOREVER,
     ),
     Config(
-        name="errors.deadletterqueue.group.enable",
+        name=DEAD_LETTERS_ENABLE,
         type=ConfigType.BOOLEAN,
         default="false",
         treatment=Treatment.OBEYED,
@@ -412,6 +414,19 @@ _OWN_ROWS = (
         minimum=-1,
     ),
     Config(
+        name=RETENTION_GROUPS,
+        type=ConfigType.LIST,
+        default="",
+        treatment=Treatment.OBEYED,
+        broker_name=None,
+        meaning=(
+            "The share groups that retention and compaction wait for. A record is kept until each"
+            " of these groups has finished it."
+        ),
+        check=str,
+        first_release=(0, 8),
+    ),
+    Config(
         name=TABLE_ENABLE,
         type=ConfigType.BOOLEAN,
         default="false",
@@ -580,6 +595,7 @@ class TopicConfig(msgspec.Struct, frozen=True, kw_only=True):
     min_insync_replicas: int
     retention_bytes: int
     retention_ms: int
+    retention_share_groups: tuple[str, ...]
     segment_bytes: int
     segment_ms: int
     table_enable: bool

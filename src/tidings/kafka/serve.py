@@ -53,6 +53,7 @@ from tidings.system.event_loop import loop_factory
 from tidings.system.memory_limit import reuse_freed_buffers
 from tidings.system.open_files import allow_open_files, open_files_max, reserve_of
 from tidings.topics.compaction_keys import KeyedBatches
+from tidings.topics.share_retention import first_unfinished
 from tidings.web.limits import CONNECTIONS_MAX as PAGE_CONNECTIONS_MAX
 
 if TYPE_CHECKING:
@@ -402,6 +403,7 @@ async def working(
         batch_format=KeyedBatches(),
     )
     log.hold_records(TableRetention(log, asyncio.get_running_loop().time).first)
+    log.hold_records(partial(first_unfinished, log))
     broker = Broker(
         log,
         runtime.clock,

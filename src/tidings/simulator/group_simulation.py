@@ -18,8 +18,8 @@ from tidings.core.membership.messages import Claim, GroupError
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.engine.settings import Settings
 from tidings.errors import TidingsError
+from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE
 from tidings.kafka.broker import Broker
-from tidings.kafka.groups.dead_letters import ENABLE
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.offset_retention import CHECK_INTERVAL_S
 from tidings.kafka.groups.share_sessions import SessionKey
@@ -185,7 +185,7 @@ class _Member:
 async def _fill(broker: Broker, rng: Random) -> int:
     """Create a backlog for a group that has started reading; return the record count."""
     await broker.log.create_topic(NAME.topic)
-    await broker.log.create_topic(LETTERS.topic, configs={ENABLE: "true"})
+    await broker.log.create_topic(LETTERS.topic, configs={DEAD_LETTERS_ENABLE: "true"})
     configs = {
         "errors.deadletterqueue.topic.name": LETTERS.topic,
         "errors.deadletterqueue.copy.record.enable": rng.choice(("true", "false")),

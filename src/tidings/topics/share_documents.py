@@ -5,12 +5,15 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
+from tidings.core.membership.document import ShareGroupDocument, decode_group, encode_group
 from tidings.core.shared_documents import ABSENT, SHARED_BYTES_MAX
 from tidings.core.sharing import SharePartitionDocument, encode_share_partition
+from tidings.core.state import State
 from tidings.core.topics import Topic
 from tidings.engine.log import Log
-from tidings.errors import Conflict, InvalidRequest
+from tidings.errors import Conflict, Fenced, InvalidRequest
 from tidings.pacing import slices
+from tidings.types import TopicPartition
 
 DOCUMENTS = "share/"
 """The document name prefix. Each document holds one group's state of one partition."""
@@ -79,17 +82,45 @@ async def start_added_partitions(log: Log, topic: Topic, partition_count: int) -
     )
     if needed_bytes and log.state.shared.size_of(DOCUMENTS) + needed_bytes > STORED_BYTES_MAX:
         raise InvalidRequest(f"cannot add partitions, because {STORAGE_FULL}")
-    await start_at_zero(
+    await start_at_first_record(
         log, (ShareKey(group, topic.topic_id, number) for group in groups for number in numbers)
     )
 
 
-async def start_at_zero(log: Log, keys: Iterable[ShareKey]) -> None:
-    """Store the start offset 0 for those of these share partitions that have none."""
-    names = (key.document for key in keys)
-    while chunk := list(islice(names, SAVED_AT_ONCE)):
+async def start_at_first_record(log: Log, keys: Iterable[ShareKey]) -> None:
+    """Store the log start offset for those of these share partitions that have no start offset."""
+    remaining = iter(keys)
+    while chunk := list(islice(remaining, SAVED_AT_ONCE)):
         # A conflict means that a concurrent request has stored one of these, so the loop ends.
-        while chunk := [name for name in chunk if name not in log.state.shared.by_name]:
+        while chunk := [key for key in chunk if key.document not in log.state.shared.by_name]:
+            documents = {key.document: _at_first_record(log.state, key) for key in chunk}
             with suppress(Conflict):
-                versions = dict.fromkeys(chunk, ABSENT)
-                await log.save_documents(dict.fromkeys(chunk, _AT_ZERO), versions=versions)
+                await log.save_documents(documents, versions=dict.fromkeys(documents, ABSENT))
+
+
+def _at_first_record(state: State, key: ShareKey) -> bytes:
+    name = TopicPartition(state.topic_ids.get(key.topic_id, ""), key.partition)
+    return encode_share_partition(SharePartitionDocument(state.log_start_offset(name)))
+
+
+async def begin_share_group(log: Log, group_id: str, topic: Topic) -> None:
+    """Create a share group that reads a topic from its first record. Any broker may do this.
+
+    An existing group keeps its members and its start offsets.
+
+    Raises:
+        InvalidRequest: The group has another type, or the storage for share groups is full.
+        Unavailable, Indeterminate: The group or some start offsets may be missing.
+    """
+    await log.barrier()
+    keys = [ShareKey(group_id, topic.topic_id, number) for number in range(topic.partition_count)]
+    is_missing = any(key.document not in log.state.shared.by_name for key in keys)
+    if is_missing and log.state.shared.size_of(DOCUMENTS) >= STORED_BYTES_MAX:
+        raise InvalidRequest(STORAGE_FULL)
+    if group_id not in log.state.groups:
+        with suppress(Fenced):
+            await log.save_group(group_id, 1, encode_group(ShareGroupDocument(0, 0, {}, [])))
+    group = log.state.groups.get(group_id)
+    if not (group and group.document and type(decode_group(group.document)) is ShareGroupDocument):
+        raise InvalidRequest(f"group {group_id} exists, and is not a share group")
+    await start_at_first_record(log, keys)

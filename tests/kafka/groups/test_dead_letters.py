@@ -21,7 +21,7 @@ from tests.kafka.groups.test_sharing import (
 from tests.support.kafka.broker_in_memory import call
 from tidings.core.sharing import decode_share_partition
 from tidings.errors import Indeterminate
-from tidings.kafka.groups.dead_letters import ENABLE
+from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
 from tidings.kafka.groups.sharing import FAILURE_SWEEP_INTERVAL_S
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch

@@ -125,7 +125,7 @@ def _exceptions(kept: KeptInTopic) -> Iterator[str]:
     if kept.has_open_transaction:
         yield "an open transaction keeps replaced values; erase again when it has ended"
     if kept.has_lagging_table:
-        yield "a table has not read all replaced values yet; erase again when it has caught up"
+        yield "a table or a share group still needs replaced values; erase again when it catches up"
 
 
 def _duration(seconds: float) -> str:

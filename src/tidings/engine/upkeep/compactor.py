@@ -239,7 +239,7 @@ class Compactor:
         return plan.up_to(end)
 
     def _before_hold(self, name: TopicPartition, dirty: Offset, end: Offset) -> Offset:
-        """Do not compact away records that an Iceberg table has not read yet."""
+        """Do not compact away records that a table or a share group still needs."""
         protected_offset = self.hold(name)
         return end if protected_offset is None else min(end, max(dirty, protected_offset))
 

@@ -13,16 +13,26 @@ from tidings.core.sharing import BACKOFF_MS_MAX, SharingRules
 from tidings.engine.log import Log
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import Config, ConfigType, InvalidConfig, Treatment
+from tidings.inputs.queues import (
+    BACKOFF,
+    DELIVERY_LIMIT,
+    ISOLATION,
+    LETTER_COPY,
+    LETTER_TOPIC,
+    LOCK_DURATION,
+    MEMBER_LOCKS,
+    OFFSET_RESET,
+)
 from tidings.inputs.times import read_duration_ms
 from tidings.kafka.configs.config_documents import ConfigDocuments
 from tidings.kafka.declarations import INT_MAX
 from tidings.kafka.settings import DECLARED_CONFIGS, BrokerSettings, effective_value
 
 DOCUMENTS = "group-configs/"
+"""The document name prefix. Each document holds one group's configs."""
 
 CACHED_SETTINGS_MAX = 1000
 """How many different sets of group configs are kept in their parsed form."""
-"""The document name prefix. Each document holds one group's configs."""
 
 _SESSION = "consumer.session.timeout.ms"
 _HEARTBEAT = "consumer.heartbeat.interval.ms"
@@ -34,18 +44,8 @@ _STANDBYS = "streams.num.standby.replicas"
 _INITIAL_DELAY = "streams.initial.rebalance.delay.ms"
 _SHARE_SESSION = "share.session.timeout.ms"
 _SHARE_HEARTBEAT = "share.heartbeat.interval.ms"
-_LOCK = "share.record.lock.duration.ms"
-_DELIVERIES = "share.delivery.count.limit"
 _LOCKS = "share.partition.max.record.locks"
-_RESET = "share.auto.offset.reset"
-_ISOLATION = "share.isolation.level"
 _RENEWAL = "share.renew.acknowledge.enable"
-_BACKOFF = "share.redelivery.backoff.ms"
-_DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name"
-_COPY = "errors.deadletterqueue.copy.record.enable"
-
-FIRST_RELEASES = {_BACKOFF: (0, 7), _DEAD_LETTER_TOPIC: (0, 7), _COPY: (0, 7)}
-"""The release that introduced a config. An older broker would ignore it in its partitions."""
 
 READ_COMMITTED = "read_committed"
 LATEST = "latest"
@@ -119,18 +119,18 @@ GROUP_CONFIGS: dict[str, Config] = {
         _of_setting(_STANDBYS),
         _of_setting(_INITIAL_DELAY),
         _config(
-            _RESET,
+            OFFSET_RESET,
             LATEST,
             "The initial position of a share group in a partition. For example, by_duration:PT1H "
             "starts one hour ago.",
             kind=ConfigType.STRING,
             choices=(LATEST, EARLIEST),
         ),
-        _of_setting(_LOCK),
-        _of_setting(_DELIVERIES),
+        _of_setting(LOCK_DURATION),
+        _of_setting(DELIVERY_LIMIT),
         _of_setting(_LOCKS),
         _config(
-            _ISOLATION,
+            ISOLATION,
             "read_uncommitted",
             "Whether a share group gets records of open and aborted transactions.",
             kind=ConfigType.STRING,
@@ -143,7 +143,7 @@ GROUP_CONFIGS: dict[str, Config] = {
             kind=ConfigType.BOOLEAN,
         ),
         Config(
-            name=_BACKOFF,
+            name=BACKOFF,
             type=ConfigType.INT,
             default="0",
             treatment=Treatment.OBEYED,
@@ -152,9 +152,23 @@ GROUP_CONFIGS: dict[str, Config] = {
             "with each attempt, up to an hour. Kafka does not have this config.",
             minimum=0,
             maximum=BACKOFF_MS_MAX,
+            first_release=(0, 7),
         ),
         Config(
-            name=_DEAD_LETTER_TOPIC,
+            name=MEMBER_LOCKS,
+            type=ConfigType.INT,
+            default="0",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning="How many records a member of a share group may hold at a time, and so get "
+            "from one poll. With 0, the member's own settings decide. Kafka does not have this "
+            "config.",
+            minimum=0,
+            maximum=10_000,
+            first_release=(0, 8),
+        ),
+        Config(
+            name=LETTER_TOPIC,
             type=ConfigType.STRING,
             default="",
             treatment=Treatment.OBEYED,
@@ -162,14 +176,16 @@ GROUP_CONFIGS: dict[str, Config] = {
             meaning="The topic that gets a dead letter for each record that a share group rejects, "
             "or delivers too often.",
             check=_check_dead_letter_topic,
+            first_release=(0, 7),
         ),
         Config(
-            name=_COPY,
+            name=LETTER_COPY,
             type=ConfigType.BOOLEAN,
             default="false",
             treatment=Treatment.OBEYED,
             broker_name=None,
             meaning="Whether a dead letter has the key and value of its record.",
+            first_release=(0, 7),
         ),
     )
 }
@@ -207,6 +223,8 @@ class GroupSettings(msgspec.Struct, frozen=True):
     streams_standby_count: int
     streams_initial_delay_ms: int
     sharing: SharingRules
+    share_member_locks_max: int
+    """How many records a member may hold; 0 for no limit."""
     share_looks_back_ms: int | None
     """How far back a new share group starts reading; None for the earliest offset."""
     share_reads_committed: bool
@@ -301,7 +319,7 @@ def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:
         raise InvalidConfig(f"Unknown group config name: {unknown[0]}")
     return {
         name: value
-        if name == _RESET and _looks_back_ms(value)
+        if name == OFFSET_RESET and _looks_back_ms(value)
         else GROUP_CONFIGS[name].parse(value)
         for name, value in configs.items()
     }
@@ -317,7 +335,9 @@ def _looks_back_ms(reset: str) -> int | None:
         return 0 if reset == LATEST else None
     duration_ms = read_duration_ms(reset.removeprefix(BY_DURATION))
     if duration_ms is None:
-        raise InvalidConfig(f"{_RESET}={reset}: use a duration such as {BY_DURATION}P1DT2H30M")
+        raise InvalidConfig(
+            f"{OFFSET_RESET}={reset}: use a duration such as {BY_DURATION}P1DT2H30M"
+        )
     return duration_ms
 
 
@@ -334,15 +354,16 @@ def _settings_of(configs: Mapping[str, str]) -> GroupSettings:
         streams_standby_count=int(configs[_STANDBYS]),
         streams_initial_delay_ms=int(configs[_INITIAL_DELAY]),
         sharing=SharingRules(
-            lock_ms=int(configs[_LOCK]),
-            deliveries_max=int(configs[_DELIVERIES]),
+            lock_ms=int(configs[LOCK_DURATION]),
+            deliveries_max=int(configs[DELIVERY_LIMIT]),
             records_max=int(configs[_LOCKS]),
-            backoff_ms=int(configs[_BACKOFF]),
-            has_dead_letters=bool(configs[_DEAD_LETTER_TOPIC]),
+            backoff_ms=int(configs[BACKOFF]),
+            has_dead_letters=bool(configs[LETTER_TOPIC]),
         ),
-        share_looks_back_ms=_looks_back_ms(configs[_RESET]),
-        share_reads_committed=configs[_ISOLATION] == READ_COMMITTED,
+        share_member_locks_max=int(configs[MEMBER_LOCKS]),
+        share_looks_back_ms=_looks_back_ms(configs[OFFSET_RESET]),
+        share_reads_committed=configs[ISOLATION] == READ_COMMITTED,
         share_may_renew=configs[_RENEWAL] == "true",
-        dead_letter_topic=configs[_DEAD_LETTER_TOPIC],
-        copies_to_letters=configs[_COPY] == "true",
+        dead_letter_topic=configs[LETTER_TOPIC],
+        copies_to_letters=configs[LETTER_COPY] == "true",
     )

@@ -20,6 +20,7 @@ from tidings.core.topics import Topic
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.batches import RecordBatch
 from tidings.errors import Conflict, InvalidRequest, TidingsError
+from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
 from tidings.kafka.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX
 from tidings.kafka.configs.cluster_configs import ClusterConfigs
 from tidings.kafka.configs.group_configs import GroupConfigs
@@ -33,8 +34,6 @@ from tidings.topics.share_documents import ShareKey
 from tidings.topics.share_letters import ShareLetters
 from tidings.topics.workers import Workers
 from tidings.types import Offset, TopicPartition
-
-ENABLE = "errors.deadletterqueue.group.enable"
 
 LETTERS_MAX = 500
 """The maximum number of letters in one batch."""

@@ -20,7 +20,14 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.topics import Topic
 from tidings.errors import UnknownTopicOrPartition
-from tidings.inputs.config_type import Config, ConfigType, InvalidConfig, Treatment, split_list
+from tidings.inputs.config_type import (
+    Config,
+    ConfigType,
+    InvalidConfig,
+    Treatment,
+    check_release,
+    split_list,
+)
 from tidings.inputs.topic_configs import TOPIC_CONFIGS, VALIDATION_CONFIGS
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.configs.broker_configs import (
@@ -37,7 +44,7 @@ from tidings.kafka.configs.client_metrics import (
     subscriptions,
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.group_configs import FIRST_RELEASES, GROUP_CONFIGS
+from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.security.rights import (
@@ -484,7 +491,13 @@ async def _alter_topic(
     # As in Kafka, an invalid config is reported before a missing topic.
     topic = broker.log.state.topics.get(resource.resource_name)
     present = own_configs(topic.configs) if topic else {}
-    changes = plan(_Table(TOPIC_CONFIGS, parse_configs), present, resource.configs)
+
+    def parse(configs: Mapping[str, str]) -> dict[str, str]:
+        parsed = parse_configs(configs)
+        check_release(TOPIC_CONFIGS, parsed, broker.brokers.oldest_release)
+        return parsed
+
+    changes = plan(_Table(TOPIC_CONFIGS, parse), present, resource.configs)
     changes = with_synonyms(present, changes)
     merged = {**present, **changes}
     check_consistent({name: value for name, value in merged.items() if value is not None})
@@ -519,10 +532,7 @@ async def _alter_group(
 
     def parse(configs: Mapping[str, str]) -> dict[str, str]:
         parsed = broker.group_configs.parse(configs)
-        for name, release in FIRST_RELEASES.items():
-            default = GROUP_CONFIGS[name].default
-            if parsed.get(name, default) != default and broker.brokers.oldest_release < release:
-                raise InvalidConfig(f"upgrade all brokers before you set {name}")
+        check_release(GROUP_CONFIGS, parsed, broker.brokers.oldest_release)
         return parsed
 
     table = _Table(GROUP_CONFIGS, parse)

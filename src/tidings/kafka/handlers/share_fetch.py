@@ -72,6 +72,8 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
             reading_s_max=READING_S_MAX,
         )
+        if locks_max := broker.group_configs.of(session_key.group_id).share_member_locks_max:
+            limits = limits._replace(records_max=min(limits.records_max, locks_max), is_strict=True)
         names = [*session.partitions]
         if not added:
             may_read = partial(_may_read, broker, context)

@@ -32,6 +32,8 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.topology import InternalTopic
 from tidings.core.topics import Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
+from tidings.inputs.config_type import check_release
+from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.handlers.configs import describe_topic_configs
@@ -190,6 +192,7 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
         check_right(context, CREATE_TOPIC, topic.name)
     _check_name(broker, context, topic.name, planned.names)
     configs = parse_configs({config.name: config.value for config in topic.configs})
+    check_release(TOPIC_CONFIGS, configs, broker.brokers.oldest_release)
     if topic.assignments:
         count, factor = _assigned(broker, topic)
     else:

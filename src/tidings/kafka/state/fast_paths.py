@@ -37,7 +37,7 @@ _UPKEEP = _names("""
     configured min_insync_replicas retention_bytes retention_ms segment_bytes segment_ms
     delete_retention_ms max_compaction_lag_ms min_cleanable_dirty_ratio min_compaction_lag_ms
     table_enable table_interval_ms table_rebuild table_retention_ms table_types record_formats
-    blob_linger_ms blob_merge_age_ms errors_deadletterqueue_group_enable
+    blob_linger_ms blob_merge_age_ms errors_deadletterqueue_group_enable retention_share_groups
 """)
 """These concern no request, or the log applies them to all."""
 

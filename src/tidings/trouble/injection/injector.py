@@ -23,7 +23,7 @@ from tidings.kafka.server.request_handler import (
 )
 from tidings.protocol.wire.codec import Buffers, field
 from tidings.topics.names import name_refusal
-from tidings.topics.share_documents import ShareKey, start_at_zero
+from tidings.topics.share_documents import ShareKey, start_at_first_record
 from tidings.trouble.cluster.exchange import (
     COORDINATOR_APIS,
     LEADER_APIS,
@@ -334,7 +334,7 @@ class _Run:
                 ShareKey(request.body.group_id, log.state.topics[topic].topic_id, number)
                 for topic, number in fetches.partitions_read(log.state, request)
             ]
-            await start_at_zero(log, keys)
+            await start_at_first_record(log, keys)
 
     async def handle_call(self, call: RelayedRequest, moment: Moment) -> None:
         """Apply any event that is scheduled for a request to a dependency."""
