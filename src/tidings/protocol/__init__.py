@@ -5,6 +5,7 @@
 - `login` implements the SASL password mechanisms.
 - `security` has principals, ACLs, certificates and TLS settings.
 - `erasure` has the requests of `tidings erase`.
+- `share_status` has the request for the state of a share group's jobs.
 - `schema_library` imports kio, the library that has Kafka's schemas.
 """
 

@@ -10,7 +10,6 @@ They use a config resource type that Kafka does not have, so other brokers refus
 import msgspec
 
 ERASURE_RESOURCE = 100
-STATUS_CONFIG = "status"
 
 WAITING, ENDED = "waiting", "ended"
 """The stages before and after those of a pass."""

@@ -53,6 +53,17 @@ async def all_progress(log: Log, count_max: int) -> list[Progress]:
     return list(found.values())
 
 
+async def share_progress(log: Log, group_id: str) -> AsyncIterator[Progress]:
+    """Yield the progress of a share group in each partition for which it has a start offset."""
+    pace = Pace()
+    async for key in stored_keys(log):
+        if key.group_id == group_id and (topic := log.state.topic_ids.get(key.topic_id)):
+            progress = progress_in(log.state, group_id, TopicPartition(topic, key.partition))
+            if progress is not None and progress.is_share:
+                yield progress
+            await pace.step()
+
+
 async def _places(log: Log) -> AsyncIterator[tuple[str, TopicPartition]]:
     pace = Pace()
     async for group_id, group in pace.over(list(log.state.groups.items())):

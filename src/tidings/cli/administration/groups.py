@@ -20,8 +20,7 @@ from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs, describe_configs
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, group_offsets
-from tidings.client.oldest_jobs import oldest_ages_ms
-from tidings.clock import SystemClock
+from tidings.client.share_status import share_status
 from tidings.inputs.quantities import counted
 from tidings.types import Json
 
@@ -82,7 +81,7 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
     """Show the members of GROUP and its lag in each partition.
 
     A negative lag means that the committed offset is beyond the end of the partition. The lag of a
-    share group is its unfinished records, and OLDEST is the age of their first batch in seconds.
+    share group is its unfinished records, and OLDEST is the seconds since the first arrived.
     """
 
     async def act(cluster: Cluster) -> None:
@@ -99,7 +98,9 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
         offsets = [offset for offset in offsets if offset.committed is not None]
         rows = [_row(offset) for offset in offsets]
         if is_share:
-            ages_ms = await oldest_ages_ms(cluster, offsets, SystemClock().now_ms())
+            status = await share_status(cluster, group)
+            partitions = status.partitions if status else []
+            ages_ms = {(each.topic, each.partition): each.oldest_age_ms for each in partitions}
             for row, offset in zip(rows, offsets, strict=True):
                 age_ms = ages_ms.get((offset.topic, offset.partition))
                 row["oldest_age_seconds"] = None if age_ms is None else age_ms // 1000

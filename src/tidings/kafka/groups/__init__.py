@@ -14,6 +14,7 @@ tracks the partitions that each member fetches. `share_clients` recognizes membe
 - `turnstile` limits group requests per event loop iteration, so that other clients are served.
 - `limit_warnings` logs that a group limit was reached.
 - `exhausted_records` counts and logs the records that reach a share group's delivery limit.
+- `job_ages` finds how long a share group's oldest job has waited.
 - `dead_letters` writes the records that a share group gives up on to its dead-letter topic.
 - `group_errors` maps group errors to Kafka error codes.
 - `offset_mirror` copies offsets and groups to `__consumer_offsets`, as `offset_records`.

@@ -37,6 +37,7 @@ from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.errors import code_of
 from tidings.kafka.groups.dead_letters import DeadLetters
 from tidings.kafka.groups.exhausted_records import ExhaustedRecords
+from tidings.kafka.groups.job_ages import JobAges
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.share_partitions import LiveSharePartition, SharePartitions
 from tidings.kafka.groups.share_reads import ShareReader
@@ -131,6 +132,7 @@ class Sharing:
         self._clock = clock
         self._workers = workers
         self._leads = leads or (lambda _: True)
+        self.ages = JobAges(log, clock)
         self.exhausted = ExhaustedRecords(log)
         self.dead_letters = DeadLetters(log, configs, cluster_configs, clock, workers)
         self.partitions = SharePartitions(

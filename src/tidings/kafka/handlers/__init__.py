@@ -8,7 +8,8 @@ typical Produce requests for the server's produce rounds; `produce` handles the 
   `leader_epochs` decides which clients get a leader epoch.
 - `controller`, `config_resources`, `reassignments`: requests from cluster management tools.
 - `topics`, `configs`, `delete_records`, `log_dirs`, `group_admin`: administration.
-- `erasure` serves `tidings erase`, through a resource type of `configs`.
+- `erasure` serves `tidings erase`, and `share_status` describes the jobs of a share group. Both
+  are resource types of `configs`.
 - `users` manages SCRAM users, and `sasl` rejects unexpected SASL requests.
 - `delegation_tokens` refuses requests about them.
 - `acls` and `client_quotas`: client permissions and quotas.

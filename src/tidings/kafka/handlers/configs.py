@@ -47,18 +47,21 @@ from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
+from tidings.kafka.handlers.share_status import describe_share_status
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER,
     ALTER_CLUSTER_CONFIGS,
     ALTER_GROUP_CONFIGS,
     ALTER_TOPIC_CONFIGS,
     DESCRIBE_CLUSTER_CONFIGS,
+    DESCRIBE_GROUP,
     DESCRIBE_GROUP_CONFIGS,
     DESCRIBE_TOPIC_CONFIGS,
     Right,
 )
 from tidings.protocol.erasure import ERASURE_RESOURCE
 from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
+from tidings.protocol.share_status import SHARE_STATUS_RESOURCE
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.paced_encoding import EncodedItems, EncodingPace, encode_items
 from tidings.protocol.wire.schema import Entity, item_class, response_class
@@ -69,7 +72,7 @@ Values = dict[str, Any]
 
 
 class Resource(IntEnum):
-    """Config resource types. The values are Kafka's, except for the last."""
+    """Config resource types. The values are Kafka's, except for the last two."""
 
     TOPIC = 2
     BROKER = 4
@@ -77,6 +80,7 @@ class Resource(IntEnum):
     CLIENT_METRICS = 16
     GROUP = 32
     ERASURE = ERASURE_RESOURCE
+    SHARE_STATUS = SHARE_STATUS_RESOURCE
 
 
 _RIGHTS_TO_DESCRIBE: dict[int, Right] = {
@@ -86,6 +90,7 @@ _RIGHTS_TO_DESCRIBE: dict[int, Right] = {
     Resource.CLIENT_METRICS: DESCRIBE_CLUSTER_CONFIGS,
     Resource.GROUP: DESCRIBE_GROUP_CONFIGS,
     Resource.ERASURE: ALTER_CLUSTER,
+    Resource.SHARE_STATUS: DESCRIBE_GROUP,
 }
 _RIGHTS_TO_ALTER: dict[int, Right] = {
     Resource.TOPIC: ALTER_TOPIC_CONFIGS,
@@ -165,7 +170,7 @@ async def _describe(
     resource = {"resource_type": requested.resource_type, "resource_name": requested.resource_name}
     names = frozenset(requested.configuration_keys or ())
     try:
-        configs = _configs_of(broker, context, requested, names)
+        configs = await _configs_of(broker, context, requested, names)
     except REFUSALS as refusal:
         return {**resource, **error_fields(refusal)}
     described = {**resource, "error_code": ErrorCode.none, "error_message": None}
@@ -200,7 +205,7 @@ def _wanted_of(
         yield config
 
 
-def _configs_of(
+async def _configs_of(
     broker: Broker, context: Context, resource: Entity, names: Collection[str]
 ) -> Iterable[Values]:
     """Return a resource's configs. Topic configs are filtered by `names`, unless it is empty."""
@@ -234,9 +239,25 @@ def _configs_of(
         case Resource.GROUP:
             return _describe_group(broker, _required_name(resource, "group"))
         case Resource.ERASURE:
-            return [describe_pass(broker, name)]
+            return [_described_status(describe_pass(broker, name))]
+        case Resource.SHARE_STATUS:
+            group_id = _required_name(resource, "group")
+            return [_described_status(await describe_share_status(broker, context, group_id))]
         case other:
             raise _unknown_resource(other)
+
+
+def _described_status(status: msgspec.Struct) -> Values:
+    return {
+        "name": "status",
+        "value": msgspec.json.encode(status).decode(),
+        "read_only": True,
+        "config_source": 0,
+        "is_sensitive": False,
+        "synonyms": [],
+        "config_type": 0,
+        "documentation": None,
+    }
 
 
 def _described_logger(name: str, level: str) -> Values:

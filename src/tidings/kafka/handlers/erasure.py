@@ -1,6 +1,5 @@
 """Requests an erasure pass, and describes its progress; see `tidings.protocol.erasure`."""
 
-from typing import Any
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -8,7 +7,7 @@ from kio.schema.errors import ErrorCode
 from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.refusal import ItemError
-from tidings.protocol.erasure import ENDED, STATUS_CONFIG, WAITING, ErasureStatus, KeptInTopic
+from tidings.protocol.erasure import ENDED, WAITING, ErasureStatus, KeptInTopic
 
 REQUEST_DIGITS_MAX = 19
 
@@ -19,8 +18,8 @@ async def request_pass(broker: Broker, *, validate_only: bool) -> None:
         await eraser_of(broker.log).request()
 
 
-def describe_pass(broker: Broker, name: str) -> dict[str, Any]:
-    """Return the config that describes the pass for a request."""
+def describe_pass(broker: Broker, name: str) -> ErasureStatus:
+    """Return the status of the pass for a request."""
     eraser = eraser_of(broker.log)
     is_number = name.isascii() and name.isdecimal() and len(name) <= REQUEST_DIGITS_MAX
     request = int(name) if is_number else 0 if name else eraser.newest_request
@@ -45,13 +44,4 @@ def describe_pass(broker: Broker, name: str) -> dict[str, Any]:
                 if has_ended
             },
         )
-    return {
-        "name": STATUS_CONFIG,
-        "value": msgspec.json.encode(status).decode(),
-        "read_only": True,
-        "config_source": 0,
-        "is_sensitive": False,
-        "synonyms": [],
-        "config_type": 0,
-        "documentation": None,
-    }
+    return status

@@ -1,31 +1,20 @@
 """Metrics of the progress of groups. A scrape may read index pages, but no records."""
 
-import asyncio
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from itertools import islice
 
-from tidings.engine.calls.base import reader_of
-from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker
 from tidings.kafka.metrics.state import SERIES_MAX, partition_labels
 from tidings.topics.progress import Progress, all_progress
-from tidings.types import Offset, TopicPartition
+from tidings.types import TopicPartition
 from tidings.web.prometheus import Family, Sample
-
-INDEX_TIMEOUT_S = 1.0
-"""How long a scrape searches the index. The next scrape continues with the missing ages."""
-
-_Place = tuple[bytes, TopicPartition, Offset]
-"""An offset, with the id of its topic."""
 
 
 class GroupMetrics:
-    """Computes the metrics, and caches when the oldest unfinished batches were appended."""
+    """Computes the metrics."""
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
-        self._appended_ms: dict[_Place, int] = {}
 
     async def families(self) -> list[Family]:
         """Return the metrics."""
@@ -81,30 +70,8 @@ class GroupMetrics:
         ]
 
     async def _ages(self, progress: Sequence[Progress]) -> list[Sample]:
-        log = self._broker.log
-        places = {
-            each: (
-                log.state.topics[name.topic].topic_id,
-                name,
-                max(each.offset, log.state.log_start_offset(name)),
-            )
-            for each in progress
-            if each.lag and log.state.has_partition(name := each.partition)
-        }
-        # The cache keeps only the places of this scrape.
-        cached = self._appended_ms
-        times = self._appended_ms = {at: cached[at] for at in places.values() if at in cached}
-        with suppress(TimeoutError):
-            async with asyncio.timeout(INDEX_TIMEOUT_S):
-                for place in places.values():
-                    if place not in times:
-                        with suppress(TidingsError):
-                            if entry := await reader_of(log).entry_at(*place[1:]):
-                                times[place] = entry.appended_ms
-                        await asyncio.sleep(0)
-        now_ms = self._broker.clock.now_ms()
         ages_ms = dict.fromkeys((each for each in progress if not each.lag), 0)
-        ages_ms |= {each: max(now_ms - times[at], 0) for each, at in places.items() if at in times}
+        ages_ms |= await self._broker.sharing.ages.of(progress)
         return [_sample(age / 1000, each.group_id, each.partition) for each, age in ages_ms.items()]
 
 

@@ -7,9 +7,8 @@ from tidings.client.cluster import Cluster
 from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupDetails, GroupOffset, group_offsets
-from tidings.client.oldest_jobs import oldest_ages_ms
+from tidings.client.share_status import share_status
 from tidings.client.topics import PartitionKey
-from tidings.clock import SystemClock
 from tidings.errors import TidingsError
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
@@ -29,14 +28,10 @@ async def all_offsets(cluster: Cluster, group: GroupDetails) -> list[GroupOffset
     )
 
 
-async def oldest_age_ms_of(
-    cluster: Cluster, group: GroupDetails, offsets: Sequence[GroupOffset]
-) -> int | None:
-    """Return how long a share group's oldest unfinished batch has waited, if there is one."""
-    if not group.is_share:
-        return None
-    ages_ms = await oldest_ages_ms(cluster, offsets, SystemClock().now_ms())
-    return max(ages_ms.values(), default=None)
+async def oldest_age_ms_of(cluster: Cluster, group: GroupDetails) -> int | None:
+    """Return how long a share group's oldest unfinished job has waited, if there is one."""
+    status = await share_status(cluster, group.group) if group.is_share else None
+    return None if status is None else status.oldest_age_ms
 
 
 async def only_markers_left(cluster: Cluster, offsets: Sequence[GroupOffset]) -> set[PartitionKey]:

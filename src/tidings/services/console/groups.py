@@ -78,7 +78,7 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             details = await group_details.group_details(cluster, group)
             offsets = await all_offsets(cluster, details)
             marked = await only_markers_left(cluster, offsets)
-            oldest_age_ms = await oldest_age_ms_of(cluster, details, offsets)
+            oldest_age_ms = await oldest_age_ms_of(cluster, details)
         recording = history.look(group, offsets)
         return JsonResponse(
             {
