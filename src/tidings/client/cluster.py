@@ -165,11 +165,22 @@ class Cluster:
         """
         if self._home is not None:
             return self.first
+        return await self._connection(await self._address_of(node_id), channel)
+
+    async def connect_to(self, node_id: int) -> Connection:
+        """Open a connection to a broker, even from inside another one. The caller closes it.
+
+        Raises:
+            Unavailable: See `broker`.
+        """
+        return await connect(*await self._address_of(node_id), self.security)
+
+    async def _address_of(self, node_id: int) -> Broker:
         if node_id not in self._brokers:
             await self.metadata([])
         if node_id not in self._brokers:
             raise Unavailable(f"broker {node_id} is no longer available")
-        return await self._connection(self._brokers[node_id], channel)
+        return self._brokers[node_id]
 
     async def controller(self) -> Connection:
         """Return a connection to the controller, which handles topic and config changes."""

@@ -21,6 +21,7 @@ records, and begins each delay again.
 """
 
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
@@ -111,6 +112,23 @@ class Acquired(NamedTuple):
     """The number of deliveries, including this one."""
 
 
+class Lock(NamedTuple):
+    """Consecutive records that a member holds."""
+
+    offsets: range
+    member: str
+    delivery_count: int
+    since_ms: int
+
+
+class Tally(NamedTuple):
+    """The numbers of unfinished records that no member can acquire now."""
+
+    acquired: int = 0
+    delayed: int = 0
+    failed: int = 0
+
+
 class Acknowledgement(NamedTuple):
     """A member's acknowledgement of consecutive offsets."""
 
@@ -146,6 +164,14 @@ class SharePartitionDocument(msgspec.Struct, frozen=True, array_like=True, omit_
                 done += max(0, min(size, offset - first))
         return max(0, end_offset - first - done)
 
+    def tally(self, rules: SharingRules) -> Tally:
+        """Return the tally that a leader would have after it has loaded this document."""
+        failed = sum(self.runs[index][0] for index, _ in self.failed)
+        delivered = sum(
+            size for size, state, count in self.runs if count and state == RecordState.AVAILABLE
+        )
+        return Tally(0, delivered - failed if rules.backoff_ms else 0, failed)
+
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(SharePartitionDocument)
@@ -177,6 +203,7 @@ class _Run(msgspec.Struct):
     """When the lock or the delay ends; 0 without one."""
     cause: Cause | None = None
     """Set only while the run is ARCHIVING."""
+    since_ms: int = 0
 
     @property
     def size(self) -> int:
@@ -307,7 +334,7 @@ class SharePartition:
             self._archive_available(expected, looked_to)
         for run in self._runs:
             if run.state is RecordState.ACQUIRED and not run.owner:
-                run.owner, run.until_ms = member, now_ms + rules.lock_ms
+                run.owner, run.until_ms, run.since_ms = member, now_ms + rules.lock_ms, now_ms
         self._tidy()
         return found
 
@@ -419,10 +446,22 @@ class SharePartition:
         """When the next lock or delay ends; None if there is none."""
         return min((run.until_ms for run in self._runs if run.until_ms), default=None)
 
-    @property
-    def acquired_count(self) -> int:
-        """The number of records that are locked for a member."""
-        return sum(run.size for run in self._runs if run.owner)
+    def tally(self, now_ms: int) -> Tally:
+        """Count the records by state. A lock or a delay that is over does not count."""
+        sizes: Counter[RecordState] = Counter()
+        for run in self._runs:
+            if run.cause or run.until_ms > now_ms:
+                sizes[run.state] += run.size
+        states = RecordState.ACQUIRED, RecordState.DELAYED, RecordState.ARCHIVING
+        return Tally(*(sizes[state] for state in states))
+
+    def locks(self, now_ms: int) -> list[Lock]:
+        """Return the locks that have not expired."""
+        return [
+            Lock(range(run.first, run.last + 1), run.owner, run.count, run.since_ms)
+            for run in self._runs
+            if run.owner and run.until_ms > now_ms
+        ]
 
     def drop_below(self, offset: int) -> None:
         """Forget records that have been deleted from the log, unless they wait for a letter."""
@@ -474,7 +513,7 @@ class SharePartition:
         index = self._place(offset)
         if index < len(self._runs) and self._runs[index].first < offset <= self._runs[index].last:
             run = self._runs[index]
-            rest = _Run(offset, run.last, run.state, run.count, run.owner, run.until_ms, run.cause)
+            rest = msgspec.structs.replace(run, first=offset)
             run.last = offset - 1
             self._runs.insert(index + 1, rest)
 

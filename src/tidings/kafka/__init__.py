@@ -9,6 +9,7 @@ The modules, from the outermost layer to the innermost. Each imports only those 
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.
 - `server` accepts connections, splits the stream into requests and sends responses in order.
 - `apis` lists the APIs and their versions, and `handlers` has a function for each.
+- `job_counts` counts the jobs of share groups by state.
 - `broker` holds the state that all handlers share.
 - `groups` coordinates consumer, streams and share groups.
 - `configs` has broker and group configs, `security` authenticates and authorizes clients, and

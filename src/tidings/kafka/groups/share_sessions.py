@@ -28,9 +28,10 @@ class SessionKey(NamedTuple):
 class ShareSession:
     """One session."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, client_id: str) -> None:
         """`client` is an object whose identity distinguishes the connection."""
         self.client = client
+        self.client_id = client_id
         # The epoch that the next request must have.
         self.next_epoch = 1
         # In the order in which the next fetch reads them.
@@ -61,17 +62,23 @@ class ShareSessions:
     def __contains__(self, key: SessionKey) -> bool:
         return key in self._sessions
 
+    def get(self, key: SessionKey) -> ShareSession | None:
+        """Return a member's session, if it is open."""
+        return self._sessions.get(key)
+
     def is_of(self, key: SessionKey, client: Client) -> bool:
         """Whether a member has a session on this connection."""
         session = self._sessions.get(key)
         return session is not None and session.client is client
 
-    def begin(self, key: SessionKey, client: Client, now_ms: int) -> ShareSession | ErrorCode:
+    def begin(
+        self, key: SessionKey, client: Client, now_ms: int, client_id: str = ""
+    ) -> ShareSession | ErrorCode:
         """Open a session, replacing the member's previous session if there is one."""
         self._sessions.pop(key, None)
         if len(self._sessions) >= self._count_max:
             return ErrorCode.share_session_limit_reached
-        session = self._sessions[key] = ShareSession(client)
+        session = self._sessions[key] = ShareSession(client, client_id)
         session.used_ms = now_ms
         return session
 

@@ -1,6 +1,5 @@
 """Requests an erasure pass, and describes its progress; see `tidings.protocol.erasure`."""
 
-
 import msgspec
 from kio.schema.errors import ErrorCode
 

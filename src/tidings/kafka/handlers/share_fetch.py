@@ -141,7 +141,7 @@ def _session(
         return ErrorCode.invalid_share_session_epoch
     if not sessions.is_of(session_key, context.client):
         broker.sharing.end_session(session_key)
-    return sessions.begin(session_key, context.client, loop_now_ms())
+    return sessions.begin(session_key, context.client, loop_now_ms(), context.client_id or "")
 
 
 def _names(topic: Entity, partitions: Iterable[int]) -> list[TopicIdPartition]:

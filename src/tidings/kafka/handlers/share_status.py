@@ -1,12 +1,14 @@
 """Describes the jobs of a share group; see `tidings.protocol.share_status`."""
 
+import asyncio
+
 from kio.schema.errors import ErrorCode
 
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.refusal import ItemError
+from tidings.kafka.job_counts import letter_count, partition_statuses, running_jobs
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
-from tidings.pacing import Pace
-from tidings.protocol.share_status import PartitionStatus, ShareStatus
+from tidings.protocol.share_status import RunningJob, ShareStatus, longest
 from tidings.topics.progress import share_progress
 
 _LONG_STRINGS_SINCE = 4
@@ -22,10 +24,14 @@ async def describe_share_status(broker: Broker, context: Context, group_id: str)
         if context.allows_silently(DESCRIBE_TOPIC, each.partition.topic)
     ]
     progress.sort()
-    ages_ms = await broker.sharing.ages.of(progress)
+    statuses = await partition_statuses(broker, progress)
+    jobs: list[RunningJob] = []
+    for each, status in statuses.items():
+        if status.running and status.is_from_leader:
+            jobs = longest([*jobs, *running_jobs(broker, each)])
+            await asyncio.sleep(0)
+    letters = broker.group_configs.of(group_id).dead_letter_topic
+    may_count = bool(letters) and context.allows_silently(DESCRIBE_TOPIC, letters)
     return ShareStatus(
-        [
-            PartitionStatus(*each.partition, ages_ms.get(each))
-            async for each in Pace().over(progress)
-        ]
+        list(statuses.values()), jobs, letter_count(broker, letters) if may_count else None
     )

@@ -1,13 +1,23 @@
 """Metrics of the progress of groups. A scrape may read index pages, but no records."""
 
 from collections.abc import Iterable, Sequence
-from itertools import islice
+from functools import cache, partial
 
 from tidings.kafka.broker import Broker
+from tidings.kafka.job_counts import letter_count, partition_statuses
 from tidings.kafka.metrics.state import SERIES_MAX, partition_labels
+from tidings.pacing import Pace
 from tidings.topics.progress import Progress, all_progress
 from tidings.types import TopicPartition
 from tidings.web.prometheus import Family, Sample
+
+_COUNTS = {
+    "waiting": ("waiting", "Records that a member of a share group can get now."),
+    "acquired": ("running", "Records that the members of a share group hold."),
+    "retrying": ("retrying", "Records of a share group that wait for a retry."),
+    "failed": ("failed", "Records of a share group that wait for their dead letters."),
+}
+"""For a part of a metric's name: the field of `PartitionStatus`, and its meaning."""
 
 
 class GroupMetrics:
@@ -20,15 +30,9 @@ class GroupMetrics:
         """Return the metrics."""
         broker = self._broker
         progress = await all_progress(broker.log, SERIES_MAX)
-        ages = await self._ages([each for each in progress if each.is_share])
+        shares = await self._share_families([each for each in progress if each.is_share])
         state = broker.log.state
         ends = ((each, state.end_offset(each.partition)) for each in progress)
-        held = (
-            _sample(live.partition.acquired_count, key.group_id, name)
-            for live in broker.sharing.partitions
-            if (name := broker.sharing.name_of(((key := live.key).topic_id, key.partition)))
-            and not live.is_outdated
-        )
         exhausted = broker.sharing.exhausted.counts
         return [
             _gauge(
@@ -51,16 +55,7 @@ class GroupMetrics:
                     if each.offset > end
                 ),
             ),
-            _gauge(
-                "tidings_share_acquired_records",
-                "Records that the members of a share group hold, as the partition's leader knows.",
-                islice(held, SERIES_MAX),
-            ),
-            _gauge(
-                "tidings_share_oldest_unfinished_seconds",
-                "The time since a share group's oldest unfinished batch was appended, or 0.",
-                ages,
-            ),
+            *shares,
             Family(
                 "tidings_share_exhausted_records_total",
                 "counter",
@@ -69,10 +64,44 @@ class GroupMetrics:
             ),
         ]
 
-    async def _ages(self, progress: Sequence[Progress]) -> list[Sample]:
-        ages_ms = dict.fromkeys((each for each in progress if not each.lag), 0)
-        ages_ms |= await self._broker.sharing.ages.of(progress)
-        return [_sample(age / 1000, each.group_id, each.partition) for each, age in ages_ms.items()]
+    async def _share_families(self, progress: Sequence[Progress]) -> list[Family]:
+        broker = self._broker
+        statuses = await partition_statuses(broker, progress)
+        counts = [
+            _gauge(
+                f"tidings_share_{name}_records",
+                f"{meaning} Only the partition's leader reports them.",
+                (
+                    _sample(getattr(status, field), each.group_id, each.partition)
+                    for each, status in statuses.items()
+                    if status.is_from_leader
+                ),
+            )
+            for name, (field, meaning) in _COUNTS.items()
+        ]
+        ages = (
+            _sample((status.oldest_age_ms or 0) / 1000, each.group_id, each.partition)
+            for each, status in statuses.items()
+            if status.oldest_age_ms is not None or not each.lag
+        )
+        letters, count_of = [], cache(partial(letter_count, broker))
+        async for group_id in Pace().over(dict.fromkeys(each.group_id for each in progress)):
+            topic = broker.group_configs.of(group_id).dead_letter_topic
+            if (count := count_of(topic)) is not None:
+                letters.append(Sample(count, {"group": group_id, "topic": topic}))
+        return [
+            *counts,
+            _gauge(
+                "tidings_share_oldest_unfinished_seconds",
+                "The time since a share group's oldest unfinished batch was appended, or 0.",
+                ages,
+            ),
+            _gauge(
+                "tidings_share_dead_letters",
+                "The records in a share group's dead-letter topic.",
+                letters,
+            ),
+        ]
 
 
 def _gauge(name: str, meaning: str, samples: Iterable[Sample]) -> Family:
