@@ -17,7 +17,9 @@ request over a `connection`.
 - For the console, `topic_search` searches topics by time, `topics` describes topics in bulk,
   `record_counts` counts their records, and `group_details` describes a group's members and offsets.
 - `acls` manages ACLs, `users` manages SCRAM users, `quotas` manages client quotas, and `configs`
-  manages topic, broker and group configs. `config_losses` finds what a new config would delete.
+  manages topic, broker and group configs.
+- `changes` plans the changes that can destroy something.
+- `positions` finds the offsets for a time or another position.
 - `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
   registry's topic.
 - `transactions` lists, describes and aborts transactions.

@@ -18,7 +18,7 @@ from tidings.cli.client_options import (
     warn_of_unused_json,
 )
 from tidings.cli.output import say
-from tidings.client import config_losses
+from tidings.client.changes import config_losses
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
 from tidings.clock import SystemClock

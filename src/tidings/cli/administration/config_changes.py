@@ -7,7 +7,7 @@ import click
 from tidings.cli.client_options import pairs
 from tidings.cli.confirmation import confirm
 from tidings.cli.output import say, say_json, say_table
-from tidings.client.config_losses import Loss
+from tidings.client.changes.config_losses import Loss
 from tidings.client.configs import Config
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import config_in_words, is_unclear, plain_config

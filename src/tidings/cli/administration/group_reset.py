@@ -15,11 +15,12 @@ from tidings.cli.completion import group_argument
 from tidings.cli.confirmation import confirm
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.output import say, say_json, say_table, warn
-from tidings.cli.positions import Position, position
+from tidings.cli.positions import position
 from tidings.cli.settings.values import Word
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import GroupOffset, commit_all, group_offsets, offsets_at
+from tidings.client.positions import Position
 from tidings.client.topics import PartitionKey, summaries
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import counted

@@ -1,7 +1,6 @@
 """`tidings topics alter` and `tidings topics purge`."""
 
 from collections.abc import Mapping
-from datetime import datetime
 
 import click
 
@@ -10,10 +9,12 @@ from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm
 from tidings.cli.output import say
-from tidings.cli.positions import offsets_of_position, position
-from tidings.client import admin, config_losses
+from tidings.cli.positions import position
+from tidings.client import admin
+from tidings.client.changes import config_losses
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs
+from tidings.client.positions import Position, offsets_of_position
 from tidings.client.topics import add_partitions, delete_records
 from tidings.clock import SystemClock
 from tidings.inputs.quantities import counted
@@ -70,9 +71,7 @@ def alter(
 @click.option("--partition", type=click.IntRange(min=0), help="Purge only this partition.")
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @broker_option
-def purge(
-    *, topic: str, end: int | datetime | str, partition: int | None, yes: bool, broker: Brokers
-) -> None:
+def purge(*, topic: str, end: Position, partition: int | None, yes: bool, broker: Brokers) -> None:
     """Delete the oldest records of TOPIC. They cannot be restored."""
 
     async def act(cluster: Cluster) -> None:

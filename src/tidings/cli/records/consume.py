@@ -14,7 +14,6 @@ from tidings.cli.completion import topics_argument
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_final_output, say, say_bytes, sync_output, warn
-from tidings.cli.positions import Position, offsets_of_position, range_between
 from tidings.cli.records.record_format import FORMAT_HELP, Formatter, read_format
 from tidings.cli.records.record_printer import Printer
 from tidings.cli.records.selection_options import selection_options
@@ -31,6 +30,7 @@ from tidings.client.consumer import (
 )
 from tidings.client.errors import BrokerRefused
 from tidings.client.marked_reader import MarkedReader
+from tidings.client.positions import Position, offsets_of_position, range_between
 from tidings.client.record_filter import RecordFilter
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_search import TopicSearch

@@ -10,9 +10,10 @@ import click
 from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.output import say
-from tidings.cli.positions import Position, position, range_between
+from tidings.cli.positions import position
 from tidings.cli.settings.values import FilePath
 from tidings.client.cluster import Cluster
+from tidings.client.positions import Position, range_between
 from tidings.client.topic_source import ClusterSource
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import counted

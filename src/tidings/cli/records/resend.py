@@ -10,7 +10,6 @@ from tidings.cli.completion import topic_argument
 from tidings.cli.confirmation import confirm, is_interactive
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import progress_bar, say, say_table, show_progress, warn
-from tidings.cli.positions import Position, range_between
 from tidings.cli.records.produce_destination import KEEP, REMOVE
 from tidings.cli.records.selection_options import selection_options
 from tidings.cli.settings.values import Word
@@ -23,6 +22,7 @@ from tidings.client.loading.resend_ledger import Attempt, Route, includes
 from tidings.client.loading.resend_plan import ResendPlan, destination_of
 from tidings.client.loading.resender import Resender
 from tidings.client.marked_reader import MarkedReader
+from tidings.client.positions import Position, range_between
 from tidings.client.record_filter import RecordFilter
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_source import ClusterSource

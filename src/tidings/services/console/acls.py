@@ -13,6 +13,7 @@ from starlette.routing import Route
 
 from tidings.client import acls as client
 from tidings.client.acls import operations_on, principal_of, word
+from tidings.client.changes.plan import Plan, nothing_to_do
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.search import Search
@@ -32,12 +33,7 @@ from tidings.protocol.security.acls import (
 )
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.changes import (
-    Change,
-    Plan,
-    carry_out,
-    nothing_to_do,
-)
+from tidings.services.console.changes import Change, carry_out
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
 

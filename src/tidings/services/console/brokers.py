@@ -9,9 +9,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from tidings.client import config_losses, topics
+from tidings.client import topics
 from tidings.client.authorized_operations import may_describe_cluster
 from tidings.client.brokers import cluster_state
+from tidings.client.changes import config_losses
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
 from tidings.client.errors import BrokerRefused

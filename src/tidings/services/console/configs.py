@@ -2,10 +2,10 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-from tidings.client.config_losses import Changes, Loss
+from tidings.client.changes.config_losses import Changes, Loss
+from tidings.client.changes.plan import Plan
 from tidings.inputs.config_type import Config, ConfigType, Treatment
 from tidings.inputs.quantities import config_in_words, is_unclear, plain_config
-from tidings.services.console.changes import Plan
 
 
 def plain[Value: (str, str | None)](configs: Mapping[str, Value]) -> dict[str, Value]:

@@ -6,6 +6,7 @@ from typing import Literal
 from starlette.exceptions import HTTPException
 
 from tidings.client import admin, group_details
+from tidings.client.changes.plan import Plan, confirmed_offsets, nothing_to_do
 from tidings.client.cluster import Cluster
 from tidings.client.group_details import GroupOffset
 from tidings.client.share_offsets import forget_share_topic
@@ -14,7 +15,7 @@ from tidings.client.visibility import missing_right
 from tidings.errors import Unavailable
 from tidings.inputs.quantities import counted
 from tidings.protocol.security.acls import ResourceType
-from tidings.services.console.changes import Change, Plan, nothing_to_do
+from tidings.services.console.changes import Change
 from tidings.services.console.topic_changes import all_offsets, described
 
 
@@ -45,7 +46,7 @@ async def reset(cluster: Cluster, group: str, change: Reset) -> Plan:
     topics, positions = await _chosen(cluster, group, change, is_share=is_share)
     targets, confirmed = (
         await _targets(cluster, topics, positions, change),
-        change.confirmed_offsets(),
+        confirmed_offsets(change.confirmed),
     )
     for position in positions:
         key = position.topic, position.partition

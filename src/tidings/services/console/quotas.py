@@ -10,11 +10,12 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import quotas as client
+from tidings.client.changes.plan import Plan, nothing_to_do
 from tidings.client.cluster import Cluster
 from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import read_size, size_in_words
 from tidings.services.connection_pool import ConnectionPool
-from tidings.services.console.changes import Change, Plan, carry_out, nothing_to_do
+from tidings.services.console.changes import Change, carry_out
 from tidings.services.console.responses import JsonResponse, body_of
 
 

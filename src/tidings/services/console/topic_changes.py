@@ -1,9 +1,12 @@
 """Plans the changes of a topic; see `changes`."""
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from functools import partial
 
-from tidings.client import admin, config_losses, topics
+from tidings.client import admin, topics
+from tidings.client.changes import config_losses
+from tidings.client.changes.plan import Plan, confirmed_offsets, nothing_to_do
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType, change_configs
 from tidings.client.errors import BrokerRefused
@@ -12,7 +15,7 @@ from tidings.client.topics import PartitionKey, TopicSummary
 from tidings.clock import SystemClock
 from tidings.errors import Unavailable
 from tidings.inputs.quantities import counted
-from tidings.services.console.changes import Change, Plan, nothing_to_do
+from tidings.services.console.changes import Change
 from tidings.services.console.configs import config_plan, plain
 
 
@@ -45,7 +48,7 @@ async def alteration(cluster: Cluster, name: str, change: Alteration) -> Plan:
             await topics.add_partitions(cluster, name, change.partitions)
             yield f"{name} has {counted(change.partitions, 'partition')}."
 
-    return plan._replace(act=act)
+    return replace(plan, act=act)
 
 
 async def deletion(cluster: Cluster, name: str, _change: Change) -> Plan:
@@ -74,7 +77,7 @@ async def purge(cluster: Cluster, name: str, change: Purge) -> Plan:
     if change.before is not None:
         firsts = await all_offsets(cluster, topic, max(change.before, 0))
     firsts = {key: ends[key] if first < 0 else first for key, first in firsts.items()}
-    confirmed = change.confirmed_offsets()
+    confirmed = confirmed_offsets(change.confirmed)
     is_valid = confirmed and all(offset <= ends.get(key, -1) for key, offset in confirmed.items())
     wanted = confirmed if is_valid else firsts
     before = {key: offset for key, offset in wanted.items() if offset > starts[key]}

@@ -8,11 +8,12 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import transactions
+from tidings.client.changes.plan import Plan
 from tidings.client.cluster import Cluster
 from tidings.clock import SystemClock
 from tidings.inputs.quantities import counted
 from tidings.services.connection_pool import ConnectionPool
-from tidings.services.console.changes import Change, Plan, carry_out
+from tidings.services.console.changes import Change, carry_out
 from tidings.services.console.responses import JsonResponse, body_of
 
 COUNT_MAX = 200

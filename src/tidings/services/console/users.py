@@ -8,6 +8,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import users as client
+from tidings.client.changes.plan import Plan
 from tidings.client.cluster import Cluster
 from tidings.client.search import Search
 from tidings.inputs.quantities import counted
@@ -15,7 +16,7 @@ from tidings.protocol.security.acls import AclFilter
 from tidings.protocol.security.principal import user
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.acls import line_of, remove_each, stored_acls
-from tidings.services.console.changes import Change, Plan, carry_out
+from tidings.services.console.changes import Change, carry_out
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import visitor
 
