@@ -55,6 +55,11 @@ class GroupInfo(NamedTuple):
     members: list[str]
     type: str
 
+    @property
+    def is_missing(self) -> bool:
+        """Whether the group does not exist, which brokers report as a state."""
+        return self.state == "Dead"
+
 
 async def topics(cluster: Cluster) -> dict[str, int]:
     """Map each topic name to its partition count, excluding internal topics."""
@@ -240,6 +245,14 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
         return _group_info(group, description, CLASSIC)
 
     return await with_retries(find, _RETRIABLE)
+
+
+async def existing_group(cluster: Cluster, group: str) -> GroupInfo:
+    """Like `describe_group`, but raise BrokerRefused if the group does not exist."""
+    info = await describe_group(cluster, group)
+    if info.is_missing:
+        raise BrokerRefused(f"group {group}", ErrorCode.group_id_not_found)
+    return info
 
 
 def _group_info(group: str, description: Entity, kind: str) -> GroupInfo:

@@ -1,7 +1,7 @@
 """Describes groups with their assignments, and changes their offsets."""
 
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 from tidings.client import admin
 from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import BrokerRefused, check
-from tidings.client.share_offsets import move_share_group, share_positions
+from tidings.client.share_offsets import SharePosition, move_share_group, share_positions
 from tidings.client.topics import PartitionKey, offsets_of, summaries
 from tidings.errors import InvalidRequest
 from tidings.protocol.wire.decoding import Cursor
@@ -65,6 +65,11 @@ class GroupOffset(NamedTuple):
     end: int
     unfinished: int | None = None
     """The lag of a share group, which may have finished records after its start offset."""
+
+    @property
+    def key(self) -> PartitionKey:
+        """The topic and the partition."""
+        return self.topic, self.partition
 
     @property
     def lag(self) -> int:
@@ -233,23 +238,7 @@ async def group_offsets(
     Raises:
         BrokerRefused: The client is not authorized.
     """
-    committed: dict[PartitionKey, int] = {}
-    unfinished: dict[PartitionKey, int | None] = {}
-
-    async def read_share_group() -> None:
-        positions = await share_positions(await cluster.coordinator(group), group)
-        for partition, position in positions.items():
-            committed[partition], unfinished[partition] = position
-
-    try:
-        if is_share:
-            await with_retries(read_share_group, _RETRIABLE)
-        else:
-            committed = await admin.committed(cluster, group)
-    except BrokerRefused as refused:
-        # Some brokers return an error for a group that does not exist.
-        if refused.code != ErrorCode.group_id_not_found:
-            raise
+    committed = await committed_positions(cluster, group, is_share=is_share)
     partitions = sorted(
         partition for partition in {*committed, *also} if only in (None, partition[0])
     )
@@ -261,27 +250,38 @@ async def group_offsets(
     return [
         GroupOffset(
             *partition,
-            committed.get(partition),
+            committed[partition].start_offset if partition in committed else None,
             starts[partition],
             ends[partition],
-            unfinished.get(partition),
+            committed[partition].lag if partition in committed else None,
         )
         for partition in (sorted(ends) if whole_topics else partitions)
         if partition in starts and partition in ends
     ]
 
 
-async def offsets_at(
-    cluster: Cluster, positions: Sequence[GroupOffset], timestamp_ms: int
-) -> dict[PartitionKey, int]:
-    """Return each partition's first offset at or after a timestamp, or else its end offset."""
-    topics = await summaries(cluster, dict.fromkeys(position.topic for position in positions))
-    offsets = await offsets_of(cluster, topics.values(), timestamp_ms)
-    return {
-        (position.topic, position.partition): position.end if offset < 0 else offset
-        for position in positions
-        if (offset := offsets.get((position.topic, position.partition))) is not None
-    }
+async def committed_positions(
+    cluster: Cluster, group: str, *, is_share: bool
+) -> dict[PartitionKey, SharePosition]:
+    """Return a group's offsets, also in partitions without a leader. Only a share group has lags.
+
+    Raises:
+        BrokerRefused: The client is not authorized.
+    """
+
+    async def read_share_group() -> dict[PartitionKey, SharePosition]:
+        return await share_positions(await cluster.coordinator(group), group)
+
+    try:
+        if is_share:
+            return await with_retries(read_share_group, _RETRIABLE)
+        offsets = await admin.committed(cluster, group)
+    except BrokerRefused as refused:
+        # Some brokers return an error for a group that does not exist.
+        if refused.code != ErrorCode.group_id_not_found:
+            raise
+        return {}
+    return {partition: SharePosition(offset, None) for partition, offset in offsets.items()}
 
 
 async def commit_all(

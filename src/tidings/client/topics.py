@@ -1,6 +1,6 @@
 """Describes topics in bulk, adds partitions and deletes records."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 from uuid import UUID
 
@@ -72,6 +72,39 @@ async def summary(cluster: Cluster, name: str) -> TopicSummary:
     return topic
 
 
+async def existing_topics(cluster: Cluster, names: Collection[str]) -> list[TopicSummary]:
+    """Return the metadata of topics in the order of `names`, even if partitions have no leaders.
+
+    Raises:
+        BrokerRefused: A topic does not exist, or the user may not describe it.
+    """
+    found = await summaries(cluster, names) if names else {}
+    return [found.get(name) or await summary_with_leaders(cluster, name) for name in names]
+
+
+async def summary_with_leaders(cluster: Cluster, name: str) -> TopicSummary:
+    """Return a topic's metadata once it has leaders, or raise an error that says why not."""
+    await cluster.leaders(name)
+    return await summary(cluster, name)
+
+
+def selected_partitions(
+    topics: Iterable[TopicSummary], numbers: Mapping[str, Collection[int] | None]
+) -> dict[PartitionKey, None]:
+    """Return the partitions that `numbers` has for each topic, where None stands for all.
+
+    Raises:
+        UnknownTopicOrPartition: A topic lacks such a partition.
+    """
+    keys: dict[PartitionKey, None] = {}
+    for topic in topics:
+        for number in numbers[topic.name] or topic.leaders:
+            if number not in topic.leaders:
+                raise UnknownTopicOrPartition(f"{topic.name} has no partition {number}")
+            keys[topic.name, number] = None
+    return keys
+
+
 async def offsets_of(
     cluster: Cluster,
     topics: Iterable[TopicSummary],
@@ -123,7 +156,7 @@ async def sizes(
 ) -> dict[PartitionKey, int] | None:
     """Return the size in bytes of each partition's largest replica. None for `topics` means all.
 
-    The result is None if the user may not describe the cluster.
+    The result is None if the user may not describe the cluster, or a broker reports no sizes.
 
     Raises:
         Unavailable: A broker did not respond.
@@ -134,6 +167,8 @@ async def sizes(
         requested = [{"topic": topic.name, "partitions": list(topic.leaders)} for topic in topics]
     by_partition: dict[PartitionKey, int] = {}
     for connection in await cluster.brokers():
+        if not connection.serves("describe_log_dirs"):
+            return None
         response = await connection.ask("describe_log_dirs", topics=requested)
         error_code = getattr(response, "error_code", 0)
         if error_code == ErrorCode.cluster_authorization_failed:
@@ -161,8 +196,8 @@ async def all_configs(cluster: Cluster, topic: str) -> list[Config] | None:
         raise
 
 
-async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
-    """Increase the partition count of a topic to `count`.
+async def add_partitions(cluster: Cluster, topic: str, count: int, *, is_try: bool = False) -> None:
+    """Increase the partition count of a topic to `count`, or with `is_try` only validate that.
 
     Raises:
         BrokerRefused: There is no such topic, or it already has at least `count` partitions.
@@ -170,7 +205,7 @@ async def add_partitions(cluster: Cluster, topic: str, count: int) -> None:
     request = {"name": topic, "count": count, "assignments": None}
     connection = await cluster.controller()
     response = await connection.ask(
-        "create_partitions", topics=[request], timeout=TIMEOUT_MS, validate_only=False
+        "create_partitions", topics=[request], timeout=TIMEOUT_MS, validate_only=is_try
     )
     (result,) = response.results
     check(f"topic {topic}", result.error_code, result.error_message)

@@ -1,6 +1,7 @@
 """Sizes and durations: `64MiB`, `1.5 GB`, `7d`, `1h30m`."""
 
 import re
+from collections.abc import Mapping
 from fractions import Fraction
 
 from tidings.errors import InvalidRequest
@@ -101,6 +102,11 @@ def plain_config(name: str, value: str) -> str:
     except InvalidRequest as error:
         raise InvalidRequest(f"{name}: {error}") from error
     return value
+
+
+def plain_configs[Value: (str, str | None)](configs: Mapping[str, Value]) -> dict[str, Value]:
+    """Apply `plain_config` to each value. None stays None."""
+    return {name: value and plain_config(name, value) for name, value in configs.items()}
 
 
 def counted(count: int, noun: str) -> str:

@@ -11,7 +11,7 @@ from click.testing import CliRunner, Result
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
 from tidings.cli import main
-from tidings.cli.administration.group_reset import OFFSETS_FILE_BYTES_MAX
+from tidings.cli.administration.offset_files import OFFSETS_FILE_BYTES_MAX
 from tidings.errors import InvalidRequest
 from tidings.testing.real_broker import RunningBroker
 
@@ -176,7 +176,7 @@ def test_exported_offsets_can_be_restored(run: Run, kafka: RunningBroker, tmp_pa
         ("news,1,3\nnews,0,5,000\n", "Line 2 is not topic,partition,offset"),
         ("other,news,0,5\n", "no offsets for readers"),
         ("news,7,5\n", "news has no partition 7"),
-        ("gone,0,5\n", "Topic gone does not exist"),
+        ("gone,0,5\n", "topic gone: the topic or partition does not exist"),
     ],
 )
 def test_invalid_offset_file_changes_nothing(

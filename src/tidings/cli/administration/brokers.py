@@ -1,13 +1,14 @@
 """`tidings brokers`: shows and changes the broker configs of any Kafka cluster."""
 
 from collections.abc import Mapping
+from functools import partial
 
 import click
 
 from tidings.cli.administration.config_changes import (
+    alter_configs,
     change_options,
     changes_of,
-    confirm_losses,
     say_configs,
 )
 from tidings.cli.client_options import (
@@ -17,11 +18,9 @@ from tidings.cli.client_options import (
     run_with_cluster,
     warn_of_unused_json,
 )
-from tidings.cli.output import say
-from tidings.client.changes import config_losses
+from tidings.client.changes.alterations import Alteration
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
-from tidings.clock import SystemClock
+from tidings.client.configs import ALL_BROKERS, ConfigResourceType, describe_configs
 
 _NODE_ID = click.IntRange(0, 2**31 - 1)
 
@@ -66,13 +65,7 @@ def alter(
     broker: Brokers,
 ) -> None:
     """Change configs while the brokers run."""
+    name = ALL_BROKERS if node_id is None else str(node_id)
     changes = changes_of(configs, defaults)
-
-    async def act(cluster: Cluster) -> None:
-        if not yes:
-            confirm_losses(await config_losses.of_brokers(cluster, changes, SystemClock().now_ms()))
-        name = ALL_BROKERS if node_id is None else str(node_id)
-        await change_configs(cluster, ConfigResourceType.BROKER, name, changes)
-        say(f"changed {', '.join(changes)}")
-
-    run_with_cluster(broker, act)
+    alteration = Alteration(ConfigResourceType.BROKER, name, changes, asks=not yes)
+    run_with_cluster(broker, partial(alter_configs, alteration=alteration))

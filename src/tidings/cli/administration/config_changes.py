@@ -4,13 +4,14 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import click
 
+from tidings.cli.administration.plans import follow
 from tidings.cli.client_options import pairs
-from tidings.cli.confirmation import confirm
 from tidings.cli.output import say, say_json, say_table
-from tidings.client.changes.config_losses import Loss
+from tidings.client.changes.alterations import Alteration, plan_alteration
+from tidings.client.cluster import Cluster
 from tidings.client.configs import Config
 from tidings.errors import InvalidRequest
-from tidings.inputs.quantities import config_in_words, is_unclear, plain_config
+from tidings.inputs.quantities import config_in_words, counted, is_unclear, plain_configs
 
 
 def configs_with_units(
@@ -20,7 +21,7 @@ def configs_with_units(
     raw_configs = pairs(context, parameter, texts)
     configs = {name.strip(): value.strip() for name, value in raw_configs.items()}
     try:
-        return {name: plain_config(name, value) for name, value in configs.items()}
+        return plain_configs(configs)
     except InvalidRequest as error:
         raise click.BadParameter(str(error)) from error
 
@@ -36,12 +37,21 @@ def _configs_read_back(
     return configs
 
 
-def confirm_losses(losses: Sequence[Loss]) -> None:
-    """Ask before a change that deletes records, or raise ClickException."""
-    if sentences := [loss.words for loss in losses if loss.words]:
-        for sentence in sentences:
-            say(sentence, err=True)
-        confirm("Change the configs?")
+async def alter_configs(cluster: Cluster, alteration: Alteration) -> None:
+    """Make a change of configs. If it asks, and would delete records, confirm it first."""
+    plan = await plan_alteration(cluster, alteration)
+    for line in plan.lines:
+        say(line, err=True)
+    await follow(
+        plan,
+        lambda _: plan_alteration(cluster, alteration),
+        "Change the configs?",
+        yes=not alteration.asks,
+    )
+    if alteration.partitions is not None:
+        say(f"{alteration.name} has {counted(alteration.partitions, 'partition')}")
+    if alteration.configs:
+        say(f"changed {', '.join(alteration.configs)}")
 
 
 def change_options[Command: Callable[..., object]](example: str) -> Callable[[Command], Command]:

@@ -1,41 +1,38 @@
 """`tidings groups reset`: moves the committed offsets of a group."""
 
-import csv
-import io
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from difflib import get_close_matches
-from typing import BinaryIO, NamedTuple
+from functools import partial
+from typing import BinaryIO
 
 import click
 
+from tidings.cli.administration.offset_files import read_offsets, say_csv
+from tidings.cli.administration.plans import follow
 from tidings.cli.client_options import Brokers, broker_option, json_option, run_with_cluster
 from tidings.cli.completion import group_argument
-from tidings.cli.confirmation import confirm
 from tidings.cli.ignored_options import warn_if_given
 from tidings.cli.output import say, say_json, say_table, warn
 from tidings.cli.positions import position
 from tidings.cli.settings.values import Word
 from tidings.client import admin
+from tidings.client.changes.resets import (
+    BeyondEnd,
+    MissingGroup,
+    Move,
+    Reset,
+    ResetPlan,
+    Shift,
+    plan_reset,
+)
 from tidings.client.cluster import Cluster
-from tidings.client.group_details import GroupOffset, commit_all, group_offsets, offsets_at
 from tidings.client.positions import Position
-from tidings.client.topics import PartitionKey, summaries
-from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import counted
-from tidings.inputs.rows.cells import split_rows
-from tidings.inputs.rows.layout import declared_delimiter, detect_dialect
-from tidings.inputs.text import decode_text
-from tidings.inputs.times import EPOCH_MS_MIN, epoch_ms, epoch_seconds_hint
 
 TARGETS = "earliest|latest|current|OFFSET|TIME|-2h|+100"
 
-OFFSETS_FILE_BYTES_MAX = 64 * 1024 * 1024
-
-_SAMPLE_LINES = 100
-_COLUMNS = ["topic", "partition", "offset"]
-_INTEGER = re.compile(r"[0-9]{1,19}")
 _SHIFT = re.compile(r"[+-][0-9]{1,18}")
 _VERSION_SUFFIX = re.compile(r"[-_.]?v?[0-9]+$")
 
@@ -43,26 +40,7 @@ _TYPO_SIMILARITY = 0.75
 """The `difflib` ratio from which a name counts as a typo: one wrong letter in four."""
 
 
-class Shift(NamedTuple):
-    """An offset change relative to the committed offset."""
-
-    records: int
-
-
-CURRENT = Shift(0)
-"""The committed offset itself."""
-
 ResetTarget = Position | Shift
-
-
-class Move(NamedTuple):
-    """The old and new offset of one partition."""
-
-    topic: str
-    partition: int
-    old: int | None
-    """None if the group has not committed an offset yet."""
-    new: int
 
 
 def _target(
@@ -73,7 +51,7 @@ def _target(
         return None
     text = text.strip()
     if text.lower() == "current":
-        return CURRENT
+        return Shift(0)
     if _SHIFT.fullmatch(text):
         return Shift(int(text))
     return position(context, parameter, text)
@@ -82,7 +60,9 @@ def _target(
 @click.command()
 @group_argument
 @click.option("--topic", "topics", multiple=True, help="A topic to reset. Can be repeated.")
-@click.option("--all-topics", is_flag=True, help="Reset all topics with committed offsets.")
+@click.option(
+    "--all-topics", is_flag=True, help="Reset all topics in which the group has a committed offset."
+)
 @click.option(
     "--partition",
     "numbers",
@@ -156,47 +136,48 @@ def reset(
         raise click.UsageError("--type requires --create.")
     if export:
         warn_if_given("--json", "with --export, which prints CSV")
-    requested = None if file is None else read_offsets(file.read(OFFSETS_FILE_BYTES_MAX + 1), group)
+    wanted = target if file is None else read_offsets(file, group)
+    assert wanted is not None, "checked above"
+    request = Reset(
+        group=group,
+        target=wanted,
+        topics=dict.fromkeys(topics, numbers or None) or None,
+        creates=create,
+        group_type=new_type,
+        clamps=clamp or export,
+        is_preview=export or dry_run,
+    )
 
     async def act(cluster: Cluster) -> None:
-        described = await admin.describe_group(cluster, group)
-        is_missing = described.state == "Dead"
-        if is_missing and not create:
-            _refuse_new_group(group, await admin.groups(cluster), is_preview=export or dry_run)
-        is_share = (new_type if is_missing else described.type) == admin.SHARE
-        if new_type and is_share != (new_type == admin.SHARE):
-            raise click.ClickException(f"Group {group} exists, and is a {described.type} group.")
-        if described.members and not (export or dry_run):
-            raise click.ClickException(
-                f"Cannot reset group {group} while it is active. Stop its members first: "
-                f"{', '.join(described.members)}"
-            )
-        if requested is not None:
-            names = tuple({topic for topic, _ in requested})
-            offsets = await _offsets(cluster, group, names, is_share=is_share)
-            destinations = requested
-        else:
-            offsets = await _offsets(cluster, group, topics or None, is_share=is_share)
-            offsets = _choose(offsets, numbers, topics)
-            destinations = await _destinations(cluster, offsets, target)
-        if not (clamp or export) and isinstance(target, int | None):
-            _check_ends(offsets, destinations)
-        moves = moves_to(offsets, destinations)
-        if not moves:
+        plan = await _plan(cluster, request)
+        if not plan.moves:
             raise click.ClickException(f"Group {group} has no committed offsets for these topics.")
+        warn_of_clamped(plan.moves)
         if export:
-            _say_csv(moves)
+            say_csv((*move.old.key, move.new) for move in plan.moves)
             return
-        _say(moves, as_json=as_json)
-        if dry_run:
-            return
-        if not yes:
-            confirm(f"Move {group} in {counted(len(moves), 'partition')}?")
-        new = {(move.topic, move.partition): move.new for move in moves}
-        await commit_all(cluster, group, new, is_share=is_share)
-        say(f"moved {group} in {counted(len(moves), 'partition')}", err=True)
+        _say(plan.moves, as_json=as_json)
+        if yes or dry_run or not plan.destroys:
+            say(" ".join(plan.words), err=True)
+        if plan.destroys and not dry_run:
+            partitions = counted(len(plan.lines), "partition")
+            planner = partial(plan_reset, cluster, request)
+            await follow(plan, planner, f"Move {group} in {partitions}?", yes=yes)
+            say(f"moved {group} in {partitions}", err=True)
 
     run_with_cluster(broker, act)
+
+
+async def _plan(cluster: Cluster, request: Reset) -> ResetPlan:
+    """Plan the reset, and name the options that override its refusals."""
+    try:
+        return await plan_reset(cluster, request)
+    except BeyondEnd as error:
+        remedy = "To move the group to the end, past its unread records, add --clamp."
+        raise click.ClickException(f"{error} {remedy}") from error
+    except MissingGroup:
+        _refuse_new_group(request.group, await admin.groups(cluster), is_preview=request.is_preview)
+        return await _plan(cluster, replace(request, creates=True))
 
 
 def _refuse_new_group(group: str, existing: Iterable[str], *, is_preview: bool) -> None:
@@ -216,145 +197,21 @@ def _refuse_new_group(group: str, existing: Iterable[str], *, is_preview: bool) 
     warn(f"group {group} does not exist. {remedy}")
 
 
-def _check_ends(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey, int]) -> None:
-    """Refuse an offset beyond the end of its partition if clamping it would skip unread records.
-
-    Such an offset is mistyped, or belongs to another partition or cluster.
-    """
-    for current in offsets:
-        offset = requested.get((current.topic, current.partition), 0)
-        if offset > current.end and (current.lag or current.uncommitted):
-            raise click.ClickException(
-                f"Offset {offset} is out of range: partition {current.partition} of "
-                f"{current.topic} ends at {current.end}. To move the group to the end, past its "
-                "unread records, add --clamp."
-            )
-
-
-async def _offsets(
-    cluster: Cluster, group: str, topics: Sequence[str] | None, *, is_share: bool
-) -> list[GroupOffset]:
-    """Return a group's offsets in all partitions of `topics`; if None, its committed offsets."""
-    places: list[PartitionKey] = []
-    if topics is not None:
-        existing = await summaries(cluster, topics)
-        for topic in topics:
-            if topic not in existing:
-                raise click.ClickException(f"Topic {topic} does not exist.")
-            places += [(topic, number) for number in existing[topic].leaders]
-    offsets = await group_offsets(cluster, group, places, is_share=is_share)
-    return [position for position in offsets if topics is None or position.topic in topics]
-
-
-def _choose(
-    offsets: Sequence[GroupOffset], numbers: Sequence[int], topics: Sequence[str]
-) -> list[GroupOffset]:
-    """Return the partitions selected by `--partition`, or all of them by default."""
-    existing = {position.partition for position in offsets}
-    for number in numbers:
-        if number not in existing:
-            raise click.ClickException(f"{topics[0]} has no partition {number}")
-    return [position for position in offsets if not numbers or position.partition in numbers]
-
-
-async def _destinations(
-    cluster: Cluster, offsets: Sequence[GroupOffset], target: ResetTarget | None
-) -> dict[PartitionKey, int]:
-    """Return the requested offset of each partition."""
-    match target:
-        case "beginning":
-            return {(position.topic, position.partition): position.start for position in offsets}
-        case Shift(records):
-            return {
-                (position.topic, position.partition): position.committed + records
-                for position in offsets
-                if position.committed is not None
-            }
-        case datetime():
-            # Clamp times before 1970, because Kafka gives negative timestamps special meanings.
-            return await offsets_at(cluster, offsets, max(epoch_ms(target), 0))
-        case int() if target >= EPOCH_MS_MIN and all(target > position.end for position in offsets):
-            return await offsets_at(cluster, offsets, target)
-        case int():
-            if all(target > position.end for position in offsets) and (
-                hint := epoch_seconds_hint(target)
-            ):
-                raise click.ClickException(hint)
-            return {(position.topic, position.partition): target for position in offsets}
-        case _:
-            return {(position.topic, position.partition): position.end for position in offsets}
-
-
-def moves_to(offsets: Sequence[GroupOffset], requested: Mapping[PartitionKey, int]) -> list[Move]:
-    """Return the moves to these offsets, clamped to the range of each partition."""
-    by_partition = {(position.topic, position.partition): position for position in offsets}
-    moves = []
-    for place, offset in sorted(requested.items()):
-        current = by_partition.get(place)
-        if current is None:
-            raise click.ClickException(f"{place[0]} has no partition {place[1]}")
-        nearest = min(max(offset, current.start), current.end)
-        if nearest != offset:
+def warn_of_clamped(moves: Iterable[Move]) -> None:
+    """Warn of each requested offset that is outside its partition."""
+    for old, new, requested in moves:
+        if new != requested:
             warn(
-                f"offset {offset} is out of range for partition {place[1]} of {place[0]}. Using "
-                f"{nearest} instead."
+                f"offset {requested} is out of range for partition {old.partition} of {old.topic}. "
+                f"Using {new} instead."
             )
-        moves.append(Move(*place, current.committed, nearest))
-    return moves
 
 
 def _say(moves: Sequence[Move], *, as_json: bool) -> None:
+    rows = [(*move.old.key, move.old.committed, move.new) for move in moves]
+    names = ("topic", "partition", "old", "new")
     if as_json:
-        say_json([move._asdict() for move in moves])
-        return
-    rows = [(*move[:2], "-" if move.old is None else move.old, move.new) for move in moves]
-    say_table(("TOPIC", "PARTITION", "OLD", "NEW"), rows)
-
-
-def _say_csv(moves: Sequence[Move]) -> None:
-    text = io.StringIO()
-    writer = csv.writer(text, lineterminator="\n")
-    writer.writerows((move.topic, move.partition, move.new) for move in moves)
-    for line in text.getvalue().splitlines():
-        say(line)
-
-
-def read_offsets(data: bytes, group: str) -> dict[PartitionKey, int]:
-    """Parse a CSV file with the columns topic, partition and offset, and an optional header.
-
-    When Kafka's tool exports several groups, it adds the group as the first column. Rows for other
-    groups are skipped.
-
-    Raises:
-        ClickException: A line is invalid, or the file has no offsets for the group.
-    """
-    if len(data) > OFFSETS_FILE_BYTES_MAX:
-        raise click.ClickException(
-            f"The file is too large (limit: {OFFSETS_FILE_BYTES_MAX} bytes)."
-        )
-    try:
-        lines = list(io.StringIO(decode_text(data), newline=None))
-        declared = declared_delimiter(lines[0]) if lines else None
-        if declared is not None:
-            lines[0] = "\n"
-        rows = list(split_rows(lines, detect_dialect(lines[:_SAMPLE_LINES], declared)))
-    except (UnicodeDecodeError, InvalidRequest) as error:
-        raise click.ClickException(f"Cannot read the file: {error}") from error
-    offsets: dict[PartitionKey, int] = {}
-    for row in rows:
-        cells = [cell.strip() for cell in row.cells[: row.width]]
-        if row is rows[0] and [cell.lower() for cell in cells[-3:]] == _COLUMNS:
-            continue
-        is_regular = len(cells) == rows[0].width and len(cells) in (3, 4)
-        if not is_regular or not all(map(_INTEGER.fullmatch, cells[-2:])):
-            raise click.ClickException(
-                f"Line {row.line} is not topic,partition,offset: {','.join(row.cells)!r}"
-            )
-        *owner, topic, partition, offset = cells
-        if owner not in ([], [group]):
-            continue
-        if offsets.setdefault((topic, int(partition)), int(offset)) != int(offset):
-            raise click.ClickException(f"Line {row.line} repeats partition {partition} of {topic}.")
-    if not offsets:
-        raise click.ClickException(f"The file has no offsets for {group}.")
-    return offsets
+        say_json([dict(zip(names, row, strict=True)) for row in rows])
+    else:
+        cells = [["-" if cell is None else cell for cell in row] for row in rows]
+        say_table([name.upper() for name in names], cells)

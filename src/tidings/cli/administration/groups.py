@@ -1,10 +1,16 @@
 """`tidings groups`: manages the consumer, streams and share groups of any Kafka cluster."""
 
 from collections.abc import Mapping
+from functools import partial
 
 import click
 
-from tidings.cli.administration.config_changes import change_options, changes_of, say_configs
+from tidings.cli.administration.config_changes import (
+    alter_configs,
+    change_options,
+    changes_of,
+    say_configs,
+)
 from tidings.cli.administration.group_reset import reset
 from tidings.cli.client_options import (
     Brokers,
@@ -16,8 +22,10 @@ from tidings.cli.client_options import (
 from tidings.cli.completion import group_argument
 from tidings.cli.output import say, say_json, say_table, warn
 from tidings.client import admin
+from tidings.client.changes.alterations import Alteration
+from tidings.client.changes.deletions import plan_group_deletion
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ConfigResourceType, change_configs, describe_configs
+from tidings.client.configs import ConfigResourceType, describe_configs
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import GroupOffset, group_offsets
 from tidings.client.share_status import share_status
@@ -86,7 +94,7 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
 
     async def act(cluster: Cluster) -> None:
         info = await admin.describe_group(cluster, group)
-        if info.state == "Dead":
+        if info.is_missing:
             raise click.ClickException(f"there is no group {group}")
         is_share = info.type == admin.SHARE
         offsets = await group_offsets(cluster, group, whole_topics=True, is_share=is_share)
@@ -154,13 +162,8 @@ def alter(
     *, group: str, configs: Mapping[str, str], defaults: tuple[str, ...], broker: Brokers
 ) -> None:
     """Change the configs of GROUP. The group need not exist."""
-    changes = changes_of(configs, defaults)
-
-    async def act(cluster: Cluster) -> None:
-        await change_configs(cluster, ConfigResourceType.GROUP, group, changes)
-        say(f"changed {', '.join(changes)}")
-
-    run_with_cluster(broker, act)
+    alteration = Alteration(ConfigResourceType.GROUP, group, changes_of(configs, defaults))
+    run_with_cluster(broker, partial(alter_configs, alteration=alteration))
 
 
 groups.add_command(reset)
@@ -173,7 +176,8 @@ def delete(*, group: str, broker: Brokers) -> None:
     """Delete GROUP and its committed offsets. It must not have members."""
 
     async def act(cluster: Cluster) -> None:
-        await admin.delete_group(cluster, group)
+        plan = await plan_group_deletion(cluster, group, asks=False)
+        await plan.follow()
         say(f"deleted {group}")
 
     run_with_cluster(broker, act)

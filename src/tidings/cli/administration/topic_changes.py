@@ -1,23 +1,21 @@
 """`tidings topics alter` and `tidings topics purge`."""
 
 from collections.abc import Mapping
+from functools import partial
 
 import click
 
-from tidings.cli.administration.config_changes import change_options, changes_of, confirm_losses
+from tidings.cli.administration.config_changes import alter_configs, change_options, changes_of
+from tidings.cli.administration.plans import follow
 from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
-from tidings.cli.confirmation import confirm
 from tidings.cli.output import say
 from tidings.cli.positions import position
-from tidings.client import admin
-from tidings.client.changes import config_losses
+from tidings.client.changes.alterations import Alteration
+from tidings.client.changes.purges import plan_purge
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ConfigResourceType, change_configs
-from tidings.client.positions import Position, offsets_of_position
-from tidings.client.topics import add_partitions, delete_records
-from tidings.clock import SystemClock
-from tidings.inputs.quantities import counted
+from tidings.client.configs import ConfigResourceType
+from tidings.client.positions import Position
 
 
 @click.command()
@@ -41,21 +39,8 @@ def alter(
     changes = changes_of(configs, defaults, is_required=False)
     if not changes and partitions is None:
         raise click.UsageError("Specify --config, --default or --partitions.")
-
-    async def act(cluster: Cluster) -> None:
-        if not yes:
-            confirm_losses(
-                await config_losses.of_topic(cluster, topic, changes, SystemClock().now_ms())
-            )
-        # Adding partitions is more likely to be rejected, so try it before changing anything else.
-        if partitions is not None:
-            await add_partitions(cluster, topic, partitions)
-            say(f"{topic} has {counted(partitions, 'partition')}")
-        if changes:
-            await change_configs(cluster, ConfigResourceType.TOPIC, topic, changes)
-            say(f"changed {', '.join(changes)}")
-
-    run_with_cluster(broker, act)
+    alteration = Alteration(ConfigResourceType.TOPIC, topic, changes, partitions, asks=not yes)
+    run_with_cluster(broker, partial(alter_configs, alteration=alteration))
 
 
 @click.command()
@@ -75,19 +60,12 @@ def purge(*, topic: str, end: Position, partition: int | None, yes: bool, broker
     """Delete the oldest records of TOPIC. They cannot be restored."""
 
     async def act(cluster: Cluster) -> None:
-        leaders = await cluster.leaders(topic, partition=partition)
-        starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
-        ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-        before = await offsets_of_position(cluster, topic, leaders, end, ends)
-        shorter = {number: offset for number, offset in before.items() if offset > starts[number]}
-        if not shorter:
-            say("There is nothing to delete.")
-            return
-        for number, offset in shorter.items():
-            say(f"partition {number}: offsets {starts[number]} to {offset - 1}")
-        if not yes:
-            confirm(f"Delete these records from {topic}?")
-        await delete_records(cluster, topic, shorter)
-        say(f"deleted records from {topic}", err=True)
+        planner = partial(plan_purge, cluster, topic, end, partition=partition)
+        plan = await planner()
+        for line in plan.lines or plan.words:
+            say(line)
+        if plan.destroys:
+            await follow(plan, planner, f"Delete these records from {topic}?", yes=yes)
+            say(f"deleted records from {topic}", err=True)
 
     run_with_cluster(broker, act)

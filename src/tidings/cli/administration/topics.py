@@ -6,6 +6,7 @@ import click
 from kio.schema.errors import ErrorCode
 
 from tidings.cli.administration.config_changes import configs_with_units
+from tidings.cli.administration.plans import follow
 from tidings.cli.administration.topic_changes import alter, purge
 from tidings.cli.client_options import (
     Brokers,
@@ -15,9 +16,9 @@ from tidings.cli.client_options import (
     warn_of_unused_json,
 )
 from tidings.cli.completion import topic_argument
-from tidings.cli.confirmation import confirm
 from tidings.cli.output import say, say_json, say_table, warn
 from tidings.client import admin
+from tidings.client.changes.deletions import plan_topic_deletion
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.record_counts import RecordCounts
@@ -168,10 +169,10 @@ def delete(*, topic: str, if_exists: bool, yes: bool, broker: Brokers) -> None:
 
     async def act(cluster: Cluster) -> None:
         try:
-            if not yes:
-                partitions = counted(len(await cluster.leaders(topic)), "partition")
-                confirm(f"Delete {topic} with its {partitions} and all records?")
-            await admin.delete_topic(cluster, topic)
+            plan = await plan_topic_deletion(cluster, topic, asks=not yes)
+            await follow(
+                plan, lambda _: plan_topic_deletion(cluster, topic), f"Delete {topic}?", yes=yes
+            )
         except BrokerRefused as error:
             if not if_exists or error.code != ErrorCode.unknown_topic_or_partition:
                 raise

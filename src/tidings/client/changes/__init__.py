@@ -8,4 +8,5 @@ the planner again, and follows the new plan only if its terms are the confirmed 
 - `purges` deletes the oldest records of a topic.
 - `alterations` changes configs, and `config_losses` finds what new configs would delete.
 - `deletions` deletes topics, groups and committed offsets.
+- `groups` has what the planners for groups share.
 """

@@ -8,8 +8,9 @@ import click
 
 from tidings.cli.output import say
 from tidings.client import admin, quotas, users
+from tidings.client.changes.alterations import Alteration, plan_alteration
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
+from tidings.client.configs import ALL_BROKERS, ConfigResourceType, describe_configs
 from tidings.image import health_check
 from tidings.image.tools.client_properties import read_properties_file
 from tidings.image.tools.command import Tool, check_options, given_options, one_of
@@ -162,7 +163,8 @@ async def _alter(cluster: Cluster, entity: Entity, changes: Changes) -> None:
     (kind, name), *others = entity.items()
     assert name is not None, "checked by the caller"
     if kind in _OWNERS:
-        await change_configs(cluster, _OWNERS[kind], name, changes)
+        alteration = Alteration(_OWNERS[kind], name, changes, asks=False, has_units=False)
+        await (await plan_alteration(cluster, alteration)).follow()
     elif any(config in list(Scram) for config in changes):
         if kind != "users" or others or not name or not changes.keys() <= set(Scram):
             raise click.UsageError("Change the SCRAM credentials of one user, without quotas.")

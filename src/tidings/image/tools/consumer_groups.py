@@ -12,6 +12,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.cli.output import say, warn
 from tidings.client import admin
+from tidings.client.changes.deletions import plan_group_deletion
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.group_details import group_description, listed_groups
@@ -93,7 +94,9 @@ def kafka_consumer_groups(
     elif action == "--delete":
         act = partial(_delete)
     elif action == "--reset-offsets":
-        act = partial(group_offsets.reset, plan=group_offsets.read_plan(topics, target_values))
+        act = partial(
+            group_offsets.reset, options=group_offsets.read_options(topics, target_values)
+        )
         if "--dry-run" not in given and "--execute" not in given:
             warn("no offset is changed without --execute.")
     else:
@@ -169,8 +172,9 @@ async def _describe(
 async def _delete(cluster: Cluster, groups: Sequence[str]) -> None:
     failures = {}
     for group in groups:
+        plan = await plan_group_deletion(cluster, group, asks=False)
         try:
-            await admin.delete_group(cluster, group)
+            await plan.follow()
         except BrokerRefused as error:
             if error.code not in _DELETION_ERRORS:
                 raise

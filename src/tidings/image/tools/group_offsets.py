@@ -1,34 +1,33 @@
 """`kafka-consumer-groups --reset-offsets` and `--delete-offsets`."""
 
-import csv
-import io
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import click
 from kio.schema.errors import ErrorCode
 
-from tidings.cli.administration.group_reset import (
-    OFFSETS_FILE_BYTES_MAX,
-    Move,
-    moves_to,
-    read_offsets,
-)
+from tidings.cli.administration.group_reset import warn_of_clamped
+from tidings.cli.administration.offset_files import read_offsets, say_csv
 from tidings.cli.output import say
 from tidings.client import admin
+from tidings.client.changes.deletions import plan_offsets_deletion
+from tidings.client.changes.groups import ActiveGroup
+from tidings.client.changes.plan import Offsets
+from tidings.client.changes.resets import (
+    Reset,
+    ResetPlan,
+    Selection,
+    Shift,
+    Uncommitted,
+    plan_reset,
+)
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
-from tidings.client.group_details import (
-    GroupOffset,
-    commit_all,
-    forget_topic,
-    group_offsets,
-    offsets_at,
-)
-from tidings.client.topics import PartitionKey
+from tidings.client.positions import AtOffset, AtTime, Position
+from tidings.client.topics import existing_topics, selected_partitions
 from tidings.clock import SystemClock
 from tidings.image.tools.command import given_options, one_of
 from tidings.image.tools.group_tables import say_error, say_rows
@@ -39,9 +38,6 @@ TARGETS = (
     *("--to-datetime", "--by-duration", "--from-file"),
 )
 
-Topics = Mapping[str, Sequence[int] | None]
-"""The selected partitions of each topic; None for all."""
-
 _DELETION_ERRORS = {
     ErrorCode.group_id_not_found: "The group id does not exist.",
     ErrorCode.non_empty_group: "The group is not empty.",
@@ -50,21 +46,18 @@ _DELETION_ERRORS = {
 }
 
 
-class ResetPlan(NamedTuple):
+class ResetOptions(NamedTuple):
     """The options of `--reset-offsets`."""
 
-    topics: Topics
+    topics: Selection
     """Empty for all topics with committed offsets."""
-    target: str
-    """One of `TARGETS`."""
-    number: int
-    """The target's offset, shift or timestamp."""
-    file: bytes
+    target: Position | Shift | Path
+    if_uncommitted: Literal["end", "refuse"]
     executes: bool
     exports: bool
 
 
-def read_topics(texts: Sequence[str]) -> Topics:
+def read_topics(texts: Sequence[str]) -> Selection:
     """Parse the values of `--topic`, or raise UsageError."""
     topics: dict[str, Sequence[int] | None] = {}
     for text in texts:
@@ -77,26 +70,36 @@ def read_topics(texts: Sequence[str]) -> Topics:
     return topics
 
 
-def read_plan(topics: Sequence[str], values: Mapping[str, object]) -> ResetPlan:
-    """Return the plan for the running command's options, or raise UsageError."""
-    target, given = one_of(*TARGETS), given_options()
+def read_options(topics: Sequence[str], values: Mapping[str, object]) -> ResetOptions:
+    """Return the running command's options, or raise UsageError."""
+    option, given = one_of(*TARGETS), given_options()
     if "--dry-run" in given and "--execute" in given:
         raise click.UsageError("--dry-run and --execute cannot be combined.")
-    value = values.get(target.removeprefix("--").replace("-", "_"))
-    file = b""
-    if isinstance(value, Path):
-        if topics:
-            raise click.UsageError("--from-file and --topic cannot be combined.")
-        with value.open("rb") as source:
-            file = source.read(OFFSETS_FILE_BYTES_MAX + 1)
-    else:
+    if option != "--from-file":
         one_of("--topic", "--all-topics")
-    if isinstance(value, str):
-        value = _timestamp_ms(target, value)
-    number = value if isinstance(value, int) else 0
-    return ResetPlan(
-        read_topics(topics), target, number, file, "--execute" in given, "--export" in given
+    elif topics:
+        raise click.UsageError("--from-file and --topic cannot be combined.")
+    return ResetOptions(
+        read_topics(topics),
+        _target(option, values.get(option.removeprefix("--").replace("-", "_"))),
+        "end" if option == "--to-current" else "refuse",
+        "--execute" in given,
+        "--export" in given,
     )
+
+
+def _target(option: str, value: object) -> Position | Shift | Path:
+    match value:
+        case Path():
+            return value
+        case str():
+            return AtTime(_timestamp_ms(option, value))
+        case int():
+            return Shift(value) if option == "--shift-by" else AtOffset(value)
+        case _ if option == "--to-current":
+            return Shift(0)
+        case _:
+            return "beginning" if option == "--to-earliest" else "end"
 
 
 def _timestamp_ms(option: str, text: str) -> int:
@@ -109,98 +112,71 @@ def _timestamp_ms(option: str, text: str) -> int:
     if timestamp_ms is None:
         example = "2026-01-31T12:00:00.000" if option == "--to-datetime" else "PT1H30M"
         raise click.UsageError(f"Invalid {option} {text!r}. Use a value such as {example}.")
-    # Negative timestamps have special meanings.
-    return max(timestamp_ms, 0)
+    return timestamp_ms
 
 
-async def reset(cluster: Cluster, groups: Sequence[str], *, plan: ResetPlan) -> None:
-    """Print the new offsets of inactive groups, and commit them if the plan says so."""
-    moves: dict[str, list[Move]] = {}
-    for group in groups:
-        state = (await admin.describe_group(cluster, group)).state
-        if state in ("Empty", "Dead"):
-            moves[group] = await _moves(cluster, group, plan)
-        else:
-            say_error(
-                f"Assignments can only be reset if the group '{group}' is inactive, but the "
-                f"current state is {state}."
-            )
-    if plan.executes:
-        for group, its_moves in moves.items():
-            await commit_all(
-                cluster, group, {(move.topic, move.partition): move.new for move in its_moves}
-            )
-    rows = [
-        (group, move.topic, move.partition, move.new) for group in moves for move in moves[group]
-    ]
-    if plan.exports:
+async def reset(cluster: Cluster, groups: Sequence[str], *, options: ResetOptions) -> None:
+    """Print the new offsets of inactive groups, and commit them if the options say so."""
+    plans = {group: plan for group in groups if (plan := await _plan(cluster, group, options))}
+    for plan in plans.values():
+        warn_of_clamped(plan.moves)
+        if options.executes:
+            await plan.follow()
+    rows = [(group, *move.old.key, move.new) for group in plans for move in plans[group].moves]
+    if options.exports:
         is_single = len(groups) == 1 and "--all-groups" not in given_options()
-        text = io.StringIO()
-        csv.writer(text, lineterminator="\n").writerows(
-            row[1:] if is_single else row for row in rows
-        )
-        for line in text.getvalue().split("\n"):
-            say(line)
+        say_csv(row[1:] if is_single else row for row in rows)
+        say("")
     else:
         titles = ("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET")
         say_rows(titles, (dict(zip(titles, row, strict=True)) for row in rows))
 
 
-async def _moves(cluster: Cluster, group: str, plan: ResetPlan) -> list[Move]:
-    if plan.target == "--from-file":
-        requested = read_offsets(plan.file, group)
-        return moves_to(await group_offsets(cluster, group, requested), requested)
-    partitions = await _partitions(cluster, plan.topics)
-    offsets = [
-        offset
-        for offset in await group_offsets(cluster, group, partitions)
-        if not plan.topics or (offset.topic, offset.partition) in partitions
-    ]
-    if plan.target in ("--to-datetime", "--by-duration"):
-        return moves_to(offsets, await offsets_at(cluster, offsets, plan.number))
-    return moves_to(
-        offsets, {(item.topic, item.partition): _offset(item, plan) for item in offsets}
+async def _plan(cluster: Cluster, group: str, options: ResetOptions) -> ResetPlan | None:
+    """Plan a reset by Kafka's rules. Return None for an active group."""
+    request = Reset(
+        group=group,
+        target=_target_of(group, options.target),
+        topics=options.topics or None,
+        creates=True,
+        group_type=admin.CONSUMER,
+        clamps=True,
+        only_committed=True,
+        if_uncommitted=options.if_uncommitted,
+        renews=True,
     )
+    try:
+        return await plan_reset(cluster, request)
+    except ActiveGroup as error:
+        say_error(
+            f"Assignments can only be reset if the group '{group}' is inactive, but the current "
+            f"state is {error.state}."
+        )
+        return None
+    except Uncommitted as error:
+        raise click.ClickException(
+            f"Cannot shift offset for partition {error.topic}-{error.partition} since there is no "
+            "current committed offset"
+        ) from error
 
 
-def _offset(current: GroupOffset, plan: ResetPlan) -> int:
-    match plan.target:
-        case "--to-earliest":
-            return current.start
-        case "--to-offset":
-            return plan.number
-        case "--shift-by" | "--to-current" if current.committed is not None:
-            return current.committed + plan.number
-        case "--shift-by":
-            raise click.ClickException(
-                f"Cannot shift offset for partition {current.topic}-{current.partition} since "
-                "there is no current committed offset"
-            )
-        case _:
-            return current.end
+def _target_of(group: str, target: Position | Shift | Path) -> Position | Shift | Offsets:
+    if not isinstance(target, Path):
+        return target
+    with target.open("rb") as file:
+        return read_offsets(file, group)
 
 
-async def _partitions(cluster: Cluster, topics: Topics) -> dict[PartitionKey, None]:
-    """Return the selected partitions, or raise an error if one does not exist."""
-    partitions: dict[PartitionKey, None] = {}
-    for topic, numbers in topics.items():
-        existing = await cluster.leaders(topic)
-        for number in numbers or existing:
-            if number not in existing:
-                raise click.ClickException(f"{topic} has no partition {number}.")
-            partitions[topic, number] = None
-    return partitions
-
-
-async def delete(cluster: Cluster, groups: Sequence[str], *, topics: Topics) -> None:
+async def delete(cluster: Cluster, groups: Sequence[str], *, topics: Selection) -> None:
     """Delete a group's offsets, and print the result for each partition."""
     (group,) = groups
-    partitions, failures = await _partitions(cluster, topics), {}
+    partitions = selected_partitions(await existing_topics(cluster, topics), topics)
+    failures = {}
     for topic in topics:
+        numbers = [number for name, number in partitions if name == topic]
+        plan = await plan_offsets_deletion(cluster, group, topic, unasked_partitions=numbers)
         try:
-            await forget_topic(
-                cluster, group, topic, [n for name, n in partitions if name == topic]
-            )
+            await plan.follow()
         except BrokerRefused as error:
             if error.code not in _DELETION_ERRORS:
                 raise

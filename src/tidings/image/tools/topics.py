@@ -8,9 +8,12 @@ from kio.schema.errors import ErrorCode
 
 from tidings.cli.output import say
 from tidings.client import admin
+from tidings.client.changes.alterations import Alteration, plan_alteration
+from tidings.client.changes.deletions import plan_topic_deletion
 from tidings.client.cluster import Cluster
+from tidings.client.configs import ConfigResourceType
 from tidings.client.errors import BrokerRefused, check
-from tidings.client.topics import add_partitions, summaries
+from tidings.client.topics import summaries
 from tidings.image.tools.command import (
     Tool,
     check_options,
@@ -99,9 +102,10 @@ def kafka_topics(
             raise click.ClickException(f"Topic '{topic}' does not exist as expected")
         for name in names:
             if partitions:
-                await add_partitions(cluster, name, partitions)
+                alteration = Alteration(ConfigResourceType.TOPIC, name, {}, partitions, asks=False)
+                await (await plan_alteration(cluster, alteration)).follow()
             elif action == "--delete":
-                await admin.delete_topic(cluster, name)
+                await (await plan_topic_deletion(cluster, name, asks=False)).follow()
             elif action == "--describe":
                 await _describe(cluster, name, given)
             else:

@@ -4,10 +4,10 @@
 `tidings.services.connection_pool`), so it works with any Kafka broker.
 
 - `topics`, `records`, `groups`, `transactions`, `brokers`, `acls`, `users`, `quotas`, `tables` and
-  `sql` have the request handlers. `schemas` forwards requests to a schema registry. `configs` has
-  helpers for topic and broker configs.
-- `changes` asks before a change destroys something. `topic_changes` and `group_changes` plan such
-  changes.
+  `sql` have the request handlers. `schemas` forwards requests to a schema registry. `configs`
+  describes topic and broker configs.
+- `changes` asks before a change destroys something. `topic_changes` and `group_changes` parse
+  such changes for the planners of `tidings.client.changes`.
 - `live` reads new records. `record_views` formats the records that a search selects, and `content`
   renders their keys and values. `schema_decoding` decodes keys and values that have a schema.
 - `producer` sends one record, `upload` sends the rows of a file, and `resending` sends

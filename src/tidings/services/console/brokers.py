@@ -1,7 +1,6 @@
 """Handlers for broker configs and for broker and store metrics."""
 
 import asyncio
-from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple
 
@@ -12,24 +11,20 @@ from starlette.routing import Route
 from tidings.client import topics
 from tidings.client.authorized_operations import may_describe_cluster
 from tidings.client.brokers import cluster_state
-from tidings.client.changes import config_losses
+from tidings.client.changes.alterations import Alteration, plan_alteration
 from tidings.client.cluster import Cluster
-from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs, describe_configs
+from tidings.client.configs import ALL_BROKERS, ConfigResourceType, describe_configs
 from tidings.client.errors import BrokerRefused
 from tidings.client.metrics_client import MetricsPage, read_page
 from tidings.client.overview import Overview, overview
-from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.addresses import write_address
 from tidings.inputs.urls import without_password
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.cache import TimedCache
-from tidings.services.console.changes import (
-    Change,
-    carry_out,
-)
-from tidings.services.console.configs import config_plan, explained, plain
+from tidings.services.console.changes import Change, carry_out
+from tidings.services.console.configs import explained
 from tidings.services.console.responses import JsonResponse, body_of
 from tidings.services.visitors import PerVisitor
 
@@ -115,12 +110,16 @@ def routes(pool: ConnectionPool, metrics_url: str | None) -> list[Route]:
 
     async def change(request: Request) -> Response:
         body = await body_of(request, ConfigChange)
-        changes = plain(body.configs)
+        # The page cannot choose a broker, so a broker's own value would make the change useless.
+        alteration = Alteration(
+            ConfigResourceType.BROKER,
+            ALL_BROKERS,
+            body.configs,
+            doubts_units=True,
+            replaces_overrides=True,
+        )
         async with pool.cluster() as cluster:
-            losses = await config_losses.of_brokers(cluster, changes, SystemClock().now_ms())
-            return await carry_out(
-                body, config_plan(body.configs, losses, partial(_save, cluster, changes))
-            )
+            return await carry_out(body, await plan_alteration(cluster, alteration))
 
     return [
         Route("/api/brokers", listed),
@@ -179,18 +178,3 @@ async def _from_metrics(activity: Activity) -> dict[str, object]:
     except TidingsError as error:
         result["trouble"] = str(error)
     return result
-
-
-async def _save(cluster: Cluster, defaults: Mapping[str, str | None]) -> None:
-    """Change the defaults, and remove the values of a single broker that would override them."""
-    await change_configs(cluster, ConfigResourceType.BROKER, ALL_BROKERS, defaults)
-    node, *others = (await cluster.metadata([])).brokers
-    if others:
-        return
-    overrides: dict[str, str | None] = {
-        config.name: None
-        for config in await describe_configs(cluster, ConfigResourceType.BROKER, str(node.node_id))
-        if config.name in defaults and config.is_set and config.value != defaults[config.name]
-    }
-    if overrides:
-        await change_configs(cluster, ConfigResourceType.BROKER, str(node.node_id), overrides)

@@ -10,7 +10,13 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
 from tidings.client.errors import BrokerRefused
-from tidings.errors import Indeterminate, TidingsError, Unavailable, UnknownTopicOrPartition
+from tidings.errors import (
+    Conflict,
+    Indeterminate,
+    TidingsError,
+    Unavailable,
+    UnknownTopicOrPartition,
+)
 from tidings.web.bodies import read_body
 from tidings.web.limits import BODY_BYTES_MAX
 from tidings.web.negotiation import allow_header, allowed_methods
@@ -96,6 +102,8 @@ def failure(error: BaseException) -> tuple[int, str]:
         case BrokerRefused():
             status = 404 if error.code in _MISSING else 403 if error.code in _FORBIDDEN else 409
             return status, str(error)
+        case Conflict():
+            return 409, str(error)
         case UnknownTopicOrPartition():
             return 404, str(error)
         case Unavailable() | Indeterminate():

@@ -11,6 +11,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import admin, topics
+from tidings.client.changes.alterations import in_words
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.record_counts import RecordCounts
@@ -18,12 +19,13 @@ from tidings.client.search import Search
 from tidings.client.topics import PartitionKey, TopicSummary
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
+from tidings.inputs.quantities import plain_configs
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import topic_changes
 from tidings.services.console.cache import TimedCache
 from tidings.services.console.changes import Change, Planner, carry_out
-from tidings.services.console.configs import explained, in_words, plain
+from tidings.services.console.configs import explained
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import PerVisitor
 
@@ -87,7 +89,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
                     body.name,
                     body.partitions,
                     body.replicas,
-                    plain(body.configs),
+                    plain_configs(body.configs),
                     is_try=body.is_try,
                 )
         except (BrokerRefused, InvalidRequest) as refusal:
@@ -95,7 +97,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
                 return JsonResponse({"refusal": str(refusal)})
             raise
         if body.is_try:
-            return JsonResponse({"refusal": None, "words": in_words(plain(body.configs))})
+            return JsonResponse({"refusal": None, "words": in_words(plain_configs(body.configs))})
         caches.clear()
         return JsonResponse({}, 201)
 
@@ -243,7 +245,7 @@ async def _figures(
 
 async def _described(cluster: Cluster, counts: RecordCounts, name: str) -> object:
     """Return all details of a topic except its records."""
-    topic = await topic_changes.described(cluster, name)
+    topic = await topics.summary_with_leaders(cluster, name)
     measured = await _measured(cluster, counts, [topic])
     (figures,) = await _figures(cluster, counts, [topic], measured)
     sizes = measured.sizes or {}
