@@ -13,18 +13,15 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from tidings.errors import Corrupt
-from tidings.inputs.config_type import split_list
+from tidings.inputs.deleting_configs import KEEPING_ALL, MAX_LAG, MIN_LAG, TIME, most_retaining
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 
 RETENTION_CELL = "retention"
 
-TIME, SIZE, POLICY = TOPIC_RETENTION = "retention.ms", "retention.bytes", "cleanup.policy"
 OFFSETS = "offsets.retention.minutes"
 
 TOPIC_DEFAULTS = {
-    name: config.keeps_all
-    for name, config in TOPIC_CONFIGS.items()
-    if config.keeps_all is not None and config.broker_name
+    name: value for name, value in KEEPING_ALL.items() if TOPIC_CONFIGS[name].broker_name
 }
 """The topic configs whose defaults are stored, each with the value that deletes the least."""
 
@@ -34,9 +31,7 @@ BUILT_IN = {name: TOPIC_CONFIGS[name].default for name in TOPIC_DEFAULTS} | {OFF
 KEEP_ALL = TOPIC_DEFAULTS | {OFFSETS: str(2**31 - 1)}
 """The values that together delete nothing."""
 
-NO_COMPACTION = {
-    name: KEEP_ALL[name] for name in ("min.compaction.lag.ms", "max.compaction.lag.ms")
-}
+NO_COMPACTION = {name: KEEP_ALL[name] for name in (MIN_LAG, MAX_LAG)}
 """The topic configs that have the effect of Kafka's `log.cleaner.enable=false`."""
 
 FOR_EXISTING_DATA = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, OFFSETS)}
@@ -87,17 +82,6 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
 def _customized(values: Mapping[str, str], brokers: Sequence[BrokerOptions]) -> list[str]:
     explicit = {name for broker in brokers for name in broker.explicit}
     return [name for name in BUILT_IN if name in explicit or values.get(name) != BUILT_IN[name]]
-
-
-def most_retaining(name: str, values: Sequence[str]) -> str:
-    """Return the value of a config that deletes only what each of `values` would delete."""
-    # A list of policies must still be normalized.
-    if values.count(values[0]) == len(values) and (name != POLICY or values[0].isalpha()):
-        return values[0]
-    if name == POLICY:
-        first, *others = map(split_list, values)
-        return ",".join(item for item in first if all(item in other for other in others))
-    return max(values, key=lambda value: (float(value) < 0, float(value)))
 
 
 def encode_retention(retention: StoredRetention) -> bytes:

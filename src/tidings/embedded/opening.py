@@ -23,11 +23,8 @@ from tidings.deployment.stored_configs import (
 from tidings.deployment.stored_retention import (
     BUILT_IN,
     RETENTION_CELL,
-    SIZE,
-    TIME,
     TOPIC_DEFAULTS,
     decode_retention,
-    most_retaining,
 )
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
@@ -35,6 +32,7 @@ from tidings.embedded.topic_source import LogSource
 from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.engine.log import Log
 from tidings.errors import InvalidRequest, TidingsError
+from tidings.inputs.deleting_configs import SIZE, TIME, most_retaining
 from tidings.inputs.file_permissions import make_private
 from tidings.inputs.paths import read_place
 from tidings.ports import Clock

@@ -9,6 +9,7 @@ shows a valid form.
 - `config_files`: the one reader of configuration files and secrets, with their limits.
 - `config_type`: the definition of a Kafka config, and the parser of its values.
 - `container_network`: the routing table of a container.
+- `deleting_configs`: the topic configs that can delete records, and which value deletes less.
 - `line_splitting`: the loops that split many lines, and their keys.
 - `lines`: the lines of a file or pipe, with any line endings.
 - `paths`: files, folders and `memory:`.

@@ -4,7 +4,8 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from enum import Enum, IntEnum
+from enum import Enum, IntEnum, auto
+from typing import NamedTuple
 
 import msgspec
 
@@ -44,6 +45,25 @@ class Treatment(Enum):
     DEFAULT_ONLY = "refused unless it is the default"
 
 
+class Removal(Enum):
+    """The ways in which a broker deletes something by itself."""
+
+    RETENTION = auto()
+    COMPACTION = auto()
+    """It deletes replaced values and the records without a key."""
+    TOMBSTONES = auto()
+    TABLE = auto()
+    """It deletes the rows of an Iceberg table."""
+
+
+class Deletes(NamedTuple):
+    """Marks a config that decides when something is deleted. A higher number deletes less."""
+
+    by: Removal
+    keeps_all: str
+    """The value that deletes the least."""
+
+
 class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The definition of a topic or broker config."""
 
@@ -60,11 +80,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     excluded: int | None = None
     """An integer that is invalid even though it is within the limits."""
     choices: tuple[str, ...] = ()
-    keeps_all: str | None = None
-    """For a config that decides when records are removed: the value that removes the fewest.
-
-    The cluster-wide default of such a config is stored with the data. A higher number removes less.
-    """
+    deletes: Deletes | None = None
+    """A change of such a config is confirmed, and its default is stored with the data."""
     is_duration: bool = False
     """Whether the value is a duration, such as 10s. Its limits are then in seconds."""
     check: Callable[[str], object] | None = None

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.config_type import Config, ConfigType, Treatment
+from tidings.inputs.config_type import Config, ConfigType, Deletes, Removal, Treatment
 from tidings.inputs.record_formats import FORMATS_CONFIG, parse_formats
 from tidings.inputs.type_hints import TYPES_CONFIG, parse_hints
 
@@ -44,7 +44,7 @@ _ROWS = (
             " each key is kept, and records without a key are rejected. They can be combined."
         ),
         choices=("compact", "delete"),
-        keeps_all="",
+        deletes=Deletes(Removal.RETENTION, keeps_all=""),
     ),
     Config(
         name="compression.gzip.level",
@@ -100,7 +100,7 @@ _ROWS = (
             " next compaction after that removes it."
         ),
         minimum=0,
-        keeps_all=_FOREVER,
+        deletes=Deletes(Removal.TOMBSTONES, keeps_all=_FOREVER),
     ),
     Config(
         name=DEAD_LETTERS_ENABLE,
@@ -188,7 +188,7 @@ _ROWS = (
         broker_name="log.cleaner.max.compaction.lag.ms",
         meaning="A partition is compacted when its oldest uncompacted record reaches this age.",
         minimum=1,
-        keeps_all=_FOREVER,
+        deletes=Deletes(Removal.COMPACTION, keeps_all=_FOREVER),
     ),
     Config(
         name="max.decompressed.message.bytes",
@@ -246,7 +246,7 @@ _ROWS = (
         "uncompacted.",
         minimum=0,
         maximum=1,
-        keeps_all="1.0",
+        deletes=Deletes(Removal.COMPACTION, keeps_all="1.0"),
     ),
     Config(
         name="min.compaction.lag.ms",
@@ -256,7 +256,7 @@ _ROWS = (
         broker_name="log.cleaner.min.compaction.lag.ms",
         meaning="Compaction stops at the first record that is younger than this.",
         minimum=0,
-        keeps_all=_FOREVER,
+        deletes=Deletes(Removal.COMPACTION, keeps_all=_FOREVER),
     ),
     Config(
         name="min.insync.replicas",
@@ -324,7 +324,7 @@ _ROWS = (
         treatment=Treatment.OBEYED,
         broker_name="log.retention.bytes",
         meaning="The maximum size to retain per partition; -1 for no limit.",
-        keeps_all=str(UNLIMITED),
+        deletes=Deletes(Removal.RETENTION, keeps_all=str(UNLIMITED)),
     ),
     Config(
         name="retention.ms",
@@ -334,7 +334,7 @@ _ROWS = (
         broker_name="log.retention.ms",
         meaning="How long records are kept; -1 keeps them forever.",
         minimum=-1,
-        keeps_all=str(UNLIMITED),
+        deletes=Deletes(Removal.RETENTION, keeps_all=str(UNLIMITED)),
     ),
     Config(
         name="segment.bytes",
@@ -347,7 +347,7 @@ _ROWS = (
             " files."
         ),
         minimum=1048576,
-        keeps_all=str(2**31 - 1),
+        deletes=Deletes(Removal.COMPACTION, keeps_all=str(2**31 - 1)),
     ),
     Config(
         name="segment.index.bytes",
@@ -375,7 +375,7 @@ _ROWS = (
         broker_name="log.roll.ms",
         meaning="Records can be compacted once they reach this age.",
         minimum=1,
-        keeps_all=_FOREVER,
+        deletes=Deletes(Removal.COMPACTION, keeps_all=_FOREVER),
     ),
     Config(
         name="unclean.leader.election.enable",
@@ -460,6 +460,7 @@ _OWN_ROWS = (
         ),
         minimum=3600,
         maximum=36_500 * 86_400,
+        deletes=Deletes(Removal.TABLE, keeps_all=str(UNLIMITED)),
         is_duration=True,
     ),
     Config(

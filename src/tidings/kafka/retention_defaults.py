@@ -17,8 +17,6 @@ from tidings.deployment.stored_retention import (
     FOR_EXISTING_DATA,
     OFFSETS,
     RETENTION_CELL,
-    SIZE,
-    TIME,
     TOPIC_DEFAULTS,
     BrokerOptions,
     StoredRetention,
@@ -28,6 +26,7 @@ from tidings.deployment.stored_retention import (
 from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.wakeup import Wakeup
 from tidings.errors import TidingsError, Unavailable
+from tidings.inputs.deleting_configs import SIZE, TIME
 from tidings.kafka.broker import Broker
 from tidings.kafka.configs.cluster_configs import REFRESH_S
 from tidings.kafka.settings import BrokerSettings

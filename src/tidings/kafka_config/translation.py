@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from tidings.deployment.stored_retention import NO_COMPACTION
 from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.deleting_configs import COARSER_UNITS
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
@@ -21,15 +22,6 @@ from tidings.kafka_config.security import (
     translate_users,
 )
 from tidings.kafka_config.topics import CREATE_TOPICS, translate_topics
-
-_MINUTE_MS = 60_000
-_HOUR_MS = 60 * _MINUTE_MS
-
-_COARSER_UNITS = {
-    "log.retention.ms": {"log.retention.minutes": _MINUTE_MS, "log.retention.hours": _HOUR_MS},
-    "log.roll.ms": {"log.roll.hours": _HOUR_MS},
-}
-"""Fallbacks for each millisecond property, in Kafka's order of precedence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +87,7 @@ def translate_configs(
 
 
 def _convert_units(properties: Properties) -> None:
-    for name, alternatives in _COARSER_UNITS.items():
+    for name, alternatives in COARSER_UNITS.items():
         for alternative, unit_ms in alternatives.items():
             if (value := properties.take(alternative)) and properties.get(name) is None:
                 try:

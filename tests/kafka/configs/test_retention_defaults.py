@@ -19,9 +19,7 @@ from tidings.deployment.stored_retention import (
     BUILT_IN,
     OFFSETS,
     RETENTION_CELL,
-    TIME,
     TOPIC_DEFAULTS,
-    TOPIC_RETENTION,
     StoredRetention,
     decode_retention,
     encode_retention,
@@ -29,6 +27,7 @@ from tidings.deployment.stored_retention import (
 from tidings.embedded.opening import running
 from tidings.engine.upkeep import compactor, planner, retention
 from tidings.errors import Unavailable
+from tidings.inputs.deleting_configs import POLICY, SIZE, TIME
 from tidings.inputs.topic_configs import TOPIC_CONFIGS, field_of
 from tidings.kafka import retention_defaults
 from tidings.kafka.groups import offset_retention
@@ -196,7 +195,7 @@ def test_every_config_that_retention_or_compaction_reads_has_a_stored_default():
 @on_virtual_time
 async def test_forgotten_topic_default_still_applies(name, caplog):
     stores, config = new_memory(), TOPIC_CONFIGS[name]
-    value = config.parse(config.keeps_all)
+    value = config.parse(config.deletes.keeps_all)
     async with working_broker(stores, topic_defaults=((name, value),)) as broker:
         await fill(broker)
     async with working_broker(stores) as broker:
@@ -252,7 +251,7 @@ async def test_cell_with_only_the_retention_defaults_gains_the_others(caplog):
     stores = new_memory()
     async with working_broker(stores) as broker:
         await fill(broker)
-    values = {name: BUILT_IN[name] for name in (*TOPIC_RETENTION, OFFSETS)} | {TIME: "-1"}
+    values = {name: BUILT_IN[name] for name in (TIME, SIZE, POLICY, OFFSETS)} | {TIME: "-1"}
     await update_cell(
         stores.order, RETENTION_CELL, lambda _: encode_retention(StoredRetention(values))
     )

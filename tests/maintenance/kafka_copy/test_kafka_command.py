@@ -16,8 +16,11 @@ from tidings.cli.operations import copy_from_kafka
 from tidings.cli.operations.copy import copy
 from tidings.client.configs import Config
 from tidings.client.consumer import Fetched
+from tidings.deployment.stored_retention import BUILT_IN, TOPIC_DEFAULTS
 from tidings.embedded import NewRecord
 from tidings.errors import Corrupt
+from tidings.inputs.config_type import Removal
+from tidings.inputs.deleting_configs import KEEPING_ALL, configs_of
 from tidings.maintenance.kafka_copy.batches import placed, source_batches
 from tidings.maintenance.kafka_copy.configs import retention_defaults, topic_configs
 from tidings.protocol.batches.fetched import OldFormat
@@ -235,8 +238,20 @@ def test_configs_of_other_versions_are_translated_or_listed():
         "retention.bytes": "-1",
         "cleanup.policy": "",
     }
-    assert unknown == ("retention.bytes", "cleanup.policy")
+    assert unknown == ("cleanup.policy", "retention.bytes")
     assert all(name in note for name, note in zip(own, notes, strict=True))
+
+
+@pytest.mark.parametrize("missing", configs_of(Removal.COMPACTION, Removal.TOMBSTONES))
+def test_compacted_topic_stores_all_deleting_configs_and_guesses_none(missing):
+    values = {name: BUILT_IN[name] for name in TOPIC_DEFAULTS if name != missing}
+    values |= {"cleanup.policy": "compact"}
+    configs = (
+        Config(name, value, is_set=False, is_read_only=False, default=None, is_secret=False)
+        for name, value in values.items()
+    )
+    stored, unknown, _ = topic_configs(tuple(configs))
+    assert (stored, unknown) == (values | {missing: KEEPING_ALL[missing]}, (missing,))
 
 
 @pytest.mark.parametrize(

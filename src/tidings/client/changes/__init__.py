@@ -7,6 +7,7 @@ the planner again, and follows the new plan only if its terms are the confirmed 
 - `resets` moves the offsets of a group.
 - `purges` deletes the oldest records of a topic.
 - `alterations` changes configs, and `config_losses` finds what new configs would delete.
+  `contents` reads a small topic for that.
 - `deletions` deletes topics, groups and committed offsets.
 - `groups` has what the planners for groups share.
 """

@@ -89,7 +89,7 @@ async def _losses(cluster: Cluster, change: Alteration, configs: Changes) -> lis
         case ConfigResourceType.TOPIC:
             return await config_losses.of_topic(cluster, change.name, configs, now_ms)
         case ConfigResourceType.BROKER:
-            return await config_losses.of_brokers(cluster, configs, now_ms)
+            return await config_losses.of_brokers(cluster, change.name, configs, now_ms)
         case ConfigResourceType.GROUP:
             return []
 

@@ -1,29 +1,25 @@
 """Translates the configs that a Kafka cluster reports into those that its copy stores."""
 
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import lru_cache
-from itertools import product
 from typing import NamedTuple
 
 from tidings.client.configs import Config
-from tidings.deployment.stored_retention import (
-    BUILT_IN,
-    KEEP_ALL,
-    NO_COMPACTION,
-    OFFSETS,
+from tidings.deployment.stored_retention import BUILT_IN, KEEP_ALL, NO_COMPACTION, OFFSETS
+from tidings.inputs.config_type import InvalidConfig, Removal, Treatment, split_list
+from tidings.inputs.deleting_configs import (
+    KEEPING_ALL,
+    MIN_LAG,
     POLICY,
     SIZE,
     TIME,
-    TOPIC_DEFAULTS,
-    TOPIC_RETENTION,
+    configs_of,
+    defaults_in,
 )
-from tidings.inputs.config_type import InvalidConfig, Treatment, split_list
-from tidings.inputs.topic_configs import TOPIC_CONFIGS, UNLIMITED, VALIDATION_SWITCHES
+from tidings.inputs.topic_configs import TOPIC_CONFIGS, VALIDATION_SWITCHES
 
-TOMBSTONES = "delete.retention.ms"
-RETAINING = (*TOPIC_RETENTION, TOMBSTONES)
-"""The configs for which a guess could delete what the source keeps."""
+_RETENTION = configs_of(Removal.RETENTION)
+_COMPACTION = configs_of(Removal.COMPACTION, Removal.TOMBSTONES)
 
 TRANSLATIONS_MAX = 256
 """The number of cached translations. Every round describes all topics, and most are alike."""
@@ -32,16 +28,13 @@ _FORMER_LIMIT = "message.timestamp.difference.max.ms"
 _SPLIT_LIMITS = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
 """The configs that have replaced `_FORMER_LIMIT` since Kafka 3.6."""
 
-_UNITS_MS = {"ms": 1, "minutes": 60_000, "hours": 3_600_000}
-"""The suffixes of `log.retention` and `log.roll`, in order of precedence."""
-
 
 class TopicConfigs(NamedTuple):
     """The translation of a topic's configs."""
 
     stored: dict[str, str]
     unknown: tuple[str, ...]
-    """The configs among `RETAINING` that are missing or invalid, and so delete nothing."""
+    """The configs that could delete records, but are missing or invalid. They delete nothing."""
     notes: tuple[str, ...]
     """Sentences about the other configs that are not copied, or that may reject records."""
 
@@ -51,11 +44,14 @@ def topic_configs(effective: tuple[Config, ...]) -> TopicConfigs:
     """Return the configs to store with a topic. The result is shared, and must not be changed.
 
     Values that it inherits from the source's brokers become its own, unless they are our defaults
-    too. Its retention always does, so that no option of a broker shortens it.
+    too. The configs that can delete its records always do, so that no option of a broker
+    deletes more.
     """
     by_name = {config.name: config for config in effective}
     if former := by_name.pop(_FORMER_LIMIT, None):
         by_name = dict.fromkeys(_SPLIT_LIMITS, former) | by_name
+    policy = by_name[POLICY].value if POLICY in by_name else None
+    deleting = _RETENTION + _COMPACTION if "compact" in split_list(policy or "") else _RETENTION
     stored, notes = {}, []
     for name, config in by_name.items():
         row = TOPIC_CONFIGS.get(name)
@@ -68,24 +64,22 @@ def topic_configs(effective: tuple[Config, ...]) -> TopicConfigs:
         try:
             value = row.parse(config.value)
         except InvalidConfig as error:
-            if name not in RETAINING:
+            if name not in deleting:
                 notes.append(f"Not copied: the topic config {name}. {error}.")
             continue
         differs = value != row.default and row.treatment is Treatment.OBEYED
-        if config.is_set or differs or name in RETAINING:
+        if config.is_set or differs or name in deleting:
             stored[name] = value
         if name in VALIDATION_SWITCHES and value == "true":
             notes.append(
                 f"Copied: the topic config {name}. Tidings rejects new records without a "
                 "registered schema, so its own registry must have the schemas."
             )
-    compacts = "compact" in split_list(stored.get(POLICY, ""))
-    tombstones = by_name.get(TOMBSTONES)
-    is_inherited_default = stored.get(TOMBSTONES) == BUILT_IN[TOMBSTONES]
-    if not compacts and is_inherited_default and tombstones and not tombstones.is_set:
-        del stored[TOMBSTONES]
-    unknown = tuple(n for n in (RETAINING if compacts else TOPIC_RETENTION) if n not in stored)
-    return TopicConfigs(stored | {name: KEEP_ALL[name] for name in unknown}, unknown, tuple(notes))
+    unknown = tuple(name for name in deleting if name not in stored)
+    stored |= {name: KEEPING_ALL[name] for name in unknown}
+    if MIN_LAG in unknown:
+        stored |= NO_COMPACTION  # The maximum lag must not be below the minimum.
+    return TopicConfigs(stored, unknown, tuple(notes))
 
 
 def has_cleaner(broker: Mapping[str, str]) -> bool:
@@ -103,16 +97,8 @@ def retention_defaults(broker: Mapping[str, str]) -> dict[str, str]:
 
     A retention that the broker does not report is unlimited.
     """
-    values = dict(broker)
-    for prefix, suffix in product(("log.retention", "log.roll"), _UNITS_MS):
-        with suppress(KeyError, ValueError):
-            time_ms = max(int(broker[f"{prefix}.{suffix}"]) * _UNITS_MS[suffix], UNLIMITED)
-            values.setdefault(f"{prefix}.ms", str(time_ms))
-    defaults = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, SIZE, OFFSETS)}
-    for name in TOPIC_DEFAULTS:
-        row = TOPIC_CONFIGS[name]
-        with suppress(KeyError, InvalidConfig):
-            defaults[name] = row.parse(values[str(row.broker_name)])
+    unlimited = {name: KEEP_ALL[name] for name in (TIME, SIZE, OFFSETS)}
+    defaults = BUILT_IN | unlimited | defaults_in(broker)
     if broker.get(OFFSETS, "").isdecimal():
         defaults[OFFSETS] = broker[OFFSETS]
     return defaults

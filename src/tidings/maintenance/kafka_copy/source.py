@@ -20,11 +20,10 @@ from tidings.client.consumer import ConsumedRecord, Fetched, fetch_partitions, r
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.quotas import quotas
 from tidings.client.topics import TopicSummary, offsets_of, summary_of
-from tidings.deployment.stored_retention import most_retaining
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.inputs.deleting_configs import KEEPING_ALL, most_retaining
 from tidings.kafka.security import quota_limits
 from tidings.maintenance.kafka_copy.configs import (
-    RETAINING,
     TopicConfigs,
     has_cleaner,
     topic_configs,
@@ -243,7 +242,7 @@ class KafkaSource:
             known = [name for name in names if name in configs]
             new = [name for name in names if name not in configs]
             configs |= await self._configs(leader, new, None)
-            for name, other in (await self._configs(leader, known, RETAINING)).items():
+            for name, other in (await self._configs(leader, known, [*KEEPING_ALL])).items():
                 configs[name] = _most_retaining(configs[name], other)
         for topic in summaries:
             stored, unknown, _ = configs[topic.name]
@@ -292,7 +291,7 @@ def _most_retaining(configs: TopicConfigs, other: TopicConfigs) -> TopicConfigs:
     merged = {
         name: most_retaining(name, [configs.stored.get(name, value), value])
         for name, value in other.stored.items()
-        if name in RETAINING
+        if name in KEEPING_ALL
     }
     unknown = tuple(dict.fromkeys(configs.unknown + other.unknown))
     return TopicConfigs(configs.stored | merged, unknown, configs.notes)
