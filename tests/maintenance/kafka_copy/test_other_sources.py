@@ -30,6 +30,7 @@ from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.quotas import change_quota, quotas
 from tidings.client.share_offsets import move_share_group, start_offsets
+from tidings.maintenance.kafka_copy.copier import MEMBERS_WAIT_S_MAX
 from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
 
 ONE = {b"a": b"1"}
@@ -195,6 +196,56 @@ async def test_groups_are_copied_after_the_source_has_stopped_listing_them(is_re
         assert sorted(groups) == ["billing", "workers"]
         assert {name: c.offset for name, c in groups["billing"].committed.items()} == {ORDERS: 2}
         assert await start_offsets((await service_of(new, {})).first, "workers") == {ORDERS: 1}
+
+
+def with_member(is_running):
+    """Make the source report a member in each group, by its listing or by its description."""
+
+    def list_as_stable(response):
+        for group in response["groups"] * is_running():
+            group["group_state"] = "Stable"
+
+    def describe_member(response):
+        member = dict.fromkeys(("member_id", "client_id", "client_host"), "m")
+        member |= dict.fromkeys(("member_metadata", "member_assignment"), b"")
+        for group in response["groups"] * is_running():
+            group["members"] = [member | {"group_instance_id": None}]
+
+    return {"list_groups": list_as_stable, "describe_groups": describe_member}
+
+
+@pytest.mark.parametrize("list_version", [3, 5])
+@pytest.mark.parametrize("stops_after_s", [30, 300])
+@on_virtual_time
+async def test_move_waits_for_members_and_is_incomplete_if_they_stay(list_version, stops_after_s):
+    copy, now_s = Copy(), asyncio.get_running_loop().time
+    copy.is_strict, stop_s = True, now_s() + stops_after_s
+    changes = with_member(lambda: now_s() < stop_s) | serving(list_groups=list_version)
+    async with source() as broker:
+        await broker.log.commit_offsets("billing", {ORDERS: 0})
+        cluster = await service_of(broker, changes)
+        async with asyncio.TaskGroup() as tasks:
+            move = tasks.create_task(copy.run(broker, lambda: True, cluster=cluster))
+            await asyncio.sleep(20)
+            await append(broker, ORDERS, ONE)
+        assert any("Waiting: the source still lists members of billing" in m for m in copy.messages)
+        if stops_after_s > MEMBERS_WAIT_S_MAX:
+            assert (move.result().is_complete, copy.is_released) == (False, False)
+            assert "members of billing" in move.result().describe_losses()
+            await asyncio.sleep(stops_after_s)
+            move = copy.run(broker, lambda: True, cluster=cluster)
+        assert (await move).is_complete
+        assert await copy.contents() == await contents(broker)
+
+
+@on_virtual_time
+async def test_snapshot_is_complete_although_groups_have_members():
+    async with source() as broker:
+        await broker.log.commit_offsets("billing", {ORDERS: 0})
+        account = await Copy().run(
+            broker, cluster=await service_of(broker, with_member(lambda: True))
+        )
+    assert (account.is_complete, account.active_groups) == (True, ["billing"])
 
 
 @pytest.mark.parametrize(("highest_version", "request_count"), [(7, 450), (8, 3)])

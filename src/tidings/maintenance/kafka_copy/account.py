@@ -146,6 +146,8 @@ class PartitionAccount(msgspec.Struct, frozen=True, kw_only=True):
 class Account(msgspec.Struct, frozen=True, kw_only=True):
     """The account of a whole copy, as of one snapshot of the source."""
 
+    is_move: bool
+    """False for a snapshot, during which the clients may keep running."""
     is_final: bool
     """False while the operator is asked for confirmation."""
     is_complete: bool
@@ -192,6 +194,10 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
             )
         if self.hidden_groups:
             losses.append(f"the offsets of {_counted(len(self.hidden_groups), 'group')}")
+        if self.is_move and self.active_groups:
+            losses.append(
+                f"what the members of {listed(self.active_groups)} still write and commit"
+            )
         if self.visibility_gap and not self.selects_topics:
             losses.append("any topics and groups that ACLs hide")
         if groups := self.lagging_groups:
@@ -268,6 +274,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
             yield (
                 f"The source still lists members of {listed(self.active_groups)}. Offsets that "
                 "they commit from now on are not copied."
+                + (f" Stop them, {self._next}." if self.is_move else "")
             )
         if topics := {topic for topic, _ in self.deletions}:
             yield (

@@ -24,7 +24,10 @@ TRANSACTION_TIMEOUT_MAX_MS = 900_000
 class Accountant:
     """Collects what the account of one run needs. Its methods raise the errors of both sides."""
 
-    def __init__(self, source: KafkaSource, clock: Clock, cluster_id: str) -> None:
+    def __init__(
+        self, source: KafkaSource, clock: Clock, cluster_id: str, *, is_move: bool
+    ) -> None:
+        self._is_move = is_move
         self._source = source
         self._clock = clock
         self.broker_configs: dict[str, str] = {}
@@ -111,13 +114,16 @@ class Accountant:
         await concurrently(snapshot.partitions, find_retained)
         gap = await find_visibility_gap(self._source)
         selects_topics = bool(self._source.selection.included)
+        active = sorted(snapshot.active_groups) if is_final else []
         has_losses = (
             any(remainder.is_loss for remainder in remainders.values())
             or any(unread.values())
             or bool(snapshot.hidden_groups)
+            or (self._is_move and bool(active))
             or (gap is not None and not selects_topics)
         )
         return Account(
+            is_move=self._is_move,
             is_final=is_final,
             is_complete=not has_losses,
             visibility_gap=gap,
@@ -125,7 +131,7 @@ class Accountant:
             partitions=[account_of(name) for name in snapshot.partitions],
             group_count=len(groups),
             hidden_groups=sorted(snapshot.hidden_groups),
-            active_groups=sorted(snapshot.active_groups) if is_final else [],
+            active_groups=active,
             excluded_topics=sorted(snapshot.excluded_topics),
             notes=[*leftovers(snapshot, self._source.refusals, self.broker_configs, self._users)],
         )

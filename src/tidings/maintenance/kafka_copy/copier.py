@@ -9,7 +9,7 @@ docs/decisions/0101-copying-from-kafka.md gives the reasons.
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -54,6 +54,12 @@ PAUSE_S = 0.4
 
 QUIET_S = 2.0
 """How long nothing may change at the source before a move ends."""
+
+MEMBERS_WAIT_S_MAX = 60.0
+"""How long a confirmed move waits for the members of groups to leave.
+
+By default, Kafka lists a killed consumer for another 45 s.
+"""
 
 SHORT_ROUND_S = 1.0
 """The copy has caught up once a round is this short, or no shorter than the one before."""
@@ -130,6 +136,8 @@ class KafkaCopier:
         self._claim = DestinationClaim(destination.order, destination.place)
         self._now_s = asyncio.get_running_loop().time
         self._report_at_s = -math.inf
+        # Set while the operator has confirmed.
+        self._members_deadline_s: float | None = None
         self._latest: tuple[Log, Snapshot] | None = None
 
     @property
@@ -159,7 +167,7 @@ class KafkaCopier:
             BrokerRefused, Unavailable, Corrupt: Either side failed. The copy can be resumed.
             Fenced: Another process has taken over this copy.
         """
-        await self._begin()
+        await self._begin(is_move=operator is not None)
         await self._with_retries(self._prepare)
         while True:
             async with open_log(self._destination, self._clock, self._rng) as log:
@@ -180,8 +188,8 @@ class KafkaCopier:
                 current, account = await self._with_retries(review)
             if operator is None:
                 break
-            if any(current.activity_since(snapshot)):
-                await self._report_activity(current, snapshot)
+            if reason := next(self._activity(current, snapshot), None):
+                await self._report_activity(reason, current, snapshot)
             elif operator.accepts(account):
                 break
             else:
@@ -193,7 +201,7 @@ class KafkaCopier:
         await self._claim.release()
         return msgspec.structs.replace(account, is_released=True)
 
-    async def _begin(self) -> None:
+    async def _begin(self, *, is_move: bool) -> None:
         """Claim the destination, which must be empty or hold a copy of the same cluster."""
         source, destination = self._source, self._destination
         cluster_id = await source.identify()
@@ -216,7 +224,7 @@ class KafkaCopier:
             )
         await self._claim.take(cell, msgspec.structs.replace(mark, run=random_id(self._rng)))
         await check_ranged_reads(destination.blobs)
-        self._accountant = Accountant(source, self._clock, cluster_id)
+        self._accountant = Accountant(source, self._clock, cluster_id, is_move=is_move)
         self._report(f"Copying {source.place} to {destination.place}.")
 
     async def _prepare(self) -> None:
@@ -282,14 +290,28 @@ class KafkaCopier:
                     )
                 )
             may_end = has_caught_up and operator.has_confirmed()
-            if any(latest.snapshot.activity_since(previous.snapshot)):
+            if not may_end:
+                self._members_deadline_s = None
+            elif self._members_deadline_s is None:
+                self._members_deadline_s = self._now_s() + MEMBERS_WAIT_S_MAX
+            if reason := next(self._activity(latest.snapshot, previous.snapshot), None):
                 changed_s = latest.read_s
                 if may_end:
-                    await self._report_activity(latest.snapshot, previous.snapshot)
+                    await self._report_activity(reason, latest.snapshot, previous.snapshot)
             elif may_end and latest.started_s - changed_s >= QUIET_S:
                 return latest.snapshot
             previous, previous_s = latest, duration_s
             await asyncio.sleep(max(PAUSE_S - duration_s, 0))
+
+    def _activity(self, snapshot: Snapshot, earlier: Snapshot) -> Iterator[str]:
+        """Describe each reason for a move to wait. Members that stay make it incomplete instead."""
+        yield from snapshot.activity_since(earlier)
+        left_s = (self._members_deadline_s or 0) - self._now_s()
+        if snapshot.active_groups and left_s > 0:
+            yield (
+                f"the source still lists members of {listed(snapshot.active_groups)}. Stop them "
+                f"within {math.ceil(left_s)} s"
+            )
 
     async def _rehearse(self, log: Log, snapshot: Snapshot, round_s: float) -> Account:
         """Return the account so far. To estimate the pause, this runs the steps that end a move."""
@@ -315,7 +337,8 @@ class KafkaCopier:
             name: partition._replace(leader=current.partitions[name].leader)
             for name, partition in snapshot.partitions.items()
         }
-        copied = snapshot._replace(partitions=partitions)
+        active = [*{*snapshot.active_groups, *current.active_groups}]
+        copied = snapshot._replace(partitions=partitions, active_groups=active)
         return current, await self._accountant.account(log, copied, is_final=is_final)
 
     # Waiting ------------------------------------------------------------------------------------
@@ -347,11 +370,11 @@ class KafkaCopier:
         is_renewed = login is not None and login.token_file is not None
         return code.retriable or (is_renewed and code is ErrorCode.sasl_authentication_failed)
 
-    async def _report_activity(self, snapshot: Snapshot, earlier: Snapshot) -> None:
+    async def _report_activity(self, reason: str, snapshot: Snapshot, earlier: Snapshot) -> None:
         """Say why the move does not end, and which transactions hold it up."""
         if self._now_s() < self._report_at_s:
             return
-        self._report_wait(next(snapshot.activity_since(earlier)))
+        self._report_wait(reason)
         stuck = {
             name: partition
             for name, partition in snapshot.partitions.items()

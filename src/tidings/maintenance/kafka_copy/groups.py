@@ -5,7 +5,7 @@ stopped. So a group that was listed once is read in every later round too.
 """
 
 from collections.abc import Mapping, Sequence
-from itertools import product
+from itertools import batched, product
 
 from kio.schema.errors import ErrorCode
 
@@ -57,6 +57,8 @@ class SourceGroups:
 
         await for_each([*product(range(CHANNELS), by_node)], read_share, CONCURRENT_REQUESTS_MAX)
         copied = snapshot.groups | snapshot.share_groups
+        unstated = [group for group in self.running if group in copied and group not in active]
+        active |= await self._with_members(snapshot, {group: listed[group] for group in unstated})
         snapshot.active_groups.extend(group for group in active if group in copied)
         if len(self.seen) > REMEMBERED_GROUPS_MAX:
             self.seen = {group: self.seen[group] for group in [*listed, *copied]}
@@ -89,6 +91,20 @@ class SourceGroups:
         for _ in range(2):
             await for_each(node_ids, list_at, CONCURRENT_REQUESTS_MAX)
         return coordinators, active
+
+    async def _with_members(
+        self, snapshot: Snapshot, coordinators: Mapping[str, int]
+    ) -> dict[str, None]:
+        """Return the groups that have members, among those that were listed without a state."""
+        active: dict[str, None] = {}
+        for node_id in set(coordinators.values()):
+            groups = [group for group, its_node in coordinators.items() if its_node == node_id]
+            connection = await self._cluster.broker(node_id)
+            for chunk in batched(groups, FETCHED_GROUPS_MAX, strict=False):
+                for group in (await connection.ask("describe_groups", groups=chunk)).groups:
+                    if _is_readable(snapshot, group.group_id, group.error_code) and group.members:
+                        active[group.group_id] = None
+        return active
 
     async def _find_coordinators(self, snapshot: Snapshot, coordinators: dict[str, int]) -> None:
         for group in [group for group in self.seen if group not in coordinators]:
