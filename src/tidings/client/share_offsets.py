@@ -40,12 +40,6 @@ async def share_positions(
     return positions
 
 
-async def start_offsets(coordinator: Coordinator, group: str) -> dict[PartitionKey, int]:
-    """Return only the start offsets of `share_positions`."""
-    positions = await share_positions(coordinator, group)
-    return {partition: position.start_offset for partition, position in positions.items()}
-
-
 async def move_share_group(
     cluster: Cluster, group: str, offsets: Mapping[PartitionKey, int]
 ) -> None:

@@ -21,6 +21,7 @@ from tests.support.kafka.copied_cluster import (
     contents,
     end,
     source,
+    start_offsets,
 )
 from tests.support.kafka.single_broker import working_broker
 from tests.support.sweeps import sample
@@ -28,7 +29,7 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.client.acls import acls, add_acls
 from tidings.client.errors import BrokerRefused
 from tidings.client.quotas import change_quota, quotas
-from tidings.client.share_offsets import move_share_group, start_offsets
+from tidings.client.share_offsets import move_share_group
 from tidings.deployment.standalone import new_memory
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
 from tidings.maintenance.kafka_copy import copier, metadata, records

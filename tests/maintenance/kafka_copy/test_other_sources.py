@@ -15,6 +15,7 @@ from tests.support.kafka.copied_cluster import (
     append,
     contents,
     source,
+    start_offsets,
 )
 from tests.support.kafka.managed_service import (
     BROKER,
@@ -29,7 +30,7 @@ from tests.support.kafka.managed_service import (
 from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.quotas import change_quota, quotas
-from tidings.client.share_offsets import move_share_group, start_offsets
+from tidings.client.share_offsets import move_share_group
 from tidings.maintenance.kafka_copy.copier import MEMBERS_WAIT_S_MAX
 from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
 
@@ -196,6 +197,37 @@ async def test_groups_are_copied_after_the_source_has_stopped_listing_them(is_re
         assert sorted(groups) == ["billing", "workers"]
         assert {name: c.offset for name, c in groups["billing"].committed.items()} == {ORDERS: 2}
         assert await start_offsets((await service_of(new, {})).first, "workers") == {ORDERS: 1}
+
+
+@pytest.mark.parametrize(("lag", "start", "repeated"), [(0, 5, 1), (2, 1, 3), (-1, 1, 5)])
+@on_virtual_time
+async def test_share_group_whose_start_offset_trails_repeats_only_counted_jobs(
+    lag, start, repeated
+):
+    """A job arrives just after the lag was read, so it must not count as finished."""
+    copy, is_lag_read = Copy(), asyncio.Event()
+
+    def trail(response):
+        response["groups"][0]["topics"][0]["partitions"][0].update(start_offset=1, lag=lag)
+        is_lag_read.set()
+
+    async with source() as broker:
+        cluster = await service_of(broker, {"describe_share_group_offsets": trail})
+        await append(broker, ORDERS, {bytes([number]): b"job" for number in range(5)})
+        await move_share_group(cluster, "workers", {ORDERS: 1})
+        exchange = cluster.exchange
+
+        async def exchange_after_late_job(frame):
+            if is_lag_read.is_set() and broker.log.state.end_offset(ORDERS) == 5:
+                await append(broker, ORDERS, ONE)
+            return await exchange(frame)
+
+        cluster.exchange = exchange_after_late_job
+        account = await copy.run(broker, cluster=cluster)
+    assert account.partitions[0].repeated_jobs == {"workers": repeated}
+    assert "Share group workers may get up to" in " ".join(account.lines())
+    async with working_broker(copy.stores) as new:
+        assert await start_offsets((await service_of(new, {})).first, "workers") == {ORDERS: start}
 
 
 def with_member(is_running):

@@ -12,6 +12,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
 from tidings.client.consumer import consume
+from tidings.client.share_offsets import share_positions
 from tidings.core.entry import (
     EndTransaction,
     Inline,
@@ -147,6 +148,11 @@ async def contents(broker, *, committed=True):
         records = consume(cluster, topic, leaders, dict(starts), ends, committed=committed)
         result[topic] = starts, ends, sorted([record async for record in records])
     return result
+
+
+async def start_offsets(coordinator, group):
+    positions = await share_positions(coordinator, group)
+    return {name: position.start_offset for name, position in positions.items()}
 
 
 async def append(broker, name, pairs, *, codec=Compression.NONE, transaction=None, age_ms=0):

@@ -93,6 +93,8 @@ class PartitionAccount(msgspec.Struct, frozen=True, kw_only=True):
     remainder: Remainder | None
     moved_groups: dict[str, int]
     """The source's offset for each group that was moved back to `end_offset`."""
+    repeated_jobs: dict[str, int]
+    """For each share group, the most finished records that the copy delivers again."""
     lost_schema_writes: list[int]
     """The offsets of the records that Redpanda's registry ignores, which are left out."""
     first_retained_offset: int
@@ -123,6 +125,11 @@ class PartitionAccount(msgspec.Struct, frozen=True, kw_only=True):
             ).rstrip()
         for group, offset in self.moved_groups.items():
             yield f"Group {group} moves back from offset {offset} to {self.end_offset}."
+        for group, jobs in self.repeated_jobs.items():
+            yield (
+                f"Share group {group} may get up to {_counted(jobs, 'finished job')} again. To "
+                "avoid that, let it finish all jobs at the source."
+            )
         if self.lost_schema_writes:
             yield (
                 "Left out: the writes that Redpanda's registry ignores, at offset "

@@ -103,6 +103,12 @@ class Accountant:
                     for group, offset in committed.items()
                     if snapshot.stable_offset(name, offset) != offset
                 },
+                repeated_jobs={
+                    group: count
+                    for group in committed
+                    if group in snapshot.share_groups
+                    and (count := snapshot.repeated_jobs(group, name))
+                },
                 lost_schema_writes=sorted(offset for offset in lost_writes if offset >= start),
                 first_retained_offset=retained[name],
                 unread_by=unread[name],

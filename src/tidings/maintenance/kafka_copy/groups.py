@@ -4,7 +4,7 @@ Some services list a group only while it has members, and a move ends after the 
 stopped. So a group that was listed once is read in every later round too.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import batched, product
 
 from kio.schema.errors import ErrorCode
@@ -13,7 +13,7 @@ from tidings.client.admin import BATCHED_OFFSET_FETCH, SHARE, GroupCommits, comm
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
 from tidings.client.errors import BrokerRefused, check
-from tidings.client.share_offsets import start_offsets
+from tidings.client.share_offsets import share_positions
 from tidings.maintenance.copy.stores import for_each
 from tidings.maintenance.kafka_copy.snapshot import Commits, Snapshot
 from tidings.types import Offset, TopicPartition
@@ -29,6 +29,8 @@ CONCURRENT_REQUESTS_MAX = 64
 REMEMBERED_GROUPS_MAX = 100_000
 """Beyond this number, groups that are neither listed nor have offsets are forgotten."""
 
+type Ends = Mapping[tuple[str, int], int]
+
 
 class SourceGroups:
     """The groups of the source. Its methods raise `BrokerRefused` and `Unavailable`."""
@@ -42,8 +44,11 @@ class SourceGroups:
         # Node ids, until a read fails.
         self._coordinators: dict[str, int] = {}
 
-    async def add_to(self, snapshot: Snapshot) -> None:
-        """Add the offsets that groups have in the topics of a snapshot."""
+    async def add_to(self, snapshot: Snapshot, read_ends: Callable[[], Awaitable[Ends]]) -> None:
+        """Add the offsets that groups have in the topics of a snapshot.
+
+        `read_ends` returns the current end offsets of those topics.
+        """
         coordinators, self._coordinators = self._coordinators, {}
         listed, active = await self._list()
         coordinators |= listed
@@ -51,9 +56,10 @@ class SourceGroups:
         by_node: dict[int, list[str]] = {}
         for group, node_id in coordinators.items():
             by_node.setdefault(node_id, []).append(group)
+        ends = await read_ends() if any(self.seen[group] for group in coordinators) else {}
 
         async def read_share(share: tuple[int, int]) -> None:
-            await self._read_share(snapshot, by_node[share[1]], *share)
+            await self._read_share(snapshot, ends, by_node[share[1]], *share)
 
         await for_each([*product(range(CHANNELS), by_node)], read_share, CONCURRENT_REQUESTS_MAX)
         copied = snapshot.groups | snapshot.share_groups
@@ -113,7 +119,7 @@ class SourceGroups:
                 coordinators[group] = response.node_id
 
     async def _read_share(
-        self, snapshot: Snapshot, groups: Sequence[str], channel: int, node_id: int
+        self, snapshot: Snapshot, ends: Ends, groups: Sequence[str], channel: int, node_id: int
     ) -> None:
         """Read one channel's share of a coordinator's groups."""
         first = await self._cluster.broker(node_id)
@@ -123,7 +129,7 @@ class SourceGroups:
         for chunk in chunks[channel::CHANNELS]:
             await _read_commits(snapshot, await self._cluster.broker(node_id, channel), chunk)
         for group in [group for group in groups if self.seen[group]][channel::CHANNELS]:
-            await _read_starts(snapshot, await self._cluster.broker(node_id, channel), group)
+            await _read_starts(snapshot, ends, await self._cluster.broker(node_id, channel), group)
 
 
 async def _read_commits(snapshot: Snapshot, coordinator: Connection, groups: Sequence[str]) -> None:
@@ -142,14 +148,26 @@ async def _read_commits(snapshot: Snapshot, coordinator: Connection, groups: Seq
             snapshot.groups[group] = commits
 
 
-async def _read_starts(snapshot: Snapshot, coordinator: Connection, group: str) -> None:
+async def _read_starts(
+    snapshot: Snapshot, earlier_ends: Ends, coordinator: Connection, group: str
+) -> None:
+    """Read where a share group continues.
+
+    Kafka stores a start offset late. A lag of 0 shows that the group has finished all records that
+    existed before the lag was read.
+    """
     try:
-        starts = await start_offsets(coordinator, group)
+        positions = await share_positions(coordinator, group)
     except BrokerRefused as refused:
         _is_readable(snapshot, group, refused.code)
         return
-    if commits := _selected(snapshot, {name: (offset, "") for name, offset in starts.items()}):
+    starts = {
+        name: (max(start, earlier_ends.get(name, 0)) if lag == 0 else start, "")
+        for name, (start, lag) in positions.items()
+    }
+    if commits := _selected(snapshot, starts):
         snapshot.share_groups[group] = commits
+        snapshot.share_lags[group] = {name: positions[name].lag for name in commits}
 
 
 def _is_readable(snapshot: Snapshot, group: str, code: int) -> bool:

@@ -58,6 +58,8 @@ class Snapshot(NamedTuple):
     partitions: dict[TopicPartition, SourcePartition]
     groups: dict[str, Commits]
     share_groups: dict[str, Commits]
+    share_lags: dict[str, dict[TopicPartition, int | None]]
+    """The unfinished records of each share group; None if the source does not report them."""
     documents: dict[str, bytes]
     """ACLs and quotas, as shared documents."""
     active_groups: list[str]
@@ -79,6 +81,12 @@ class Snapshot(NamedTuple):
         """Return a group's offset in the copy, which ends before the first open transaction."""
         partition = self.partitions[name]
         return partition.stable if partition.stable < offset <= partition.end else offset
+
+    def repeated_jobs(self, group: str, name: TopicPartition) -> int:
+        """Return how many records a share group may have finished after its offset in the copy."""
+        partition, lag = self.partitions[name], self.share_lags[group][name]
+        offset = self.stable_offset(name, self.share_groups[group][name][0])
+        return max(partition.end - max(offset, partition.start) - (lag or 0), 0)
 
     def activity_since(self, earlier: Snapshot) -> Iterator[str]:
         """Describe each sign that clients still use the source."""

@@ -105,11 +105,13 @@ class KafkaSource:
 
     async def snapshot(self) -> Snapshot:
         """Read the current state."""
-        snapshot = Snapshot({}, {}, {}, {}, {}, [], [], [], [], [])
+        snapshot = Snapshot({}, {}, {}, {}, {}, {}, [], [], [], [], [])
         summaries = await self._summaries(snapshot)
         await self._add_topics(snapshot, summaries)
         await self._add_documents(snapshot)
-        await self.groups.add_to(snapshot)
+        await self.groups.add_to(
+            snapshot, lambda: offsets_of(self.cluster, summaries, is_complete=True)
+        )
         # The stable offset is read LAST. So it is below the end only if a transaction is open.
         starts, ends, stables = [
             await offsets_of(self.cluster, summaries, time, committed=is_stable, is_complete=True)
