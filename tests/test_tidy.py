@@ -263,6 +263,19 @@ def test_invariants_cited_in_assertions_are_defined() -> None:
     assert undefined == []
 
 
+def direct_topic_creations(tree: ast.Module) -> list[int]:
+    return [
+        node.lineno
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Attribute) and node.attr == "create_topic"
+    ]
+
+
+def test_broker_and_library_create_topics_with_one_function() -> None:
+    paths = [path for path in MODULES if path.relative_to(SOURCE).parts[0] in ("kafka", "embedded")]
+    assert offenders(paths, direct_topic_creations) == []
+
+
 def test_no_file_has_unfinished_work_markers() -> None:
     paths = [*MODULES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "benchmarks").rglob("*.py")]
     assert [path for path in paths if UNFINISHED.search(path.read_text())] == []

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tidings.topics.names import NAME_CHARACTERS_MAX, Names, name_refusal
+from tidings.core.topics import SimilarNames
+from tidings.topics.names import NAME_CHARACTERS_MAX, name_refusal
 
 
 @pytest.mark.parametrize("name", ["a", "A.b_c-1", "...", "_", "a" * NAME_CHARACTERS_MAX])
@@ -18,10 +19,10 @@ def test_invalid_topic_name_is_rejected(name: str) -> None:
 
 
 def test_dots_and_underscores_collide() -> None:
-    assert Names(["x", "a.b"]).colliding("a_b") == "a.b"
-    assert Names(["a.b_c"]).colliding("a.b.c") == "a.b_c"
+    assert SimilarNames(["x", "a.b"]).other_than("a_b") == "a.b"
+    assert SimilarNames(["a.b_c"]).other_than("a.b.c") == "a.b_c"
 
 
 def test_identical_or_unrelated_names_do_not_collide() -> None:
-    assert Names(["a_b", "a-b", "ab"]).colliding("a_b") is None
-    assert Names(["a.b"]).colliding("ab") is None
+    assert SimilarNames(["a_b", "a-b", "ab"]).other_than("a_b") is None
+    assert SimilarNames(["a.b"]).other_than("ab") is None

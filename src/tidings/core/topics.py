@@ -4,6 +4,8 @@ A topic that is deleted and created again is a new topic: it has another id, and
 begin at offset 0.
 """
 
+from collections.abc import Iterable
+
 import msgspec
 
 from tidings.core.entry import AlterTopic, CreatePartitions, CreateTopic
@@ -26,6 +28,33 @@ class Topic(msgspec.Struct, frozen=True, array_like=True):
     """The index page that was open at topic creation. Earlier pages have no data for the topic."""
 
 
+class SimilarNames:
+    """Finds the topic names that differ from a name only in '.' and '_'."""
+
+    def __init__(self, names: Iterable[str] = ()) -> None:
+        # A copy from another broker, or an old release, may have created several with one key.
+        self._by_key: dict[str, list[str]] = {}
+        for name in names:
+            self.add(name)
+
+    def other_than(self, name: str) -> str | None:
+        """Return a name that is similar to `name`, but not the same, or None."""
+        similar = self._by_key.get(name.replace(".", "_"), ())
+        return next((other for other in similar if other != name), None)
+
+    def add(self, name: str) -> None:
+        """Add a name."""
+        if "_" in (key := name.replace(".", "_")):
+            self._by_key.setdefault(key, []).append(name)
+
+    def remove(self, name: str) -> None:
+        """Remove a name that was added."""
+        if "_" in (key := name.replace(".", "_")):
+            self._by_key[key].remove(name)
+            if not self._by_key[key]:
+                del self._by_key[key]
+
+
 class Topics:
     """All topics that exist."""
 
@@ -35,6 +64,7 @@ class Topics:
         self.names = {topic.topic_id: name for name, topic in self.by_name.items()}
         self.config_names = {name for topic in self.by_name.values() for name in topic.configs}
         """The configs that some topic sets, and perhaps some that are no longer set."""
+        self.similar_names = SimilarNames(self.by_name)
 
     def has_partition(self, name: TopicPartition) -> bool:
         """Whether the topic exists and has this partition."""
@@ -51,6 +81,7 @@ class Topics:
             operation.topic_id, operation.partition_count, operation.configs, slot, page
         )
         self.names[operation.topic_id] = operation.topic
+        self.similar_names.add(operation.topic)
         self.config_names.update(operation.configs)
         return Done()
 
@@ -59,6 +90,7 @@ class Topics:
         topic = self.by_name.pop(name, None)
         if topic is not None:
             del self.names[topic.topic_id]
+            self.similar_names.remove(name)
         return topic
 
     def create_partitions(self, operation: CreatePartitions) -> Done | Refused:

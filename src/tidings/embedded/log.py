@@ -38,7 +38,7 @@ from tidings.system import extras
 from tidings.topics.aborted import CommittedSnapshot
 from tidings.topics.append_rules import rules_of
 from tidings.topics.configs import own_configs, parse_configs
-from tidings.topics.names import colliding_name, name_refusal
+from tidings.topics.creation import create_topic
 from tidings.topics.offsets_by_time import NOTHING, first_at
 from tidings.topics.share_documents import start_added_partitions
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
@@ -92,12 +92,7 @@ class EmbeddedLog:
         topic, partitions = text(topic, "a topic's name"), whole(partitions, "partitions")
         parsed = _parsed(texts(configs or {}, "config"))
         with self._lifetime.write():
-            if reason := name_refusal(topic):
-                raise InvalidRequest(reason)
-            other = colliding_name(topic, self._log.state.topics)
-            if other is not None:
-                raise InvalidRequest(f"{topic} and {other} differ only in '.' and '_'")
-            return await self._log.create_topic(topic, partitions, configs=parsed)
+            return await create_topic(self._log, topic, partitions, parsed)
 
     async def create_partitions(self, topic: str, partitions: int) -> None:
         """Increase the partition count to `partitions`. Keys may then map to other partitions.

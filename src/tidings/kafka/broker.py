@@ -49,6 +49,7 @@ from tidings.ports import BlobStore, Clock, OrderStore
 from tidings.protocol.security.acls import CLUSTER_NAME
 from tidings.protocol.security.principal import Client
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.system.log_throttle import LogThrottle
 from tidings.topics.names import OFFSETS_TOPIC
 from tidings.topics.transactions.transaction_coordinator import TransactionCoordinator
 from tidings.topics.workers import NoThreads, Workers
@@ -109,6 +110,9 @@ class Broker:
 
     more_metrics: list[Callable[[], Iterable[Family]]] = field(default_factory=list)
     """Callbacks that return the metrics of the hosted services."""
+
+    refused_creations: LogThrottle = field(default_factory=LogThrottle)
+    """Limits the warnings about topics that cannot be created automatically."""
 
     refused_replicas: int = 0
     """The latest replication factor that was refused for lack of brokers."""

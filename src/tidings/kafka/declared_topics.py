@@ -7,8 +7,7 @@ from tidings.deployment.waiting import wait_for_stores
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.kafka.broker import Broker
 from tidings.kafka.settings import DeclaredTopic
-from tidings.topics.configs import stored_configs
-from tidings.topics.names import colliding_name
+from tidings.topics.creation import create_topic
 
 logger = logging.getLogger(__name__)
 
@@ -37,11 +36,9 @@ async def _create_or_log(broker: Broker, topic: DeclaredTopic) -> None:
 async def _create(broker: Broker, topic: DeclaredTopic) -> None:
     existing = broker.log.state.topics.get(topic.name)
     if existing is None:
-        if other := colliding_name(topic.name, broker.log.state.topics):
-            raise InvalidRequest(f"its name differs from {other} only in '.' and '_'")
         count = topic.partition_count or broker.configs.num_partitions
-        configs = stored_configs(dict(topic.configs), topic.replication_factor)
-        if await broker.log.create_topic(topic.name, count, configs=configs):
+        configs, replicas = dict(topic.configs), topic.replication_factor
+        if await create_topic(broker.log, topic.name, count, configs, replicas=replicas):
             logger.info("created the topic %s with %d partitions", topic.name, count)
     elif topic.partition_count not in (None, existing.partition_count) or any(
         existing.configs.get(name) != value for name, value in topic.configs

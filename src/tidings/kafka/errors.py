@@ -21,10 +21,12 @@ from tidings.errors import (
     UnknownProducer,
     UnknownTopicOrPartition,
 )
+from tidings.topics.names import InvalidTopicName
 
 CODE_OF_ERROR: dict[type[TidingsError], ErrorCode] = {
     # Not retriable.
     InvalidRequest: ErrorCode.invalid_request,
+    InvalidTopicName: ErrorCode.invalid_topic_exception,
     # Clients refresh their metadata and retry.
     UnknownTopicOrPartition: ErrorCode.unknown_topic_or_partition,
     # Consumers apply their offset reset policy.

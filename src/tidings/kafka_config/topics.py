@@ -1,10 +1,11 @@
 """Translates `KAFKA_CREATE_TOPICS`, which declares topics for the wurstmeister/kafka image."""
 
+from tidings.core.topics import SimilarNames
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.settings import PARTITION_COUNT_MAX, DeclaredTopic
 from tidings.kafka_config.properties import Properties, Property
-from tidings.topics.names import Names, name_refusal
+from tidings.topics.names import InvalidTopicName, check_new_name
 
 CREATE_TOPICS = "create.topics"
 """Not one of Kafka's properties. `add_environment` puts each topic on a line of its own."""
@@ -24,28 +25,25 @@ def translate_topics(properties: Properties) -> tuple[DeclaredTopic, ...]:
     if declarations is None:
         return ()
     topics: dict[str, DeclaredTopic] = {}
-    names = Names(topics)
+    names = SimilarNames()
     for line in filter(str.strip, declarations.value.splitlines()):
-        topic = _topic(Property(line.strip(), declarations.source))
+        topic = _topic(Property(line.strip(), declarations.source), names)
         if topics.get(topic.name, topic) != topic:
             raise declarations.error(f"{topic.name} is declared twice, with different values.")
-        if other := names.colliding(topic.name):
-            raise declarations.error(f"{topic.name} and {other} differ only in '.' and '_'.")
         topics[topic.name] = topic
         names.add(topic.name)
     return tuple(topics.values())
 
 
-def _topic(declaration: Property) -> DeclaredTopic:
+def _topic(declaration: Property, earlier: SimilarNames) -> DeclaredTopic:
     fields = [field.strip() for field in declaration.value.split(":", 3)]
     name, partitions, replicas, policy = [*fields, "", "", ""][:4]
-    if reason := name_refusal(name):
-        raise declaration.error(f"{reason}. {_FORM}")
     try:
+        check_new_name(name, earlier)
         configs = (
             {"cleanup.policy": TOPIC_CONFIGS["cleanup.policy"].parse(policy)} if policy else {}
         )
-    except InvalidConfig as error:
+    except (InvalidTopicName, InvalidConfig) as error:
         raise declaration.error(f"{error}. {_FORM}") from error
     return DeclaredTopic(
         name,

@@ -1,6 +1,6 @@
 """Kafka's rules for topics, shared by the broker and the embedded library.
 
-- `names` validates topic names.
+- `names` validates topic names, and `creation` creates topics.
 - `configs` validates the configs that a client sets.
 - `append_rules` validates a batch before it is stored, and applies the topic's configs.
 - `schema_validation` refuses records without a registered schema, if their topic requires one.

@@ -1,7 +1,9 @@
 """Kafka's rules for topic names."""
 
 import re
-from collections.abc import Iterable
+
+from tidings.core.topics import SimilarNames
+from tidings.errors import InvalidRequest
 
 NAME_CHARACTERS_MAX = 249
 """The maximum length of a topic name."""
@@ -35,31 +37,28 @@ def name_refusal(name: str) -> str | None:
     return None
 
 
-class Names:
-    """Detects collisions between topic names that differ only in '.' and '_', as Kafka does."""
-
-    def __init__(self, existing: Iterable[str]) -> None:
-        """`existing` are the names of the existing topics."""
-        self._existing = existing
-        # Names by their form with '_' only. Built lazily, since most names have neither character.
-        self._known: dict[str, str] | None = None
-
-    def colliding(self, name: str) -> str | None:
-        """Return a topic whose name differs from `name` only in '.' and '_', or None."""
-        folded = name.replace(".", "_")
-        if "_" not in folded:
-            return None
-        if self._known is None:
-            self._known = {existing.replace(".", "_"): existing for existing in self._existing}
-        other = self._known.get(folded)
-        return None if other == name else other
-
-    def add(self, name: str) -> None:
-        """Add the name of a topic that is about to be created."""
-        if self._known is not None:
-            self._known[name.replace(".", "_")] = name
+class InvalidTopicName(InvalidRequest):
+    """No new topic may have this name."""
 
 
-def colliding_name(name: str, existing: Iterable[str]) -> str | None:
-    """Return an existing topic that collides with `name`; Kafka treats '.' and '_' as equal."""
-    return Names(existing).colliding(name)
+class CollidingName(InvalidTopicName):
+    """A name differs from another only in '.' and '_', which Kafka's metrics cannot tell apart."""
+
+    def __init__(self, name: str, other: str) -> None:
+        super().__init__(f"{name} and {other} differ only in '.' and '_'; choose another name")
+        self.other = other
+
+
+def check_new_name(name: str, *taken: SimilarNames) -> None:
+    """Check the name of a new topic beside those of existing or planned topics.
+
+    Raises:
+        InvalidTopicName: No topic may have this name.
+    """
+    if reason := name_refusal(name):
+        raise InvalidTopicName(reason)
+    if name == METADATA_TOPIC:
+        raise InvalidTopicName(f"the name {name} is reserved; choose another name")
+    for names in taken:
+        if other := names.other_than(name):
+            raise CollidingName(name, other)

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from tests.support.kafka.configured_log import ConfiguredLog
 from tidings.core.shared_documents import SharedDocuments
+from tidings.core.topics import Topics
 from tidings.errors import TidingsError
 from tidings.types import TopicPartition
 
@@ -20,6 +21,7 @@ class TopicsState:
     topics: dict[str, Topic] = field(default_factory=dict)
     topic_ids: dict[bytes, str] = field(default_factory=dict)
     shared: SharedDocuments = field(default_factory=SharedDocuments)
+    topic_table: Topics = field(default_factory=Topics)
 
     def has_partition(self, name: TopicPartition) -> bool:
         topic = self.topics.get(name.topic)

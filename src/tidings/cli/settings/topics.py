@@ -5,8 +5,9 @@ from collections.abc import Mapping
 import click
 
 from tidings.cli.settings.resolution import Setting
+from tidings.core.topics import SimilarNames
 from tidings.kafka.settings import PARTITION_COUNT_MAX, DeclaredTopic
-from tidings.topics.names import colliding_name, name_refusal
+from tidings.topics.names import CollidingName, InvalidTopicName, check_new_name
 
 TOPIC_METAVAR = "NAME[:PARTITIONS]"
 
@@ -20,13 +21,18 @@ def read_topics(
     """Parse the values of `--topic`; a click callback."""
     del context, parameter
     topics: dict[str, int | None] = {}
+    names = SimilarNames()
     for text in texts:
         name, colon, digits = text.partition(":")
-        if reason := name_refusal(name):
-            raise click.BadParameter(f"{reason}. Repeat the option for several topics.")
+        try:
+            check_new_name(name, names)
+        except InvalidTopicName as error:
+            remedy = (
+                "" if isinstance(error, CollidingName) else " Repeat the option for several topics."
+            )
+            raise click.BadParameter(f"{error}.{remedy}") from error
+        names.add(name)
         count = _read_count(text, digits) if colon else None
-        if other := colliding_name(name, topics):
-            raise click.BadParameter(f"{name} and {other} differ only in '.' and '_'.")
         if topics.setdefault(name, count) != count:
             raise click.BadParameter(f"{name} is given twice, with different partition counts.")
     return topics

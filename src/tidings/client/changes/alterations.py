@@ -28,7 +28,9 @@ class Alteration:
     has_units: bool = True
     """Whether values such as `7d` and `1GiB` are converted, or passed to the broker as they are."""
     doubts_units: bool = False
-    """Whether a stricter limit with an unclear unit is confirmed even if it deletes nothing yet."""
+    """Whether the plan spells out durations and sizes, and asks about a stricter limit with an
+    unclear unit even if that deletes nothing yet.
+    """
     replaces_overrides: bool = False
     """Whether a default for all brokers also replaces the own value of the only broker."""
 
@@ -64,7 +66,7 @@ async def plan_alteration(cluster: Cluster, change: Alteration) -> Plan:
     # A mistaken unit deletes the records that arrive later too.
     is_doubtful = change.doubts_units and any(is_unclear(v or "") for v in change.configs.values())
     destroys = bool(lines or (losses and is_doubtful))
-    words = in_words(configs)
+    words = in_words(configs) if change.doubts_units else []
     if len(lines) == 1:
         words, lines = words + lines, []
     elif lines:

@@ -29,7 +29,7 @@ from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import Refusal
 from tidings.system.log_throttle import LogThrottle
 from tidings.topics.append_rules import Accepted, rules_of
-from tidings.topics.names import colliding_name, name_refusal
+from tidings.topics.creation import create_topic
 from tidings.topics.share_documents import ShareKey
 from tidings.topics.share_letters import ShareLetters
 from tidings.topics.workers import Workers
@@ -240,7 +240,7 @@ class DeadLetters:
                 f"the topic name {name!r} must begin with {prefix!r}; see {DEAD_LETTER_PREFIX}"
             )
         if name not in state.topics and self._cluster.value(DEAD_LETTER_AUTO_CREATE) == "true":
-            await self._create(name)
+            await create_topic(self._log, name, self._cluster.num_partitions, {ENABLE: "true"})
         topic = self._enabled_topic(name)
         return topic, TopicPartition(name, live.key.partition % topic.partition_count)
 
@@ -251,10 +251,3 @@ class DeadLetters:
         if not self._log.config_of(topic).errors_deadletterqueue_group_enable:
             raise InvalidRequest(f"topic {name} takes no dead letters; set {ENABLE}=true")
         return topic
-
-    async def _create(self, name: str) -> None:
-        if reason := name_refusal(name):
-            raise InvalidRequest(reason)
-        if other := colliding_name(name, self._log.state.topics):
-            raise InvalidRequest(f"the topic name {name} collides with {other}")
-        await self._log.create_topic(name, self._cluster.num_partitions, configs={ENABLE: "true"})

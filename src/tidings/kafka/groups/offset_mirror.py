@@ -25,6 +25,7 @@ from tidings.pacing import Pace, slices
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import Compression, read_header
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.topics.creation import create_topic
 from tidings.topics.names import OFFSETS_TOPIC
 from tidings.topics.workers import Workers
 from tidings.types import Offset, TopicPartition
@@ -89,7 +90,7 @@ class OffsetMirror:
         while True:
             try:
                 if self._creates and OFFSETS_TOPIC not in self._log.state.topics:
-                    await self._log.create_topic(OFFSETS_TOPIC, configs=CONFIGS)
+                    await create_topic(self._log, OFFSETS_TOPIC, 1, CONFIGS)
                 if target := self._target():
                     await self._follow(target)
             except TidingsError as error:

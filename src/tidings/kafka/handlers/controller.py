@@ -25,9 +25,7 @@ from tidings.kafka.handlers.api_versions import FEATURES
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
 from tidings.protocol.wire.schema import Entity
-
-METADATA_TOPIC = "__cluster_metadata"
-"""The name of Kafka's metadata log."""
+from tidings.topics.names import METADATA_TOPIC
 
 _EPOCH = 0
 """The leader epoch of the metadata log. It is constant, because there are no elections."""

@@ -12,6 +12,8 @@ spreads clients over the brokers. A client with a known zone gets leaders in tha
     v12  topics by id in requests
 """
 
+import asyncio
+import logging
 import uuid
 from collections.abc import AsyncIterator
 from typing import Any
@@ -38,8 +40,11 @@ from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import encode_item_paced, field
 from tidings.protocol.wire.paced_encoding import EncodingPace
 from tidings.protocol.wire.schema import Entity
-from tidings.topics.configs import replication_factor, stored_configs
-from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
+from tidings.topics.configs import replication_factor
+from tidings.topics.creation import create_topic
+from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, CollidingName, name_refusal
+
+logger = logging.getLogger(__name__)
 
 OPERATIONS_NOT_REQUESTED = -(2**31)
 """The sentinel value for authorized operations that the client did not request."""
@@ -243,8 +248,13 @@ def _missing(
 
 async def _create_topic(broker: Broker, name: str) -> None:
     factor = min(broker.configs.replication_factor, broker_count(broker.brokers))
-    configs = stored_configs({}, factor)
-    await broker.log.create_topic(name, broker.configs.num_partitions, configs=configs)
+    try:
+        await create_topic(broker.log, name, broker.configs.num_partitions, {}, replicas=factor)
+    except CollidingName as error:
+        # As in Kafka, the client learns only that the topic does not exist.
+        now_s = asyncio.get_running_loop().time()
+        if (more := broker.refused_creations.suffix(CollidingName, now_s)) is not None:
+            logger.warning("cannot create a topic for a client: %s%s", error, more)
 
 
 def _leader_epoch(broker: Broker, context: Context) -> int:

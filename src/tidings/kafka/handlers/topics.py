@@ -21,7 +21,7 @@ CreatePartitions differs between versions only in its encoding.
 
 import logging
 import uuid
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -30,7 +30,7 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.topology import InternalTopic
-from tidings.core.topics import Topic
+from tidings.core.topics import SimilarNames, Topic
 from tidings.errors import TidingsError, UnknownTopicOrPartition
 from tidings.inputs.config_type import check_release
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
@@ -67,9 +67,9 @@ from tidings.topics.configs import (
     earlier_counts,
     parse_configs,
     replication_factor,
-    stored_configs,
 )
-from tidings.topics.names import METADATA_TOPIC, Names, name_refusal
+from tidings.topics.creation import create_topic
+from tidings.topics.names import METADATA_TOPIC, CollidingName, check_new_name
 from tidings.topics.share_documents import start_added_partitions
 
 logger = logging.getLogger(__name__)
@@ -140,7 +140,7 @@ async def _create_all(
     """Create topics, and return the errors and the plans by topic name."""
     duplicates = await repeated(topic.name for topic in topics)
     refusals: dict[str, Refusal] = dict.fromkeys(duplicates, _NAMED_TWICE)
-    plans = _Plans(broker.log.state.topics)
+    plans = _Plans()
     async for topic in Pace().over(topics):
         if topic.name not in refusals:
             try:
@@ -166,9 +166,9 @@ def _named_twice(identity: Values) -> Values:
 class _Plans:
     """The topics that one request is about to create."""
 
-    def __init__(self, existing: Iterable[str]) -> None:
+    def __init__(self) -> None:
         self.by_name: dict[str, _NewTopic] = {}
-        self.names = Names(existing)
+        self.names = SimilarNames()
         self.partition_count = 0
 
     def add(self, plan: _NewTopic) -> None:
@@ -208,19 +208,15 @@ def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans
     return _NewTopic(topic.name, count, factor, configs, assigned)
 
 
-def _check_name(broker: Broker, context: Context, name: str, names: Names) -> None:
-    if reason := name_refusal(name):
-        raise ItemError(ErrorCode.invalid_topic_exception, reason)
+def _check_name(broker: Broker, context: Context, name: str, planned: SimilarNames) -> None:
     if name in broker.log.state.topics:
         raise _already_exists(name)
-    other = names.colliding(name)
-    if other is not None:
-        if not context.allows_silently(DESCRIBE_TOPIC, other):
-            other = "another topic"
-        raise ItemError(
-            ErrorCode.invalid_topic_exception,
-            f"{name} and {other} differ only in '.' and '_'; choose another name",
-        )
+    try:
+        check_new_name(name, broker.log.state.topic_table.similar_names, planned)
+    except CollidingName as error:
+        if not context.allows_silently(DESCRIBE_TOPIC, error.other):
+            raise CollidingName(name, "another topic") from None
+        raise
 
 
 def _already_exists(name: str) -> ItemError:
@@ -297,11 +293,14 @@ async def _create(
     if validate_only:
         return None
     name = plan.name
-    configs = stored_configs(plan.configs, plan.replication_factor)
     try:
         _spend_partitions(broker, context, plan.partition_count, strict_from=6)
-        if not await broker.log.create_topic(name, plan.partition_count, configs=configs):
+        count, factor = plan.partition_count, plan.replication_factor
+        if not await create_topic(broker.log, name, count, plan.configs, replicas=factor):
             return _already_exists(name)
+    except CollidingName:
+        # Another request has just created that topic, and its name may be hidden from this user.
+        return CollidingName(name, "another topic")
     except REFUSALS as refusal:
         return refusal
     topic = broker.log.state.topics.get(name)

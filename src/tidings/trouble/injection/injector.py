@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -22,7 +23,8 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
 )
 from tidings.protocol.wire.codec import Buffers, field
-from tidings.topics.names import name_refusal
+from tidings.topics.creation import create_topic
+from tidings.topics.names import InvalidTopicName
 from tidings.topics.share_documents import ShareKey, start_at_first_record
 from tidings.trouble.cluster.exchange import (
     COORDINATOR_APIS,
@@ -301,9 +303,9 @@ class _Run:
             names = [topic.name for topic in request.body.topics or ()]
         for name in names:
             # A stream processor creates its internal topics itself, with its own configs.
-            is_wanted = name and not name_refusal(name) and not is_internal(name)
-            if is_wanted and name not in broker.log.state.topics:
-                await broker.log.create_topic(name, broker.configs.num_partitions)
+            if name and not is_internal(name) and name not in broker.log.state.topics:
+                with suppress(InvalidTopicName):
+                    await create_topic(broker.log, name, broker.configs.num_partitions, {})
 
     async def _position(self, request: ClientRequest) -> None:
         """Commit offset 0 for each requested partition in which the group has no offset yet."""
