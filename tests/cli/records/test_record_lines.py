@@ -157,6 +157,13 @@ def test_format_string_uses_kcat_placeholders(run: Run) -> None:
     assert "Unknown field %x" in run("consume", "orders", "--format", "%x", status=2).stderr
 
 
+@pytest.mark.parametrize("options", [[], ["--decode"], ["--last", "3"]])
+def test_size_of_null_is_minus_one_as_in_kcat(run, kafka, options) -> None:
+    kafka.create_topic("sizes")
+    kafka.append("sizes", [NewRecord(b"", b"a"), NewRecord(None, b""), NewRecord(b"xy", None)])
+    assert run("consume", "sizes", "--format", "%K/%S ", *options).stdout == "1/0 0/-1 -1/2 "
+
+
 @pytest.mark.parametrize(
     "line", ["7", '{"value": 1, "key": {"base64": "?"}}', '{"partition": "x"}', '{"value": "a"']
 )

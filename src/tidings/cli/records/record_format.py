@@ -12,8 +12,9 @@ from tidings.protocol.batches.headers import Headers, name_bytes
 
 FORMAT_HELP = (
     "Print each record with this format string. No newline is added. %s is the value, %k the key, "
-    "%h the headers, %t the topic, %p the partition, %o the offset, and %T the timestamp. The "
-    "escapes \\n and \\t are supported."
+    "%h the headers, %t the topic, %p the partition, %o the offset, and %T the timestamp. %S and "
+    "%K are the sizes of the value and the key, or -1 for null. The escapes \\n and \\t are "
+    "supported."
 )
 
 _TOKEN = re.compile(rb"%(.?)|\\(x[0-9a-fA-F]{2}|.?)", re.DOTALL)
@@ -34,13 +35,19 @@ def _headers_text(headers: Headers) -> bytes:
     return b",".join([name_bytes(name) + b"=" + (value or b"") for name, value in headers])
 
 
+def _sizes(printed: list[bytes], stored: list[bytes | None]) -> list[int]:
+    if all(printed):
+        return [*map(len, printed)]
+    return [-1 if data is None else len(text) for text, data in zip(printed, stored, strict=True)]
+
+
 _Column = Callable[[Printable], Sequence[object]]
 
 _FIELDS: dict[bytes, tuple[bytes, _Column]] = {
     b"s": (b"%s", attrgetter("values")),
-    b"S": (b"%d", lambda printable: [*map(len, printable.values)]),
+    b"S": (b"%d", lambda printable: _sizes(printable.values, printable.records.values)),
     b"k": (b"%s", attrgetter("keys")),
-    b"K": (b"%d", lambda printable: [*map(len, printable.keys)]),
+    b"K": (b"%d", lambda printable: _sizes(printable.keys, printable.records.keys)),
     b"t": (b"%s", lambda printable: [printable.topic.encode()] * len(printable.values)),
     b"p": (b"%d", attrgetter("partitions")),
     b"o": (b"%d", attrgetter("records.offsets")),
