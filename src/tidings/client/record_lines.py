@@ -16,6 +16,7 @@ from tidings.client.kcat_lines import with_base64
 from tidings.client.loading.source_offsets import Source
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX
+from tidings.inputs.rows.model import TOO_DEEP
 from tidings.inputs.text import decode_line
 from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.headers import Headers, name_bytes, name_of
@@ -69,6 +70,7 @@ class _Line(_Place, forbid_unknown_fields=True):
 
 _decode_line = msgspec.json.Decoder(_Line).decode
 _decode_string = msgspec.json.Decoder(str).decode
+_decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 class RecordLine(msgspec.Struct, frozen=True):
@@ -170,7 +172,7 @@ def bytes_of(document: bytes) -> bytes | None:
     """Convert a result of `content` back to bytes. Other values are serialized as JSON.
 
     Raises:
-        InvalidRequest: The base64 is invalid.
+        InvalidRequest: The base64 is invalid, or the document is nested too deeply.
     """
     if document == NULL:
         return None
@@ -179,16 +181,21 @@ def bytes_of(document: bytes) -> bytes | None:
             return _decode_string(document).encode()
         if encoded := _base64_of(document):
             return base64.b64decode(_decode_string(encoded), validate=True)
+        return msgspec.json.format(document, indent=-1)
     except ValueError as error:
         raise InvalidRequest(f"invalid base64 or string: {error}") from error
-    return msgspec.json.format(document, indent=-1)
+    except RecursionError:
+        raise InvalidRequest(TOO_DEEP) from None
 
 
 def _base64_of(document: bytes) -> msgspec.Raw | None:
     """Return the member of an object that has only the member `base64`."""
     if not document.startswith(b"{"):
         return None
-    members = msgspec.json.decode(document, type=dict[str, msgspec.Raw])
+    try:
+        members = _decode_members(document)
+    except RecursionError:
+        return None
     return members["base64"] if list(members) == ["base64"] else None
 
 
@@ -198,7 +205,7 @@ def is_record_line(line: bytes) -> bool:
         return False
     try:
         _decode_line(line := with_base64(line))
-        names = msgspec.json.decode(line, type=dict[str, msgspec.Raw]).keys()
+        names = _decode_members(line).keys()
     except ValueError, RecursionError:
         return False
     return any(names >= fields for fields in _TELLING_FIELDS)

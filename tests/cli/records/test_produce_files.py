@@ -89,6 +89,20 @@ def test_unknown_key_field_is_refused(run, write, field) -> None:
     assert "Nothing was sent: line 1: there is no field" in result.stderr
 
 
+@pytest.mark.parametrize("depth", [50_000, 200_000, 2_000_000])
+@pytest.mark.parametrize(("opening", "closing"), [('{"key":', "}"), ("[", "]")])
+@pytest.mark.parametrize(
+    "options", ["--key-field key", "--key-field key.key", "--key-field key --format json", "--json"]
+)
+def test_deeply_nested_key_is_sent_or_refused_by_its_line(
+    run, kafka, *, depth, opening, closing, options
+) -> None:
+    key = opening * depth + "1" + closing * depth
+    line = f'{{"value": null, "key": {key}}}'
+    result = run("produce", "orders", *options.split(), stdin=line, status=None)
+    assert len(stored(kafka)) == 1 or re.search("Error: .*line 1", result.stderr), result.exception
+
+
 def test_format_option_sends_file_whole_or_by_line(run, kafka, write) -> None:
     file = write("orders.csv", "a\rb\n")
     run("produce", "orders", "--file", file, "--format", "whole", "--constant-key", "k")

@@ -10,6 +10,8 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.rows.columns import TYPES
 from tidings.inputs.text import read_separator
 
+TOO_DEEP = "the JSON is nested too deeply"
+
 _SHOWN_NAMES = 20
 
 _members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
@@ -98,14 +100,16 @@ def field_of(document: bytes, name: str) -> bytes:
     """Return a field of a row as JSON. Dots in `name` select nested fields.
 
     Raises:
-        InvalidRequest: The field is missing or null.
+        InvalidRequest: The field is missing or null, or the row is nested too deeply.
     """
     content, rest = document, name
     while True:
         try:
             members = _members(content)
-        except ValueError, RecursionError:
+        except ValueError:
             raise InvalidRequest(f"there is no field {name!r}: expected an object") from None
+        except RecursionError:
+            raise InvalidRequest(TOO_DEEP) from None
         if rest in members:
             break
         outer, _, rest = rest.partition(".")

@@ -286,7 +286,7 @@ class _Upload:
         try:
             first = rows[0].document if rows else b"{}"
             fields = list(msgspec.json.decode(first, type=dict[str, msgspec.Raw]))
-        except ValueError:
+        except ValueError, RecursionError:
             fields = []
         count = Survey(self.records()).count
         warnings = [f"Warning: {warning}" for warning in self._encoders.warnings()]
