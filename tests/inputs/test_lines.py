@@ -42,6 +42,17 @@ def test_cr_delimited_lines_do_not_depend_on_chunk_boundaries(monkeypatch):
         assert [*chain.from_iterable(batches)] == [*enumerate(content.splitlines(), 1)]
 
 
+@pytest.mark.usefixtures("_small_chunks")
+@pytest.mark.parametrize("start", [b"", START])
+def test_caller_can_allow_longer_lines(monkeypatch, start):
+    monkeypatch.setattr(lines, "LINE_BYTES_MAX", 12)
+    content = start + b"x" * 40 + b"\r\n" + b"y" * 40
+    batches = lines.read_lines(io.BytesIO(content), line_bytes_max=41)
+    assert [*chain.from_iterable(batches)] == [*enumerate(content.splitlines(), 1)]
+    with pytest.raises(InvalidRequest, match="limit: 30 bytes"):
+        list(lines.read_lines(io.BytesIO(content), line_bytes_max=30))
+
+
 @pytest.mark.parametrize("read", [lines.read_lines, lines.read_whole_lines])
 def test_line_above_the_limit_is_rejected(read):
     with pytest.raises(InvalidRequest, match="line 2 is too long"):

@@ -11,11 +11,11 @@ from typing import Annotated, Literal
 
 import msgspec
 
+from tidings.client.connection import RESPONSE_BYTES_MAX
 from tidings.client.consumer import ConsumedRecord, columns_with
 from tidings.client.kcat_lines import with_base64
 from tidings.client.loading.source_offsets import Source
 from tidings.errors import InvalidRequest
-from tidings.inputs.lines import LINE_BYTES_MAX
 from tidings.inputs.rows.model import TOO_DEEP
 from tidings.inputs.text import decode_line
 from tidings.protocol.batches.columns import RecordColumns
@@ -24,12 +24,16 @@ from tidings.types import Json
 
 NULL = b"null"
 
+RECORD_LINE_BYTES_MAX = 6 * RESPONSE_BYTES_MAX
+"""The line of the largest record that the client can read, if JSON escapes each of its bytes."""
+
 _ABSENT = msgspec.Raw()
 _NO_TIMESTAMP = -1
 _QUOTE = ord('"')
 _SHOWN_CHARACTERS = 80
 
-_Timestamp = Annotated[int, msgspec.Meta(ge=_NO_TIMESTAMP, le=2**63 - 1)]
+_Timestamp = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
+"""Brokers also store times before 1970, although few clients send them."""
 
 _Part = Literal["key", "value", "headers"]
 
@@ -236,9 +240,9 @@ def joined_lines(
             else:
                 joined.append((number, line))
         yield joined
-        if len(record) > LINE_BYTES_MAX:
+        if len(record) > RECORD_LINE_BYTES_MAX:
             raise InvalidRequest(
-                f"the record on line {first} is too long (limit: {LINE_BYTES_MAX:,} bytes)"
+                f"the record on line {first} is too long (limit: {RECORD_LINE_BYTES_MAX:,} bytes)"
             )
     if record:
         yield [(first, bytes(record))]

@@ -17,20 +17,26 @@ RUN_BYTES = 768 * 1024
 _UTF16 = re.compile(rb"(?:[\t-~]\0){4}|(?:\0[\t-~]){4}")
 
 
-def read_lines(source: BinaryIO, encoding: str | None = None) -> Iterator[list[tuple[int, bytes]]]:
+def read_lines(
+    source: BinaryIO, encoding: str | None = None, line_bytes_max: int | None = None
+) -> Iterator[list[tuple[int, bytes]]]:
     """Yield batches of numbered lines; see `read_line_runs`."""
-    runs = read_line_runs(source, encoding, CHUNK_BYTES)
+    runs = read_line_runs(source, encoding, CHUNK_BYTES, line_bytes_max)
     return (list(enumerate(lines, number)) for number, lines in runs)
 
 
 def read_line_runs(
-    source: BinaryIO, encoding: str | None = None, chunk_bytes: int = RUN_BYTES
+    source: BinaryIO,
+    encoding: str | None = None,
+    chunk_bytes: int = RUN_BYTES,
+    line_bytes_max: int | None = None,
 ) -> Iterator[tuple[int, list[bytes]]]:
     """Yield lines, after the number of the first one. Block only when no line is available.
 
     A line ends with LF or CRLF. A lone CR is data, as in HL7 messages, unless the input has no LF
     in its first `LINE_BYTES_MAX` bytes. Text is converted to UTF-8 if `encoding` or a byte-order
-    mark names another encoding. Other bytes pass unchanged.
+    mark names another encoding. Other bytes pass unchanged. `line_bytes_max` allows longer lines
+    than `LINE_BYTES_MAX`.
 
     Raises:
         InvalidRequest: A line is too long, or the input is not in the stated encoding.
@@ -38,12 +44,14 @@ def read_line_runs(
     partial = bytearray()
     number = 1
     cr_ends_line = follows_cr = False
+    line_bytes_max = line_bytes_max or LINE_BYTES_MAX
     for chunk in utf8_chunks(source, encoding, chunk_bytes):
         if number == 1 and not partial and encoding is None:
             check_not_utf16(chunk)
         new = chunk.removeprefix(b"\n") if follows_cr else chunk
         has_line_end = b"\n" in chunk or (cr_ends_line and b"\r" in chunk)
-        if not has_line_end and len(partial) + len(new) <= LINE_BYTES_MAX:
+        wait_bytes_max = LINE_BYTES_MAX if number == 1 and not cr_ends_line else line_bytes_max
+        if not has_line_end and len(partial) + len(new) <= wait_bytes_max:
             partial += new
             follows_cr = False
             continue  # Scanning a long line again for each chunk would take quadratic time.
@@ -58,7 +66,7 @@ def read_line_runs(
         if lines:
             yield number, lines
         number += len(lines)
-        _check_length(number, partial)
+        _check_length(number, partial, line_bytes_max)
     if partial:
         rest = bytes(partial)
         lines = rest.splitlines() if number == 1 else [rest.removesuffix(b"\r")]
@@ -82,14 +90,14 @@ def read_whole_lines(file: BinaryIO, encoding: str | None = None) -> Iterator[li
             yield lines
         partial += rest
         number += len(lines)
-        _check_length(number, partial)
+        _check_length(number, partial, LINE_BYTES_MAX)
     if partial:
         yield [bytes(partial)]
 
 
-def _check_length(number: int, line: bytearray) -> None:
-    if len(line) > LINE_BYTES_MAX:
-        raise InvalidRequest(f"line {number} is too long (limit: {LINE_BYTES_MAX:,} bytes)")
+def _check_length(number: int, line: bytearray, bytes_max: int) -> None:
+    if len(line) > bytes_max:
+        raise InvalidRequest(f"line {number} is too long (limit: {bytes_max:,} bytes)")
 
 
 def check_not_utf16(start: bytes) -> None:

@@ -52,6 +52,32 @@ def test_piping_a_topic_preserves_all_record_fields(run: Run, kafka: RunningBrok
     assert len(run("consume", "narrow", "--json").stdout.splitlines()) == 4
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("is_file", [True, False])
+@pytest.mark.parametrize("byte", [b"\0", b"\xff"], ids=["escaped", "base64"])
+def test_line_of_a_large_record_is_loaded(run, kafka, tmp_path, is_file, byte) -> None:
+    values = [byte * 14_000_000, b"small", byte * 14_000_000]
+    for topic in ("large", "copy"):
+        kafka.create_topic(topic, configs={"max.message.bytes": "15000000"})
+    kafka.append("large", values)
+    (path := tmp_path / "dump").write_bytes(lines := run("consume", "large", "--json").stdout_bytes)
+    run("produce", "copy", "--json", "--file", str(path) if is_file else "-", stdin=lines)
+    assert [record.value == values[record.offset] for record in kafka.records("copy")] == [True] * 3
+
+
+def test_timestamps_before_1970_are_copied(run, kafka) -> None:
+    times_ms = [-(2**62), -5, 1_700_000_000_000]
+    lines = "".join(json.dumps({"value": "a", "timestamp": each}) + "\n" for each in times_ms)
+    run("produce", "old", "--json", stdin=lines)
+    run("produce", "copy", "--json", stdin=run("consume", "old", "--json").stdout)
+    assert [record.timestamp_ms for record in kafka.records("copy")] == times_ms
+
+
+def test_timestamps_at_both_limits_are_refused_by_their_line(run) -> None:
+    lines = "".join(f'{{"value": "a", "timestamp": {each}}}\n' for each in (-(2**63), 2**63 - 1))
+    assert "Error: line 1: " in run("produce", "old", "--json", stdin=lines, status=1).stderr
+
+
 def test_file_of_keyed_records_is_refused_by_fewer_partitions(run, kafka, tmp_path: Path) -> None:
     kafka.create_topic("narrow", partitions=2)
     (tmp_path / "dump").write_text(run("consume", "orders", "--json").stdout)

@@ -9,7 +9,7 @@ from itertools import chain
 from typing import BinaryIO, cast
 
 from tidings.client.loading.source_offsets import Source
-from tidings.client.record_lines import joined_lines, source_of
+from tidings.client.record_lines import RECORD_LINE_BYTES_MAX, joined_lines, source_of
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import read_lines
 
@@ -42,7 +42,8 @@ class RecordLines:
                 yield from filter(None, (source_of(line) for _, line in batch))
 
     def _read(self) -> Iterator[_Batch]:
-        return joined_lines(read_lines(cast("BinaryIO", self._stream), self._encoding))
+        stream = cast("BinaryIO", self._stream)
+        return joined_lines(read_lines(stream, self._encoding, RECORD_LINE_BYTES_MAX))
 
 
 class _StreamWithDeadline:
