@@ -11,6 +11,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
 
 from tidings.cli import main
+from tidings.cli.records.produce_input import FORMATS
 
 pytestmark = pytest.mark.real
 
@@ -159,6 +160,22 @@ def test_numeric_header_loads_with_skip_lines(run, kafka, write) -> None:
     file = write("a.csv", "country,2023\nNorway,5.5\n")
     run("produce", "orders", "--file", file, "--key-field", "country", "--skip-lines", "0")
     assert stored(kafka) == [(b"Norway", b'{"country":"Norway","2023":5.5}')]
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        *((name, "") for name in ("a", "a.csv", "a.json", "a.jsonl", "a.parquet")),
+        *((name, f"--format {each}") for name in ("a", "-") for each in FORMATS),
+        ("a", "--json"),
+        ("a.csv", "--key-field id --type total=number --skip-lines 2"),
+    ],
+)
+def test_empty_input_loads_nothing(run, kafka, write, name, options) -> None:
+    kafka.create_topic("orders", configs={"cleanup.policy": "compact"})
+    file = name if name == "-" else write(name, "")
+    result = run("produce", "orders", "--file", file, *options.split(), stdin="")
+    assert (result.stderr, stored(kafka)) == ("0 records acknowledged\n", [])
 
 
 def test_file_as_an_argument_gets_advice(run) -> None:

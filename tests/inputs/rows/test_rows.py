@@ -11,7 +11,7 @@ import pytest
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX, read_lines
-from tidings.inputs.rows.formats import detect_format, open_rows
+from tidings.inputs.rows.formats import ROW_FORMATS, detect_format, open_rows
 from tidings.inputs.rows.model import RowOptions, field_of
 
 CLEAN_CSV = """\
@@ -93,7 +93,7 @@ def test_csv_problem_is_reported_and_fixed_by_option(data, message, options) -> 
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ("", "empty"),
+        (",,\n", "no header"),
         ('a,b\nx,"open\ny,z\n', "line 2 has invalid quoting"),
         ("a,b\nx,y,z\nx,y\nx,y\n", "line 2 has the wrong number of cells"),
         ("name\nSmith, John\nDoe, Jane\n", "line 2 has the wrong number of cells"),
@@ -143,6 +143,16 @@ def test_late_string_cell_makes_column_string_and_adds_note() -> None:
 
 def test_id_rounded_by_spreadsheet_is_reported() -> None:
     assert "a spreadsheet has rounded it" in open_file("a,id\nx,1.23457E+18\n").notes[0]
+
+
+@pytest.mark.parametrize("row_format", ROW_FORMATS)
+@pytest.mark.parametrize("data", [b"", b"\r\n \n", "".encode("utf-8-sig"), "\n".encode("utf-16")])
+def test_empty_file_has_no_rows(data, row_format) -> None:
+    assert documents(data, row_format) == []
+
+
+def test_blank_lines_of_one_named_column_can_be_kept() -> None:
+    assert documents("\n\n", columns=["a"], keeps_empty_rows=True) == ['{"a":null}'] * 2
 
 
 def test_unnamed_index_column_is_kept() -> None:

@@ -25,6 +25,7 @@ from tests.support.servers.ports import free_port
 from tests.support.sweeps import sample
 from tidings.cli import main
 from tidings.embedded import NewRecord
+from tidings.inputs.rows.formats import ROW_FORMATS
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
 
@@ -215,6 +216,16 @@ def test_upload_recognizes_complete_records(kafka, console, text):
     upload(console, orders := new_topic(kafka), text)
     (record,) = kafka.records(orders)
     assert (record.key, record.value, record.headers) == (b"k", b"1", (("a", b"b"),))
+
+
+@pytest.mark.parametrize(
+    "query",
+    ["", "name=unknown", *(f"format={each}" for each in (*ROW_FORMATS, "records", "whole"))],
+)
+def test_empty_upload_loads_nothing(kafka, console, query):
+    orders = new_topic(kafka)
+    assert upload(console, orders, "", f"{query}&preview=1")["records"] == 0
+    assert (upload(console, orders, "", query)["records"], kafka.records(orders)) == (0, [])
 
 
 def test_upload_keeps_the_binary_data_of_kcat_and_warns_of_decoded_keys(kafka, console):

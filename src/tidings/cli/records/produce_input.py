@@ -208,7 +208,7 @@ class Input:
                 return row_chunks(rows)
             return in_chunks(map(self._row_record, rows))
         if self._format == WHOLE:
-            return iter([[self._whole()]])
+            return self._whole_chunks()
         if self._format == LINES:
             return self._plain_chunks()
         return self._line_chunks(self._record_line if self._format == RECORDS else self._json_line)
@@ -308,11 +308,12 @@ class Input:
             if is_suspect or line.has_decoded_key:
                 noted["key"] = Unserialized(record.number, line.has_decoded_key)
 
-    def _whole(self) -> Outgoing:
+    def _whole_chunks(self) -> Iterator[list[Outgoing]]:
         value = self._source.read(WHOLE_BYTES_MAX + 1)
         if len(value) > WHOLE_BYTES_MAX:
             raise InvalidRequest(f"the file is too large (limit: {WHOLE_BYTES_MAX:,} bytes)")
-        return self._text_record(1, self._constant_key(), value)
+        if value:
+            yield [self._text_record(1, self._constant_key(), value)]
 
     def _text_record(self, number: int, key: bytes | None, value: bytes | None) -> Outgoing:
         encoders = self.encoders

@@ -120,7 +120,7 @@ class _Table:
     def _read_header(self, sample: Sequence[str]) -> list[str]:
         rows = sample_rows(sample, self.dialect, self._skipped + 1) or self._first_row()
         if not rows:
-            raise InvalidRequest("the file is empty")
+            raise InvalidRequest(f"the file has no header from line {self._skipped + 1} on.")
         header = rows[0] if self._options.skip_lines is not None else find_header(rows)
         if header is not rows[0]:
             self.notes.append(f"The header is on line {header.line}. The lines above are skipped.")

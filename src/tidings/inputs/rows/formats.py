@@ -8,6 +8,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.rows.delimited import open_delimited
 from tidings.inputs.rows.json_rows import open_json, open_json_lines, starts_with_json_lines
 from tidings.inputs.rows.model import RowFile, RowOptions
+from tidings.inputs.text import CHUNK_BYTES, utf8_chunks
 
 ROW_FORMATS = ("csv", "json", "jsonl", "parquet")
 
@@ -54,23 +55,33 @@ def detect_format(name: str, file: BinaryIO) -> str | None:
 
 
 def open_rows(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:
-    """Open a seekable file in one of `ROW_FORMATS`.
+    """Open a seekable file in one of `ROW_FORMATS`. An empty file has no rows in any format.
 
     Raises:
         InvalidRequest: The file is invalid or ambiguous, or an option does not apply to it.
     """
+    if row_format == "parquet" and options.encoding is not None:
+        raise InvalidRequest("--encoding does not apply to Parquet files.")
+    if row_format != "csv":
+        check_no_csv_options(options)
+    sends_blank_lines = options.columns and options.keeps_empty_rows
+    if not sends_blank_lines and _is_blank(file, options.encoding):
+        return RowFile(lambda: iter(()))
     if row_format == "csv":
         return open_delimited(file, options)
-    check_no_csv_options(options)
     if row_format == "json":
         return open_json(file, options.encoding)
     if row_format == "jsonl":
         return open_json_lines(file, options.encoding)
-    if options.encoding is not None:
-        raise InvalidRequest("--encoding does not apply to Parquet files.")
     from tidings.inputs.rows.parquet import open_parquet  # noqa: PLC0415 -- an optional extra
 
     return open_parquet(file)
+
+
+def _is_blank(file: BinaryIO, encoding: str | None) -> bool:
+    """Return whether a file has at most a byte-order mark and whitespace, as editors save it."""
+    file.seek(0)
+    return not any(map(bytes.strip, utf8_chunks(file, encoding, CHUNK_BYTES)))
 
 
 def check_no_csv_options(options: RowOptions) -> None:

@@ -64,7 +64,7 @@ def open_json(file: BinaryIO, encoding: str | None) -> RowFile:
     """Open a file with JSON documents. Each item of a top-level array is a separate row.
 
     Raises:
-        InvalidRequest: The file is empty, or has an invalid encoding.
+        InvalidRequest: The file has an invalid encoding.
     """
     notes = _Documents(file, encoding).notes()
     return RowFile(lambda: _Documents(file, encoding).rows(), notes)
@@ -109,8 +109,7 @@ class _Documents:
         )
 
     def notes(self) -> list[str]:
-        if self._skip_space() == len(self._text):
-            raise InvalidRequest("the file is empty")
+        self._skip_space()
         check_not_utf16(self._text[:_LOOKAHEAD].encode("latin-1"))
         if self._text.startswith("{", self._position):
             with suppress(InvalidRequest, ValueError, RecursionError):  # `rows` reports them.

@@ -213,9 +213,10 @@ class _Upload:
         if not chosen and _has_records(file):
             chosen = _RECORDS
         file.seek(0)
-        self._format = chosen or detect_format(query.get("name", ""), file)
-        if self._format is None:
+        found = chosen or detect_format(query.get("name", ""), file)
+        if found is None and data:
             raise InvalidRequest("Cannot detect the format from the file name. Choose a format.")
+        self._format = found or _WHOLE
         self._rows: RowFile | None = None
         self._has_records = self._format == _RECORDS
         if self._has_records and self._key is not None:
@@ -243,6 +244,8 @@ class _Upload:
         )
 
     def records(self) -> Iterator[Outgoing]:
+        if not self._data:
+            return
         if self._rows is None:
             key = None if self._key is None else self._key.encode()
             self._check_elements(1, self._data)
