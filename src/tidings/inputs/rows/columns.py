@@ -53,7 +53,7 @@ _LOCAL_DATE = re.compile(
     r"(?:[0-9]{1,2}([./ -])(?:[0-9]{1,2}|[A-Z][a-z]{2})\1[0-9]{4}|[0-9]{4}/[0-9]{2}/[0-9]{2})\b"
 )
 _BOOLEANS = {"true": b"true", "false": b"false"}
-_MISSING = frozenset(("na", "n/a", "#n/a", "nan", "null", "none", "\\n"))
+MISSING = frozenset(("na", "n/a", "#n/a", "nan", "null", "none", "\\n"))
 """What R, Excel, NumPy, Python and databases write for a missing number, in lowercase."""
 _SHOWN_CHARACTERS = 40
 
@@ -111,7 +111,7 @@ class Column:
         if _SMALL_INTEGER.fullmatch(cell):
             self._numbers += 1
             return
-        if cell.lower() in _MISSING:
+        if cell.lower() in MISSING:
             self._missing = self._missing or _describe(line, cell)
             return
         self._booleans += cell.lower() in _BOOLEANS
@@ -237,7 +237,7 @@ def converter(kind: str, mark: str) -> Converter:
         cell = cell.strip()
         if _SMALL_INTEGER.fullmatch(cell):
             return cell.encode()
-        if not cell or cell.lower() in _MISSING:
+        if not cell or cell.lower() in MISSING:
             return b"null"
         if (plain := _PLAIN_DECIMAL.fullmatch(cell)) and plain[1] == mark:
             return cell.replace(",", ".").encode()

@@ -11,11 +11,14 @@ from contextlib import suppress
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.cells import Cells, Dialect, split_rows
+from tidings.inputs.rows.headers import data_cell
 
 DELIMITERS = ",;\t|"
 
 TITLE_ROWS_MAX = 30
 """The maximum number of non-empty title rows that header detection skips."""
+
+_SHOWN_CHARACTERS = 40
 
 _SEP_LINE = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
 """Matches Excel's `sep=` line, which declares the delimiter."""
@@ -80,16 +83,22 @@ def find_header(rows: Sequence[Cells]) -> Cells:
     Raises:
         MissingHeader: No row looks like a header.
     """
-    if header := _header_below_titles(rows):
-        return header
-    first = rows[0]
-    if first.has_data or (first.filled == 1 and _usual_width(rows) > 2):
-        raise MissingHeader(
-            f"line {first.line} does not look like a header. Name the columns with --columns, or "
-            f"give the number of lines above the header with --skip-lines ({first.line - 1} if "
-            "this is the header)."
-        )
-    return first
+    header = _header_below_titles(rows)
+    if header is None:
+        header = rows[0]
+        if header.has_data or (header.filled == 1 and _usual_width(rows) > 2):
+            raise _not_a_header(header)
+    if cell := data_cell(header, [row for row in rows if row.line > header.line]):
+        raise _not_a_header(header, f", because {cell[:_SHOWN_CHARACTERS]!r} looks like a value")
+    return header
+
+
+def _not_a_header(row: Cells, reason: str = "") -> MissingHeader:
+    return MissingHeader(
+        f"line {row.line} does not look like a header{reason}. Name the columns with --columns, or "
+        f"give the number of lines above the header with --skip-lines ({row.line - 1} if this is "
+        "the header)."
+    )
 
 
 def _usual_width(rows: Sequence[Cells]) -> int:
