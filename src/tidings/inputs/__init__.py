@@ -5,6 +5,7 @@ accept the same syntax. Each parser raises `InvalidRequest` with a message that 
 shows a valid form.
 
 - `addresses`: HOST:PORT, and lists of them.
+- `binary`: data that must not be cut into lines.
 - `conditions`: `value.total > 100`.
 - `config_files`: the one reader of configuration files and secrets, with their limits.
 - `config_type`: the definition of a Kafka config, and the parser of its values.

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import BinaryIO
 
 from tidings.errors import InvalidRequest
+from tidings.inputs.binary import SAMPLE_BYTES, check_text
 from tidings.inputs.line_splitting import split_at_newlines
 from tidings.inputs.text import CHUNK_BYTES, as_utf8, utf8_chunks
 
@@ -30,6 +31,8 @@ def read_line_runs(
     encoding: str | None = None,
     chunk_bytes: int = RUN_BYTES,
     line_bytes_max: int | None = None,
+    *,
+    requires_text: bool = False,
 ) -> Iterator[tuple[int, list[bytes]]]:
     """Yield lines, after the number of the first one. Block only when no line is available.
 
@@ -40,14 +43,18 @@ def read_line_runs(
 
     Raises:
         InvalidRequest: A line is too long, or the input is not in the stated encoding.
+        BinaryInput: With `requires_text`, binary data has a line end. Without one, it stays whole.
     """
     partial = bytearray()
     number = 1
     cr_ends_line = follows_cr = False
     line_bytes_max = line_bytes_max or LINE_BYTES_MAX
+    start = b""
     for chunk in utf8_chunks(source, encoding, chunk_bytes):
         if number == 1 and not partial and encoding is None:
             check_not_utf16(chunk)
+        if requires_text:
+            start += chunk[: SAMPLE_BYTES - len(start)]
         new = chunk.removeprefix(b"\n") if follows_cr else chunk
         has_line_end = b"\n" in chunk or (cr_ends_line and b"\r" in chunk)
         wait_bytes_max = LINE_BYTES_MAX if number == 1 and not cr_ends_line else line_bytes_max
@@ -55,6 +62,9 @@ def read_line_runs(
             partial += new
             follows_cr = False
             continue  # Scanning a long line again for each chunk would take quadratic time.
+        if requires_text:
+            check_text(start)
+            requires_text = len(start) < SAMPLE_BYTES
         text = b"".join((partial, new))
         if number == 1 and len(text) > LINE_BYTES_MAX and b"\n" not in text:
             cr_ends_line = True
@@ -69,6 +79,8 @@ def read_line_runs(
         _check_length(number, partial, line_bytes_max)
     if partial:
         rest = bytes(partial)
+        if requires_text and (number > 1 or b"\r" in rest):
+            check_text(start)
         lines = rest.splitlines() if number == 1 else [rest.removesuffix(b"\r")]
         yield number, lines
 

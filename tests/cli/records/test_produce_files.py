@@ -139,6 +139,7 @@ def test_ambiguous_key_option_is_refused_with_both_choices(run, kafka, options) 
         ("a.csv", "1,apples\n2,pears\n"),
         ("a.tsv", "1\tapples\n"),
         ("a.csv", "1\n2\n"),
+        ("a.csv", "Ann,ann@example.com\nBob,bob@example.com\n"),
         ("a.csv", "country,2023,2024\nNorway,5.5,5.6\n"),
         ("a.csv", "Updated,2026-01-31\ncountry,2022,2023,2024\nA,1,2,3\nB,1,2,3\n"),
     ],
@@ -176,6 +177,24 @@ def test_empty_input_loads_nothing(run, kafka, write, name, options) -> None:
     file = name if name == "-" else write(name, "")
     result = run("produce", "orders", "--file", file, *options.split(), stdin="")
     assert (result.stderr, stored(kafka)) == ("0 records acknowledged\n", [])
+
+
+@pytest.mark.parametrize("name", ["order.bin", "order.csv", "-"])
+def test_binary_input_needs_a_format(run, kafka, tmp_path, name) -> None:
+    (tmp_path / name).write_bytes(message := b"\n\x03ada\x10\x96\x01\x18\n%\0\0\x80?")
+    command = ["produce", "orders", "--file", name if name == "-" else str(tmp_path / name)]
+    error = run(*command, stdin=message, status=1).stderr
+    assert re.search("binary data .* --format whole.* --format lines", error)
+    assert stored(kafka) == []
+    for choice in ("whole", "lines"):
+        run(*command, "--format", choice, stdin=message)
+    assert [value for _, value in stored(kafka)] == [message, *message.split(b"\n")[1:]]
+
+
+def test_control_characters_can_separate_keys_and_cells(run, kafka, write) -> None:
+    run("produce", "orders", "--key-separator", r"\0", stdin=b"a\0b\n")
+    run("produce", "orders", "--delimiter", r"\x04", "--file", write("a.csv", "a\4b\nx\4y\n"))
+    assert stored(kafka) == [(b"a", b"b"), (None, b'{"a":"x","b":"y"}')]
 
 
 def test_file_as_an_argument_gets_advice(run) -> None:

@@ -380,6 +380,7 @@ def produce(  # noqa: PLR0913 -- one for each option
                     rows,
                     encoders,
                     empty_as_null,
+                    splits_binary=chosen_format == LINES,
                 )
                 records = Input(source, settings, cleanup)
                 for note in records.notes:

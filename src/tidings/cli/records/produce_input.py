@@ -30,6 +30,7 @@ from tidings.client.loading.source_offsets import Source
 from tidings.client.loading.spool import Spool
 from tidings.client.record_lines import RecordLine, is_record_line, read_record
 from tidings.errors import InvalidRequest
+from tidings.inputs.binary import BinaryInput
 from tidings.inputs.line_splitting import split_keys
 from tidings.inputs.lines import read_line_runs, read_lines
 from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format
@@ -62,6 +63,12 @@ class InputSettings(NamedTuple):
     encoders: Encoders
     has_nulls: bool = False
     """Whether an empty key or value beside the key separator stands for null."""
+    splits_binary: bool = False
+    """Whether the user has asked for lines, even if the input is not text."""
+    binary_remedy: str = (
+        "To send it as one record, use --format whole. For a Parquet file, use --format parquet. "
+        "To cut it into lines anyway, use --format lines."
+    )
 
 
 class Unserialized(NamedTuple):
@@ -139,6 +146,8 @@ class Input:
             except MissingHeader as error:
                 hint = "To send each line unchanged, use --format lines."
                 raise InvalidRequest(f"{error} {hint}") from error
+            except BinaryInput as error:
+                raise InvalidRequest(f"{error} {self._settings.binary_remedy}") from error
             self.notes += self._rows.notes
             if self._may_be_records and self._format == "json":
                 for row in islice(self._rows.rows(), 1):
@@ -251,7 +260,7 @@ class Input:
     def _plain_chunks(self) -> Iterator[Sequence[Outgoing]]:
         self.blank_lines = 0
         settings = self._settings
-        for first, lines in read_line_runs(self._source, settings.rows.encoding):
+        for first, lines in self._line_runs():
             if self._may_be_records:
                 self._check_not_records(lines[0])
             numbers: Sequence[int] = range(first, first + len(lines))
@@ -269,6 +278,15 @@ class Input:
                 yield from in_chunks([*map(self._text_record, numbers, keys, values)])
             else:
                 yield from plain_chunks(numbers, keys, values)
+
+    def _line_runs(self) -> Iterator[tuple[int, list[bytes]]]:
+        settings = self._settings
+        try:
+            yield from read_line_runs(
+                self._source, settings.rows.encoding, requires_text=not settings.splits_binary
+            )
+        except BinaryInput as error:
+            raise InvalidRequest(f"{error} {settings.binary_remedy}") from error
 
     def _json_line(self, number: int, line: bytes) -> Outgoing | None:
         if not line.strip():

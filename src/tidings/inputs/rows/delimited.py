@@ -13,7 +13,8 @@ from operator import itemgetter
 from typing import BinaryIO
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.lines import read_whole_lines
+from tidings.inputs.binary import SAMPLE_BYTES
+from tidings.inputs.lines import read_line_runs, read_whole_lines
 from tidings.inputs.rows.cells import Block, Cells, MalformedRow, is_blank, split_blocks
 from tidings.inputs.rows.columns import NUMBER, STRING, Column, Converter, converter
 from tidings.inputs.rows.layout import declared_delimiter, detect_dialect, find_header, sample_rows
@@ -38,6 +39,9 @@ def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
     Raises:
         InvalidRequest: The file is invalid or ambiguous.
     """
+    if options.delimiter is None:  # A chosen one may be a control character.
+        file.seek(0)
+        next(read_line_runs(file, options.encoding, SAMPLE_BYTES, requires_text=True), None)
     table, columns = _profiled(file, options)
     notes = list(table.notes)
     converters = _converters(columns, table.dialect.delimiter, options, notes)

@@ -153,6 +153,9 @@ class InputOptions(NamedTuple):
             key_separator=read_separator(self.key_separator) if self.key_separator else None,
             rows=RowOptions(),
             encoders=encoders,
+            splits_binary=bool(self.key_separator),
+            binary_remedy="Write such records as `tidings consume --json` prints them, and add "
+            "--input-json.",
         )
         headers = [(name, os.fsencode(text)) for name, text in map(split_pair, self.input_header)]
         try:
