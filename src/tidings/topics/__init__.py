@@ -5,6 +5,7 @@
 - `append_rules` validates a batch before it is stored, and applies the topic's configs.
 - `schema_validation` refuses records without a registered schema, if their topic requires one.
 - `compaction_keys` selects the records that compaction keeps.
+- `expiry` recognizes new records that retention would delete at once.
 - `offsets_by_time` finds the offset for a timestamp.
 - `progress` computes a group's position and lag, for every type of group.
 - `share_documents` names the stored state of share groups, and starts it for added partitions.

@@ -485,9 +485,9 @@ def test_keys_are_sampled_after_a_quiet_pipe_has_lost_its_connections(run, kafka
     write_with_librdkafka(kafka, "orders", KEYS)
     send = loader.Loader.send
 
-    async def send_and_disconnect(self, chunk, guard):
-        await send(self, chunk, guard)
-        self._cluster.close()
+    async def send_and_disconnect(self, *arguments):
+        await send(self, *arguments)
+        self._producer._cluster.close()
 
     monkeypatch.setattr(loader.Loader, "send", send_and_disconnect)
     monkeypatch.setattr(outgoing, "CHUNK_RECORDS", 1)
@@ -535,7 +535,7 @@ def test_unanswered_check_of_keys_does_not_disturb_the_load(run, kafka, monkeypa
     monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 0.2)
     write_with_librdkafka(kafka, "orders", KEYS)
     kafka.delay("Fetch", 600, times=2)
-    assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
+    assert "1 record acknowledged" in run("produce", "orders", "-k", "a", stdin="1\n").stderr
     assert "took too long" in run("produce", "orders", "-K:", "-Z", stdin="a:\n", status=1).stderr
     assert all(record.value for record in kafka.records("orders"))
 

@@ -12,10 +12,9 @@ from tests.support.servers import brokers
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import skip_if_missing
 from tidings.cli import main
-from tidings.cli.records import produce_guard
 from tidings.client.cluster import join
 from tidings.client.configs import ALL_BROKERS, ConfigResourceType, change_configs
-from tidings.client.loading import outgoing
+from tidings.client.loading import guard, outgoing
 from tidings.clock import SystemClock
 from tidings.inputs.addresses import read_addresses
 
@@ -156,7 +155,7 @@ def test_time_passes_only_for_a_pipe(run, as_file, monkeypatch, is_file, status)
         def now_ms(self):
             return next(times_ms)
 
-    monkeypatch.setattr(produce_guard, "SystemClock", FastClock)
+    monkeypatch.setattr(guard, "SystemClock", FastClock)
     source = as_file(dump(6)) if is_file else ()
     run("produce", "orders", "--json", *source, stdin=dump(6), status=status)
 

@@ -4,6 +4,7 @@ import gc
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from typing import BinaryIO
 
 import click
@@ -13,7 +14,6 @@ from tidings.cli.completion import topic_argument
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, show_progress, warn
 from tidings.cli.records.produce_destination import KEEP, REMOVE, Destination
-from tidings.cli.records.produce_guard import LoadGuard
 from tidings.cli.records.produce_input import (
     FORMATS,
     LINES,
@@ -26,10 +26,13 @@ from tidings.cli.records.produce_progress import send_all
 from tidings.cli.records.produce_schemas import PlainJsonCheck, SchemaChoice
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.cluster import Cluster
+from tidings.client.loading.file_check import SurveyedFile, check_files
+from tidings.client.loading.guard import Choices, Guard, Remedies, Voice
+from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.loader import Loader, RecordRefused
-from tidings.client.loading.outgoing import Encoders, Survey
+from tidings.client.loading.outgoing import Encoders, Survey, readdressed
 from tidings.client.loading.resume_point import Position, read_position
-from tidings.client.loading.retention import Retention, retention_of
+from tidings.client.loading.target import Target
 from tidings.client.producer import Retries
 from tidings.client.schemas import RegisteredSchemas
 from tidings.clock import SystemClock
@@ -43,6 +46,9 @@ from tidings.system import extras
 
 _ALLOCATIONS_PER_COLLECTION = 100_000
 """More than a chunk needs. Rows have no cycles, so searching them for garbage only costs time."""
+
+
+_RESEND_REMEDY = "To give them the current time, add --resend, which also chooses their partitions."
 
 
 def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
@@ -387,31 +393,35 @@ def produce(  # noqa: PLR0913 -- one for each option
                     say(note, err=True)
                 survey = records.estimate() or _survey(records)
                 leaders = await destination.open(cluster)
-                retention = Retention(topic)
-                # Piped lines have neither timestamps nor a known size.
-                if (as_json or survey is not None) and not ignore_retention:
-                    retention = await retention_of(cluster, topic, codec)
+                retries = Retries(retry_timeout_s, warn)
+                guard = Guard(
+                    Target(cluster, topic, leaders, retries),
+                    Choices(
+                        Partitioning(partitioner) if partitioner else None, ignore_retention, codec
+                    ),
+                    Remedies(_RESEND_REMEDY if destination.may_resend else ""),
+                    Voice(partial(say, err=True), warn),
+                )
                 loader = Loader(
                     cluster,
                     topic,
                     leaders,
                     SystemClock().now_ms,
                     compression=codec,
-                    partitioner=partitioner,
+                    guard=guard,
                     unit=records.unit,
-                    retries=Retries(retry_timeout_s, warn),
+                    retries=retries,
                     start=resume_at,
                     on_refusal=warn if skip_refused else None,
                 )
-                guard = LoadGuard(cluster, leaders, destination, loader, retention)
                 json_check = PlainJsonCheck(cluster, topic, is_allowed=plain_json)
                 if survey is not None:
                     await _check(loader, records, survey)
                     await json_check.check(records.unserialized)
-                    await guard.check_file(survey, records.chunks)
+                    await check_files(loader, guard, [_surveyed(records, survey, destination)])
             except InvalidRequest as error:
                 raise InvalidRequest(f"Nothing was sent: {error}") from error
-            await send_all(records, survey, destination, loader, guard=guard, plain_json=json_check)
+            await send_all(records, survey, destination, loader, plain_json=json_check)
 
     run_with_cluster(broker, act)
 
@@ -425,6 +435,17 @@ def _survey(records: Input) -> Survey | None:
         return records.survey()
     finally:
         show_progress("")
+
+
+def _surveyed(records: Input, survey: Survey, destination: Destination) -> SurveyedFile:
+    # The headers of a dead letter decide its partition, and the examples have no headers.
+    examples = None if destination.resends else survey.examples()
+    return SurveyedFile(
+        records.unit,
+        survey,
+        None if examples is None else [*map(destination.address, examples)],
+        lambda: (readdressed(chunk, destination.address) for chunk in records.chunks()),
+    )
 
 
 async def _check(loader: Loader, records: Input, survey: Survey | None) -> None:

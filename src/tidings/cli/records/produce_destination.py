@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.cli.output import warn
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
-from tidings.client.loading.dead_letters import failure_of, lacks_record, resent
+from tidings.client.loading.dead_letters import Failure, failure_of, lacks_record, resent
 from tidings.client.loading.outgoing import Outgoing
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches.headers import Headers
@@ -37,6 +37,11 @@ class Destination:
     _leaders: Mapping[int, int] = field(init=False, default_factory=dict)
     _checked: set[str] = field(init=False, default_factory=set)
 
+    @property
+    def may_resend(self) -> bool:
+        """Whether the options leave the choice of partitions to `--resend`."""
+        return self.partition is None and not self.any_partition
+
     async def open(self, cluster: Cluster) -> Mapping[int, int]:
         """Return the topic's leaders, or raise InvalidRequest if it lacks the chosen partition."""
         is_missing = self.resends and await _is_missing(cluster, self.topic)
@@ -52,10 +57,13 @@ class Destination:
         """Return a record with its final partition and headers."""
         count = len(self._leaders)
         if self.resends:
-            self._check_letter(record)
-            self._warn_of_failure_headers(record)
+            failure = failure_of(record.headers)
+            self._check_letter(record, failure)
+            self._warn_of_failure_headers(record, failure)
             removes = self.failure_headers == REMOVE
-            record = resent(record, self.topic, count, removes_headers=removes)
+            record = resent(record, self.topic, count, removes_headers=removes, failure=failure)
+            if not self.headers:
+                return record
             return msgspec.structs.replace(record, headers=[*record.headers, *self.headers])
         is_kept = self.partition is None and not self.any_partition
         partition = record.partition if is_kept else self.partition
@@ -86,13 +94,12 @@ class Destination:
             self._checked.add(subject)
             warn(message)
 
-    def _check_letter(self, record: Outgoing) -> None:
+    def _check_letter(self, record: Outgoing, failure: Failure) -> None:
         if lacks_record(record.key, record.value, record.headers):
             raise InvalidRequest(
                 f"line {record.number} is a dead letter without a copy of its record. Use "
                 "`tidings resend`, which finds the original."
             )
-        failure = failure_of(record.headers)
         is_foreign = all(origin["topic"] != self.topic for origin in failure.origins)
         if failure.origins and is_foreign and not self.any_origin:
             raise InvalidRequest(
@@ -101,10 +108,10 @@ class Destination:
                 f"{self.topic}."
             )
 
-    def _warn_of_failure_headers(self, record: Outgoing) -> None:
+    def _warn_of_failure_headers(self, record: Outgoing, failure: Failure) -> None:
         if self.failure_headers is not None or "headers" in self._checked:
             return
-        if indexes := failure_of(record.headers).indexes:
+        if indexes := failure.indexes:
             names = list(dict.fromkeys(record.headers[index][0] for index in indexes))
             self.warn_once(
                 "headers",

@@ -170,12 +170,11 @@ class Input:
             return None
         if self._key_field is not None and self._key_field not in summary.filled_fields:
             return None
-        survey = Survey(())
+        key = None if self._key_field is None else b""
+        survey = Survey([Outgoing(summary.first_number, key, b"")] if summary.row_count else ())
         survey.count, survey.is_estimate = summary.row_count, True
         # A key is no larger than its row.
         survey.largest = 2 * summary.bytes_max, summary.first_number
-        if self._key_field is None and summary.row_count:
-            survey.first_keyless = summary.first_number
         return survey
 
     def survey(self) -> Survey:

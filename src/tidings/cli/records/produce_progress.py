@@ -12,7 +12,6 @@ import click
 
 from tidings.cli.output import progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
-from tidings.cli.records.produce_guard import LoadGuard
 from tidings.cli.records.produce_input import Input
 from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
@@ -39,7 +38,6 @@ async def send_all(
     destination: Destination,
     loader: Loader,
     *,
-    guard: LoadGuard,
     plain_json: PlainJsonCheck,
 ) -> None:
     """Send all records. However that ends, print what was sent and how to continue."""
@@ -47,9 +45,7 @@ async def send_all(
     async def send(signals: _Signals) -> None:
         for chunk in _chunks(records, survey, destination, loader):
             await plain_json.check(records.unserialized)
-            await guard.prepare(chunk)
-            with signals.deferred():
-                await loader.send(chunk, guard.admit)
+            await loader.send(chunk, signals.deferred)
             sent = counted(loader.acknowledged, "record")
             show_progress(
                 f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent

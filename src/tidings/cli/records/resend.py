@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 import click
 
@@ -16,11 +17,13 @@ from tidings.cli.settings.values import Word
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, columns_with, consume
-from tidings.client.loading.dead_letters import failure_of
-from tidings.client.loading.key_placement import Partitioning, placement_of
-from tidings.client.loading.resend_ledger import Attempt, Route, includes
+from tidings.client.loading.dead_letters import Failure, failure_of, outgoing_of, resent
+from tidings.client.loading.guard import Choices, Guard, Voice
+from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.resend_ledger import Attempt, includes
 from tidings.client.loading.resend_plan import ResendPlan, destination_of
-from tidings.client.loading.resender import Resender
+from tidings.client.loading.resender import Resender, route_of
+from tidings.client.loading.target import Target
 from tidings.client.marked_reader import MarkedReader
 from tidings.client.positions import Position, range_between
 from tidings.client.record_filter import RecordFilter
@@ -116,10 +119,12 @@ def resend(  # noqa: PLR0913 -- one for each option
             if resender.ledgers[number].attempt:
                 await _end_interruption(resender, number, in_doubt, is_preview=dry_run)
         reader = _Letters(cluster, topic, leaders, resender, schemas, selection)
-        plan = await _plan(cluster, reader.selected(start, stop), count, fallback, unsent)
+        guards = _Guards(cluster, Choices(Partitioning(partitioner) if partitioner else None))
+        letters = reader.selected(start, stop)
+        plan = await _plan(cluster, letters, count, fallback, unsent, guards=guards)
         for warning in selection.warnings():
             warn(warning)
-        routes, partitionings = await _routes(cluster, plan, partitioner)
+        routes = {name: route_of(guard) for name, guard in guards.items()}
         now_ms, removes = SystemClock().now_ms(), failure_headers == REMOVE
         attempt = Attempt(NO_PRODUCER, now_ms, 0, routes, removes, fallback)
         for number, steps in plan.steps.items():
@@ -133,7 +138,7 @@ def resend(  # noqa: PLR0913 -- one for each option
         try:
             for number, steps in plan.steps.items():
                 for step in steps:
-                    await resender.send(number, step, attempt, partitionings)
+                    await resender.send(number, step, attempt, guards)
                     show_progress(progress_bar(resender.sent_count, total))
         finally:
             show_progress("")
@@ -246,6 +251,8 @@ async def _plan(
     count: int | None,
     fallback: str | None,
     unsent: _Unsent,
+    *,
+    guards: _Guards,
 ) -> ResendPlan:
     plan, existing, planned = ResendPlan(), await admin.topics(cluster), 0
     async for letter, from_offset in letters:
@@ -258,26 +265,29 @@ async def _plan(
         elif topic not in existing:
             unsent.report(f"{skipped}: the topic {topic} does not exist.")
         else:
-            plan.add(letter, from_offset, topic)
+            await guards.check(letter, failure, topic)
+            plan.add(letter, failure, from_offset, topic)
             if (planned := planned + 1) == count:
                 break
     return plan
 
 
-async def _routes(
-    cluster: Cluster, plan: ResendPlan, partitioner: str | None
-) -> tuple[dict[str, Route], dict[str, Partitioning]]:
-    routes, partitionings = {}, {}
-    for topic in dict.fromkeys(topic for topic, _ in plan.counts):
-        leaders = await cluster.leaders(topic)
-        if partitioner:
-            partitionings[topic] = Partitioning(partitioner, is_guess=False)
-        else:
-            partitionings[topic] = (await placement_of(cluster, topic, leaders)).partitioning
-            if not cluster.is_open:
-                await cluster.reconnect()
-        routes[topic] = Route(len(leaders), partitionings[topic].partitioner)
-    return routes, partitionings
+class _Guards(dict[str, Guard]):
+    """The guard of each destination."""
+
+    def __init__(self, cluster: Cluster, choices: Choices) -> None:
+        super().__init__()
+        self._cluster = cluster
+        self._choices = choices
+
+    async def check(self, letter: ConsumedRecord, failure: Failure, topic: str) -> None:
+        """Raise InvalidRequest if a letter must not go to a topic."""
+        if topic not in self:
+            target = Target(self._cluster, topic, await self._cluster.leaders(topic))
+            self[topic] = Guard(target, self._choices, voice=Voice(partial(say, err=True), warn))
+        guard = self[topic]
+        record = resent(outgoing_of(letter), topic, guard.target.partition_count, failure=failure)
+        await guard.check([record])
 
 
 def _preview(plan: ResendPlan) -> int:

@@ -191,15 +191,21 @@ def original_partition(failure: Failure, topic: str, partitions: int) -> int | N
 
 
 def resent(
-    record: Outgoing, topic: str, partitions: int, *, removes_headers: bool = False
+    record: Outgoing,
+    topic: str,
+    partitions: int,
+    *,
+    removes_headers: bool = False,
+    failure: Failure | None = None,
 ) -> Outgoing:
     """Return a record as it is sent again to a topic that has this number of partitions.
 
     The record loses its timestamp, because retention could delete an old record at once. It gets
     the partition that its headers name in that topic. Otherwise, its key decides the partition.
-    With `removes_headers`, it loses the headers of failures and retries.
+    With `removes_headers`, it loses the headers of failures and retries. A caller that has read
+    the headers passes their `failure`.
     """
-    failure, headers = failure_of(record.headers), record.headers
+    failure, headers = failure or failure_of(record.headers), record.headers
     if removes_headers:
         removed = set(failure.indexes)
         headers = [header for index, header in enumerate(headers) if index not in removed]

@@ -1,7 +1,7 @@
 """Finds out which partitioner has placed the recent keys of a topic."""
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from itertools import islice
 from math import comb
 from typing import NamedTuple
@@ -10,9 +10,8 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
-from tidings.client.loading.outgoing import Outgoing
 from tidings.client.producer import record_bytes
-from tidings.errors import InvalidRequest, TidingsError
+from tidings.errors import TidingsError
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS, partition_by
 from tidings.protocol.batches.record_batch import read_header
@@ -40,16 +39,8 @@ class Partitioning(NamedTuple):
     """The partitioner for some records."""
 
     partitioner: str
-    is_guess: bool
-    """Whether the topic's keys contradict the partitioner, and the user has not chosen it."""
-
-    def check(self, records: Iterable[Outgoing]) -> None:
-        """Raise InvalidRequest if a guess would place a tombstone."""
-        if self.is_guess and any(each.value is None and each.is_placed_by_key for each in records):
-            raise InvalidRequest(
-                "A tombstone could miss its key, because the recent keys of the topic identify no "
-                "partitioner. Choose the partitioner of the topic's producers."
-            )
+    doubt: str | None = None
+    """How the topic's keys contradict the partitioner, unless the user has chosen it."""
 
 
 class Placement(NamedTuple):
@@ -71,7 +62,7 @@ class Placement(NamedTuple):
     @property
     def partitioning(self) -> Partitioning:
         """The choice for a user who names no partitioner."""
-        return Partitioning(self.best, self.objection(self.best) is not None)
+        return Partitioning(self.best, self.objection(self.best))
 
     def objection(self, partitioner: str) -> str | None:
         """Return how the keys contradict a partitioner, or None if they do not."""

@@ -11,12 +11,14 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences
 from tidings.client.loading.account import Account, MissingRecords, OtherInput
 from tidings.client.loading.advice import for_missing_records, for_other_input
+from tidings.client.loading.guard import Guard
 from tidings.client.loading.outgoing import Outgoing, Survey, columns_to_send, samples
 from tidings.client.loading.resume_point import Position, ResumePoint
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, SourceOffsets
@@ -28,16 +30,12 @@ from tidings.client.producer import (
     is_invalid,
     is_too_large,
 )
-from tidings.client.topics import all_configs
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.protocol.batches.partitioning import JAVA
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
 
 SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
-
-Guard = Callable[[Outgoing], str | None]
-"""Returns why a record must not be sent, or None if it may be. It is a rule for `samples`."""
 
 
 class RecordRefused(InvalidRequest):
@@ -55,7 +53,7 @@ class Loader:
         now_ms: Callable[[], int],
         *,
         compression: Compression = Compression.NONE,
-        partitioner: str | None = None,
+        guard: Guard | None = None,
         unit: str | None = "line",
         retries: Retries | None = None,
         sequences: Sequences | None = None,
@@ -67,7 +65,7 @@ class Loader:
 
         `unit` is the word for a record's number in messages, such as "line" or "row", or None if
         records have only their source. With `on_refusal`, a refused record is reported and skipped.
-        `partitioner` defaults to the one that `start` depends on, or else to Java's. For
+        `guard` checks the records and chooses their partitioner, which is otherwise Java's. For
         `compresses_to_fit`, see `Producer`.
 
         Raises:
@@ -86,15 +84,16 @@ class Loader:
             skips_refused=on_refusal is not None,
         )
         required = start.partitioner if isinstance(start, ResumePoint) else None
-        partitioner = partitioner or required or JAVA
+        partitioner = guard.partitioner if guard and guard.partitioning else required or JAVA
         self.partition_count = len(leaders)
         self._point = _checked(start, f"{partitioner}/{len(leaders)}")
         self._numbers_in_doubt: list[int] = []
-        self._cluster = cluster
+        self._guard = guard
         self._topic = topic
         self._now_ms = now_ms
         self._is_uncompressed = compression == Compression.NONE and not compresses_to_fit
-        self._unit = unit
+        self.unit = unit
+        """It changes when a load goes on to another file."""
         self._on_refusal = on_refusal
         self._producer = Producer(
             cluster,
@@ -107,17 +106,14 @@ class Loader:
             compresses_to_fit=compresses_to_fit,
         )
 
-    @property
-    def partitioner(self) -> str:
-        """The partitioner that places the keys."""
-        return self._producer.partitioner
-
-    def prefer_partitioner(self, partitioner: str) -> None:
-        """Change the partitioner, unless the position to start at depends on it."""
-        if self._point.partitioner is None:
-            self._producer.partitioner = partitioner
-            partitioning = f"{partitioner}/{self.partition_count}"
-            self._point = self._point._replace(partitioning=partitioning)
+    async def prepare(self, records: Sequence[Outgoing]) -> None:
+        """Let the guard look up what it needs for these records, and take over its partitioner."""
+        if self._guard is not None:
+            await self._guard.prepare(records, self._point.partitioner)
+            if self._guard.partitioning is not None:
+                partitioner = self._producer.partitioner = self._guard.partitioner
+                partitioning = f"{partitioner}/{self.partition_count}"
+                self._point = self._point._replace(partitioning=partitioning)
 
     def partition_of(self, record: Outgoing) -> int | None:
         """Return the partition of a record, or None if it may go to any."""
@@ -139,44 +135,55 @@ class Loader:
             records_read += len(chunk)
             yield new
 
-    def check_all(self, records: Iterable[Outgoing], guard: Guard) -> None:
-        """Raise InvalidRequest for the first record to which `guard` objects."""
+    def check_all(self, records: Iterable[Outgoing]) -> None:
+        """Raise InvalidRequest for the first prepared record to which the guard objects."""
         for record in records:
-            if objection := guard(record):
+            if self._guard and (objection := self._guard.objection(record)):
                 raise self._stopped_at(record, objection)
 
     async def check(self, survey: Survey) -> None:
         """Raise RecordRefused if the topic's configs would reject a record that is not skipped."""
-        if self._on_refusal is not None:
+        if self._on_refusal is not None or self._guard is None:
             return
-        configs = {c.name: c.value for c in await all_configs(self._cluster, self._topic) or ()}
+        configs = await self._guard.target.configs() or {}
         limit = configs.get("max.message.bytes")
         size, number = survey.largest
         # The size of a record is an estimate, so the broker decides the cases near the limit.
         if limit and self._is_uncompressed and size > int(limit) + HEADER_BYTES:
             raise RecordRefused(
-                f"{self._unit} {number} has about {size:,} bytes, but max.message.bytes of "
+                f"{self.unit} {number} has about {size:,} bytes, but max.message.bytes of "
                 f"{self._topic} is {int(limit):,}. Raise that config, or use compression."
             )
-        if survey.first_keyless is not None and "compact" in (configs.get("cleanup.policy") or ""):
+        if survey.first_keyless is not None and "compact" in configs.get("cleanup.policy", ""):
             raise RecordRefused(
-                f"{self._unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
+                f"{self.unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
             )
 
-    async def send(self, chunk: Sequence[Outgoing], guard: Guard | None = None) -> None:
-        """Send a chunk, up to the first record to which `guard` objects.
+    async def send(
+        self,
+        chunk: Sequence[Outgoing],
+        shield: Callable[[], AbstractContextManager[object]] = nullcontext,
+    ) -> None:
+        """Send a chunk, up to the first record to which the guard objects.
 
-        An error names the record at which the load stopped.
+        An error names the record at which the load stopped. `shield` encloses the time in which an
+        interruption would leave records in doubt.
 
         Raises:
             RecordRefused: The topic rejects a record.
             Indeterminate: It is unknown whether a record was stored.
             BrokerRefused, Unavailable, InvalidRequest: A record was not stored for another reason.
         """
+        await self.prepare(chunk)
+        with shield():
+            await self._send_prepared(chunk)
+
+    async def _send_prepared(self, chunk: Sequence[Outgoing]) -> None:
+        guard, name_of = self._guard, self._name_of
         checked = samples(chunk) if self._is_past_start(self.records_read) else chunk
         indexes: list[int] = []
         for index in self._new_indexes(checked, self.account, self.records_read):
-            if guard is not None and (objection := guard(chunk[index])):
+            if guard is not None and (objection := guard.admit(chunk[index], name_of)):
                 await self._send(chunk[:index], indexes)
                 raise self._stopped_at(chunk[index], objection)
             indexes.append(index)
@@ -214,7 +221,7 @@ class Loader:
         if self.has_offsets:
             yield from self.account.lines()
         elif numbers := self._numbers_in_doubt:
-            yield f"Possibly sent: {len(numbers):,} of {self._unit}s {numbers[0]} to {numbers[-1]}"
+            yield f"Possibly sent: {len(numbers):,} of {self.unit}s {numbers[0]} to {numbers[-1]}"
 
     def advice(self, error: BaseException | None = None) -> Iterator[str]:
         """Tell the user how to continue an incomplete load, which `error` has ended."""
@@ -333,10 +340,10 @@ class Loader:
         return REFUSED if is_refused else NOT_SENT
 
     def _name_of(self, record: Outgoing) -> str:
-        if self._unit is None:
+        if self.unit is None:
             return f"The record at {record.source}"
         source = f" ({record.source})" if record.source else ""
-        return f"{self._unit} {record.number}{source}"
+        return f"{self.unit} {record.number}{source}"
 
 
 def _checked(start: Position | None, partitioning: str) -> ResumePoint:

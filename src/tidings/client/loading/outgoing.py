@@ -35,6 +35,9 @@ source offsets, so this bounds both the records in doubt and the length of the a
 STEP_BYTES = 512 * 1024
 """The size at which a step ends. A broker recognizes only the last five batches of a producer."""
 
+EXAMPLES_MAX = 2000
+"""The number of kinds of records that a `Survey` tells apart."""
+
 
 class Encoder(Protocol):
     """Serializes JSON with a registered schema."""
@@ -313,12 +316,10 @@ class Survey:
         """Whether `largest` is only an upper bound."""
         self.largest = (0, 0)
         """The size and line number of the largest record."""
-        self.last_partition = -1
-        """The highest partition that any record specifies."""
         self.first_keyless: int | None = None
-        self.oldest_ms: int | None = None
-        """The lowest timestamp that any record specifies."""
-        self.has_tombstones = False
+        self._oldest_ms: int | None = None
+        # The first record with a key, by whether it is a tombstone, and by its partition.
+        self._kinds: dict[tuple[bool, int | None], int] = {}
         self.add(records)
 
     def add(self, records: Iterable[Outgoing]) -> None:
@@ -328,21 +329,37 @@ class Survey:
             last_largest = len(sizes) - 1 - sizes[::-1].index(max(sizes))
             self.count += len(records) - 2
             records = records[0], records[last_largest]
+        kinds = self._kinds
         for record in records:
             self.count += 1
             size = record_bytes(record)
             if size >= self.largest[0]:
                 self.largest = size, record.number
-            if record.partition is not None and record.partition > self.last_partition:
-                self.last_partition = record.partition
             if record.key is None:
                 self.first_keyless = self.first_keyless or record.number
-            elif record.value is None:
-                self.has_tombstones = True
+            elif len(kinds) <= EXAMPLES_MAX:
+                kinds.setdefault((record.value is None, record.partition), record.number)
             time_ms = record.timestamp_ms
-            if time_ms is not None and (self.oldest_ms is None or time_ms < self.oldest_ms):
-                self.oldest_ms = time_ms
+            if time_ms is not None and (self._oldest_ms is None or time_ms < self._oldest_ms):
+                self._oldest_ms = time_ms
 
-    def may_exceed(self, size_bytes: int | None) -> bool:
-        """Return whether all records together may be larger than a limit, if there is one."""
-        return size_bytes is not None and self.count * self.largest[0] > size_bytes
+    @property
+    def bytes_max(self) -> int:
+        """An upper bound for the size of all records together."""
+        return self.count * self.largest[0]
+
+    def examples(self) -> list[Outgoing] | None:
+        """Return a record of each kind, without its content, or None if there are too many kinds.
+
+        A guard that objects to none of them has no objection to the times and the partitions of the
+        file's records.
+        """
+        if len(self._kinds) > EXAMPLES_MAX:
+            return None
+        return [
+            Outgoing(0, None, b"", timestamp_ms=self._oldest_ms),
+            *(
+                Outgoing(number, b"", None if is_tombstone else b"", partition=partition)
+                for (is_tombstone, partition), number in self._kinds.items()
+            ),
+        ]

@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.loading.dead_letters import Failure, failure_of
+from tidings.client.loading.dead_letters import Failure
 from tidings.client.loading.outgoing import RESEND_RECORDS, STEP_BYTES
 from tidings.client.producer import record_bytes
 from tidings.topics.names import name_refusal
@@ -41,7 +41,7 @@ class ResendPlan:
         self.counts: Counter[tuple[str, str]] = Counter()
         """The number of letters, by destination and reason."""
 
-    def add(self, letter: ConsumedRecord, from_offset: int, topic: str) -> None:
+    def add(self, letter: ConsumedRecord, failure: Failure, from_offset: int, topic: str) -> None:
         """Add a letter for a topic. There is no other letter from `from_offset` up to it."""
         steps = self.steps[letter.partition]
         if not steps or not steps[-1].has_room(topic):
@@ -53,7 +53,7 @@ class ResendPlan:
         step.topics.add(topic)
         step.count += 1
         step.size_bytes += record_bytes(letter.fields)
-        facts = failure_of(letter.fields.headers).reason
+        facts = failure.reason
         reason = str(facts.get("cause") or facts.get("error") or facts.get("message") or "")
         row = topic, reason.partition("\n")[0][:REASON_CHARACTERS_MAX]
         is_listed = row in self.counts or len(self.counts) < REASONS_MAX

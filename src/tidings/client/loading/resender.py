@@ -16,7 +16,7 @@ from tidings.client.consumer import consume
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
 from tidings.client.loading.dead_letters import failure_of, outgoing_of, placed, resent
-from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.guard import Guard
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.originals import LOST, with_originals
 from tidings.client.loading.outgoing import Outgoing
@@ -73,9 +73,11 @@ class Resender:
             ledger = ledger.with_sent(step.ranges)
 
     async def send(
-        self, number: int, step: Step, attempt: Attempt, partitionings: Mapping[str, Partitioning]
+        self, number: int, step: Step, attempt: Attempt, guards: Mapping[str, Guard]
     ) -> None:
         """Record a step of a partition, and send it. `attempt` has the settings of all steps.
+
+        The `guards` of the destinations check the letters again, since they are now complete.
 
         Raises:
             Indeterminate: The step stays in the ledger.
@@ -84,10 +86,11 @@ class Resender:
         ranges, attempt = tuple(step.ranges), _of_step(attempt, step)
         letters, lost = await self._load(number, ranges, attempt)
         for topic, records in letters.items():
-            partitionings[topic].check(records)
+            await guards[topic].check(records)
         self.ledgers[number].with_sent(without(ranges, lost)).metadata()
         attempt = msgspec.structs.replace(
             attempt,
+            routes={topic: route_of(guards[topic]) for topic in attempt.routes},
             producer=await new_producer(self._cluster.first),
             time_ms=SystemClock().now_ms(),
             count=sum(map(len, letters.values())),
@@ -202,6 +205,11 @@ class Resender:
             self._cluster, self._group, self._topic, {number: commit[0]}, metadata=commit[1]
         )
         self._commits[key], self.ledgers[number] = commit, ledger
+
+
+def route_of(guard: Guard) -> Route:
+    """Return how the letters that a guard has checked are placed."""
+    return Route(guard.target.partition_count, guard.partitioner)
 
 
 def _of_step(attempt: Attempt, step: Step) -> Attempt:

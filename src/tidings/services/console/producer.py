@@ -12,13 +12,15 @@ from starlette.exceptions import HTTPException
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import ConsumedRecord, consume
-from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.guard import Choices, Guard
 from tidings.client.loading.outgoing import Outgoing
+from tidings.client.loading.target import Target
 from tidings.client.producer import Producer
 from tidings.client.topic_source import formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.decoding import header_name
 from tidings.data.schemas.lookup import PARTS, Origin, origins_of
+from tidings.errors import UnknownTopicOrPartition
 from tidings.inputs.record_formats import Format
 from tidings.protocol.batches.headers import Headers, name_of
 from tidings.protocol.batches.record_batch import Compression
@@ -83,7 +85,7 @@ async def append(
     schemas: Schemas,
     topic: str,
     new_record: ConsoleRecord,
-    partitioning: Partitioning,
+    choices: Choices,
 ) -> None:
     """Append a record.
 
@@ -92,13 +94,15 @@ async def append(
         UnknownTopicOrPartition: There is no such partition.
         BrokerRefused: The broker rejected the record.
     """
-    leaders = await cluster.leaders(topic, partition=new_record.partition)
+    partition = new_record.partition
+    leaders = await cluster.leaders(topic)
+    if partition is not None and partition not in leaders:
+        raise UnknownTopicOrPartition(f"{topic} has no partition {partition}")
     content = await content_of(cluster, schemas, topic, new_record, _NOTHING, ())
-    partitioning.check([Outgoing(1, *content, partition=new_record.partition)])
-    producer = Producer(
-        cluster, topic, leaders, Compression.NONE, partitioner=partitioning.partitioner
-    )
-    results = await producer.send(columns_of([(SystemClock().now_ms(), *content)]))
+    guard = Guard(Target(cluster, topic, leaders), choices)
+    await guard.check([Outgoing(1, *content, partition=partition)])
+    producer = Producer(cluster, topic, leaders, Compression.NONE, partitioner=guard.partitioner)
+    results = await producer.send(columns_of([(SystemClock().now_ms(), *content)]), [partition])
     for outcome in results.failures().values():
         if outcome.error is not None:
             raise outcome.error

@@ -27,8 +27,8 @@ from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console import resending
 from tidings.services.console.content import WHOLE_CHARACTERS
+from tidings.services.console.guarding import choices_of
 from tidings.services.console.live import new_records
-from tidings.services.console.partitioning import partitioning_of
 from tidings.services.console.producer import ConsoleRecord, append, record_at
 from tidings.services.console.record_views import Line, View, for_decoded_file, for_file, for_page
 from tidings.services.console.responses import (
@@ -131,9 +131,9 @@ def routes(pool: ConnectionPool) -> list[Route]:
         """Append a record."""
         record = await body_of(request, ConsoleRecord)
         topic = request.path_params["topic"]
-        partitioning = await partitioning_of(pool, request, topic)
+        choices = choices_of(request)
         async with pool.cluster() as cluster:
-            await append(cluster, await schemas.visible(cluster), topic, record, partitioning)
+            await append(cluster, await schemas.visible(cluster), topic, record, choices)
         return JsonResponse({}, 201)
 
     path = "/api/topics/{topic}/records"

@@ -31,11 +31,12 @@ from tidings.client.loading.dead_letters import (
     placed,
     resent,
 )
-from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.guard import Choices, Guard
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.originals import LOST, with_originals
 from tidings.client.loading.outgoing import RESEND_RECORDS, STEP_BYTES, Outgoing
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT
+from tidings.client.loading.target import Target
 from tidings.client.producer import record_bytes
 from tidings.client.topic_search import records_at
 from tidings.clock import SystemClock
@@ -43,7 +44,7 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
 from tidings.protocol.batches.records import NO_PRODUCER
 from tidings.services.connection_pool import ConnectionPool
-from tidings.services.console.partitioning import partitioning_of, sample_keys
+from tidings.services.console.guarding import choices_of
 from tidings.services.console.producer import ConsoleRecord, Part, content_of
 from tidings.services.console.record_views import Line
 from tidings.services.console.responses import JsonResponse, body_of, failure
@@ -104,11 +105,14 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def partitioning(request: Request) -> Response:
         """Return the partitioner that fits a topic's keys, and what speaks against each one."""
-        count, placement = await sample_keys(pool, request.path_params["topic"])
+        topic = request.path_params["topic"]
+        async with pool.cluster() as cluster:
+            target = Target(cluster, topic, await cluster.leaders(topic))
+            placement = await target.placement()
         objections = {name: placement.objection(name) for name in PARTITIONER_NAMES}
         return JsonResponse(
             {
-                "partitions": count,
+                "partitions": target.partition_count,
                 "best": placement.best,
                 "objections": objections,
                 "is_unchecked": placement.has_timed_out and not placement.recommended,
@@ -128,10 +132,10 @@ def routes(pool: ConnectionPool) -> list[Route]:
         if not request.query_params.get("to"):
             raise HTTPException(400, "Name the topic to send the records to.")
         step = await body_of(request, Step)
-        chosen = await partitioning_of(pool, request, request.query_params["to"])
+        choices = choices_of(request)
         async with pool.cluster() as cluster:
             await check_id(cluster, request)
-            return JsonResponse(await _send(cluster, schemas, request, step, chosen))
+            return JsonResponse(await _send(cluster, schemas, request, step, choices))
 
     return [
         Route("/api/topics/{topic}/partitioning", partitioning),
@@ -200,11 +204,10 @@ def _ranges_of(places: Iterable[tuple[int, int]]) -> list[Range]:
 
 
 async def _send(
-    cluster: Cluster, schemas: Schemas, request: Request, step: Step, partitioning: Partitioning
+    cluster: Cluster, schemas: Schemas, request: Request, step: Step, choices: Choices
 ) -> Line:
     """Return the outcomes of a step as `runs`, and the producer for the next step."""
     source, topic = request.path_params["topic"], request.query_params["to"]
-    partitioner = partitioning.partitioner
     leaders = await cluster.leaders(topic)
     sequences = _sequences_of(step.producer, topic, len(leaders))
     places = _places_of(step)
@@ -225,14 +228,14 @@ async def _send(
     else:
         records = await _completed(cluster, records)
         chunk = await run_in_threadpool(_unedited, records, topic, len(leaders), step)
-    partitioning.check(chunk)
+    guard = Guard(Target(cluster, topic, leaders), choices)
+    await guard.check(chunk)
     refusals: list[str] = []
     loader = Loader(
         cluster,
         topic,
         leaders,
         SystemClock().now_ms,
-        partitioner=partitioner,
         unit=None,
         sequences=sequences,
         compresses_to_fit=True,
@@ -240,7 +243,7 @@ async def _send(
     )
     result: Line = {}
     try:
-        await loader.send(await run_in_threadpool(placed, chunk, partitioner, len(leaders)))
+        await loader.send(await run_in_threadpool(placed, chunk, guard.partitioner, len(leaders)))
     except (TidingsError, BrokerRefused) as error:
         result["status"], result["error"] = failure(error)
     outcomes = [(p, run.first, run.last, run.outcome) for p, run in loader.account.runs()]

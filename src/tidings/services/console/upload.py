@@ -19,7 +19,8 @@ from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.kcat_lines import is_from_kcat, with_base64
 from tidings.client.loading.dead_letters import failure_of, resent
-from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.file_check import SurveyedFile, check_files
+from tidings.client.loading.guard import Guard
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import (
     RESEND_RECORDS,
@@ -32,7 +33,7 @@ from tidings.client.loading.outgoing import (
     record_of_row,
 )
 from tidings.client.loading.resume_point import read_position
-from tidings.client.loading.retention import retention_of
+from tidings.client.loading.target import Target
 from tidings.client.record_lines import is_record_line, read_record
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
@@ -43,7 +44,7 @@ from tidings.inputs.text import read_encoding
 from tidings.protocol.batches.headers import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
-from tidings.services.console.partitioning import partitioning_of
+from tidings.services.console.guarding import choices_of, is_on
 from tidings.services.console.resending import NAMES_MAX
 from tidings.services.console.responses import (
     JsonResponse,
@@ -106,7 +107,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def handle(request: Request, progress: _Progress) -> Response:
         topic = request.path_params["topic"]
-        is_preview = choice_of(request, "preview", ("0", "1")) == "1"
+        is_preview = is_on(request, "preview")
         data = await read_body(request)
         async with slots, pool.cluster() as cluster:
             leaders = await cluster.leaders(topic)
@@ -115,8 +116,8 @@ def routes(pool: ConnectionPool) -> list[Route]:
             )
             if is_preview:
                 return JsonResponse(await run_in_threadpool(file.preview))
-            partitioning = await partitioning_of(pool, request, topic)
-            return await _load(cluster, leaders, request, file, partitioning, progress)
+            guard = Guard(Target(cluster, topic, leaders), choices_of(request))
+            return await _load(cluster, leaders, request, file, guard, progress)
 
     return [
         Route("/api/topics/{topic}/upload", upload, methods=["POST"]),
@@ -129,32 +130,28 @@ async def _load(
     leaders: Mapping[int, int],
     request: Request,
     file: _Upload,
-    partitioning: Partitioning,
+    guard: Guard,
     progress: _Progress,
 ) -> Response:
     """Send the records of a file. An error says what was sent, and how to continue."""
     skipped: list[str] = []
     position = request.query_params.get("resume_at", "").strip()
-    skips = choice_of(request, "skips_refused", ("0", "1")) == "1"
+    skips = is_on(request, "skips_refused")
     loader = Loader(
         cluster,
         request.path_params["topic"],
         leaders,
         SystemClock().now_ms,
-        partitioner=partitioning.partitioner,
+        guard=guard,
         unit=file.unit,
         start=read_position(position) if position else None,
         on_refusal=skipped.append if skips else None,
     )
     survey = await run_in_threadpool(Survey, file.records())
     await loader.check(survey)
-    if survey.has_tombstones:
-        await run_in_threadpool(partitioning.check, file.records())
-    retention = await retention_of(cluster, request.path_params["topic"])
-    if survey.may_exceed(retention.size_bytes_max):
-        arguments = loader.unsent(file.chunks()), loader.partition_of, len(leaders)
-        if overflow := await run_in_threadpool(retention.describe_overflow, *arguments):
-            raise InvalidRequest(f"{overflow} Raise that config first.")
+    await check_files(
+        loader, guard, [SurveyedFile(file.unit, survey, survey.examples(), file.chunks)]
+    )
     chunks, progress.total = file.chunks(), survey.count
     try:
         while chunk := await run_in_threadpool(lambda: next(chunks, None)):
@@ -192,7 +189,7 @@ class _Upload:
             resent,
             topic=request.path_params["topic"],
             partitions=partitions,
-            removes_headers=choice_of(request, "removes_headers", ("0", "1")) == "1",
+            removes_headers=is_on(request, "removes_headers"),
         )
         self.uncommitted = 0
         """The number of records that `records` has left out because of their transactions."""

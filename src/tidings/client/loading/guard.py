@@ -1,0 +1,178 @@
+"""Stops a load before a record that the topic would accept, although that does harm.
+
+Retention would delete such a record at once, or it would miss the partition of its key.
+
+All commands and the console share these rules. They differ only in their `Choices` and `Remedies`.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from tidings.client.loading.key_placement import Partitioning
+from tidings.client.loading.outgoing import Outgoing, samples
+from tidings.client.loading.retention import Fill, Retention, retention_of
+from tidings.client.loading.target import Target
+from tidings.clock import SystemClock
+from tidings.errors import InvalidRequest
+from tidings.inputs.times import epoch_seconds_hint
+from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
+from tidings.protocol.batches.record_batch import Compression
+from tidings.topics.expiry import has_expired
+
+
+class Choices(NamedTuple):
+    """What the user has decided about a load."""
+
+    partitioning: Partitioning | None = None
+    """None to follow the topic's keys."""
+    ignores_retention: bool = False
+    compression: Compression = Compression.NONE
+
+
+class Remedies(NamedTuple):
+    """The sentences that only some front ends can add to an objection, because of their options."""
+
+    expiry: str = ""
+
+
+class Voice(NamedTuple):
+    """Where a guard reports what is no reason to stop."""
+
+    note: Callable[[str], None]
+    warn: Callable[[str], None]
+
+
+_CHOOSE_PARTITIONER = (
+    f"Name the partitioner of the topic's producers with --partitioner ({', '.join(PARTITIONERS)})."
+)
+
+
+class Guard:
+    """Checks the addressed records of one load, and chooses their partitioner."""
+
+    def __init__(
+        self,
+        target: Target,
+        choices: Choices,
+        remedies: Remedies | None = None,
+        voice: Voice | None = None,
+    ) -> None:
+        self.target = target
+        self.partitioning = choices.partitioning
+        """None until a key needs a partitioner."""
+        self._choices = choices
+        self._remedies = remedies or Remedies()
+        self._voice = voice
+        self._count = target.partition_count
+        self._retention = Retention(target.name)
+        self._needs_retention = not choices.ignores_retention
+        self._now_ms = SystemClock().now_ms()
+        self._is_time_stopped = False
+        self._warned: set[str] = set()
+
+    @property
+    def partitioner(self) -> str:
+        """The partitioner for the records that were prepared."""
+        return self.partitioning.partitioner if self.partitioning else JAVA
+
+    def stop_time(self) -> None:
+        """Let no record of a file expire between the check and its turn."""
+        self._is_time_stopped = True
+
+    async def retention(self) -> Retention:
+        """Return the limits that apply to the load."""
+        if self._needs_retention:
+            configs = await self.target.configs()
+            self._retention = retention_of(self.target.name, configs, self._choices.compression)
+            self._needs_retention = False
+        return self._retention
+
+    async def prepare(self, records: Sequence[Outgoing], partitioner: str | None = None) -> None:
+        """Look up what the check of these records needs. A resumed load may need `partitioner`."""
+        records = samples(records)
+        if self.partitioning is None and any(each.is_placed_by_key for each in records):
+            await self._choose_partitioner(partitioner)
+        if self._needs_retention and any(each.timestamp_ms is not None for each in records):
+            await self.retention()
+        if not self._is_time_stopped:
+            self._now_ms = SystemClock().now_ms()
+
+    async def check(self, records: Sequence[Outgoing]) -> None:
+        """Raise InvalidRequest unless all of these records may be sent."""
+        await self.prepare(records)
+        for record in records:
+            if objection := self.admit(record, _name_of):
+                raise InvalidRequest(
+                    f"{_name_of(record)}: {objection}" if record.source else objection
+                )
+
+    def admit(self, record: Outgoing, name_of: Callable[[Outgoing], str]) -> str | None:
+        """Return the `objection` to a record. Without one, warn if the record is doubtful."""
+        if objection := self.objection(record):
+            return objection
+        if record.timestamp_ms is not None and (hint := epoch_seconds_hint(record.timestamp_ms)):
+            self._warn_once("time", f"{name_of(record)} is dated 1970: {hint}")
+        if self.partitioning and self.partitioning.doubt and record.is_placed_by_key:
+            self._warn_once("keys", self.partitioning.doubt)
+        return None
+
+    def objection(self, record: Outgoing) -> str | None:
+        """Return why a prepared record must not be sent, or None. It is a rule for `samples`."""
+        time_ms = record.timestamp_ms
+        if time_ms is not None and has_expired(time_ms, self._now_ms, self._retention.age_ms_max):
+            expiry = self._retention.describe_expiry(time_ms)
+            return f"{expiry} {self._to_retain('retention.ms')} {self._remedies.expiry}".rstrip()
+        if record.key is None:
+            return None
+        if record.partition is None:
+            return self._against_partitioner(record)
+        return self._against_partition(record.partition)
+
+    def check_fill(self, fill: Fill) -> None:
+        """Raise InvalidRequest if a load would exceed the size limit of `retention`."""
+        if overflow := self._retention.describe_overflow(fill):
+            raise InvalidRequest(f"{overflow} {self._to_retain('retention.bytes')}")
+
+    def _against_partitioner(self, record: Outgoing) -> str | None:
+        doubt = self.partitioning and self.partitioning.doubt
+        if doubt and record.value is None:
+            return f"The tombstone could miss its key. {doubt} {_CHOOSE_PARTITIONER}"
+        return None
+
+    def _against_partition(self, partition: int) -> str | None:
+        topic = self.target.name
+        if partition >= self._count:
+            return (
+                f"{topic} has no partition {partition}, and the record has a key. Give the "
+                "topic as many partitions as the source has, at least with `tidings topics alter "
+                f"{topic} --partitions {partition + 1}`. Or add --any-partition, which places the "
+                "unsent records by their keys."
+            )
+        return None
+
+    def _to_retain(self, config: str) -> str:
+        return (
+            f"To keep the records, run `tidings topics alter {self.target.name} --config "
+            f"{config}=-1`. To send them anyway, add --ignore-retention."
+        )
+
+    async def _choose_partitioner(self, required: str | None) -> None:
+        placement = await self.target.placement()
+        name = required or placement.best
+        self.partitioning = Partitioning(name, placement.objection(name))
+        if placement.has_timed_out and not placement.recommended:
+            doubt = f"Reading the keys of {self.target.name} took too long."
+            self.partitioning = Partitioning(name, doubt)
+        if name != JAVA and self._voice:
+            self._voice.note(
+                f"Using --partitioner {name}, which has placed keys of {self.target.name}."
+            )
+
+    def _warn_once(self, subject: str, message: str) -> None:
+        if self._voice and subject not in self._warned:
+            self._warned.add(subject)
+            self._voice.warn(message)
+
+
+def _name_of(record: Outgoing) -> str:
+    return f"The record at {record.source}"
