@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import time
+from unittest.mock import AsyncMock
 
 import pytest
 from confluent_kafka import Producer
@@ -21,9 +22,14 @@ from tests.support.servers.skipping import skip_if_missing
 from tidings.cli.records import produce_lines
 from tidings.client import producer
 from tidings.client.connection import Connection, connect
-from tidings.client.loading import key_placement, loader, outgoing
+from tidings.client.loading import loader, outgoing, target
 from tidings.embedded import NewRecord
-from tidings.protocol.batches.partitioning import JAVA, PARTITIONER_NAMES, PARTITIONERS
+from tidings.protocol.batches.partitioning import (
+    JAVA,
+    PARTITIONER_NAMES,
+    PARTITIONERS,
+    partition_by,
+)
 
 pytestmark = pytest.mark.real
 
@@ -34,7 +40,7 @@ COMPACTED = {"cleanup.policy": "compact"}
 @pytest.fixture
 def kafka(module_broker, monkeypatch):
     monkeypatch.setattr(producer, "RETRY_PAUSE_S", 0.01)
-    monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 600)
+    monkeypatch.setattr(target, "RETRY_PAUSE_S", 0.01)
     monkeypatch.setattr(produce_lines, "REST_TIMEOUT_S", 600)
     module_broker.reset()
     return module_broker
@@ -387,8 +393,8 @@ def test_complete_records_become_values_only_with_a_format(
 # Partitioners -----------------------------------------------------------------------------------
 
 
-def write_with_librdkafka(kafka, topic, keys, **settings):
-    kafka.create_topic(topic, partitions=7)
+def write_with_librdkafka(kafka, topic, keys, configs=None, **settings):
+    kafka.create_topic(topic, partitions=7, configs=configs)
     client = Producer({"bootstrap.servers": kafka.bootstrap_servers, **settings})
     for key in keys:
         client.produce(topic, b"0", key)
@@ -421,8 +427,8 @@ def test_fnv1a_places_keys_as_sarama_does(run, kafka):
     assert copy_by_key(run, kafka, "fnv1a_random") == places(kafka, "real-keys")
 
 
-def scatter_keys(kafka):
-    kafka.create_topic("orders", partitions=7)
+def scatter_keys(kafka, configs=None):
+    kafka.create_topic("orders", partitions=7, configs=configs)
     kafka.append("orders", [NewRecord(b"0", key) for key in KEYS[:30]], partition=3)
 
 
@@ -437,14 +443,14 @@ def test_keys_follow_the_partitioner_of_the_topic(run, kafka, partitioner, value
     assert (len(kafka.records("orders")), len(places(kafka, "orders"))) == (80, 40)
 
 
-@pytest.mark.parametrize("cause", ["no partitioner", "few keys", "added partitions"])
+@pytest.mark.parametrize("cause", ["no partitioner", "added partitions"])
 def test_file_with_a_tombstone_is_refused_if_the_keys_identify_no_partitioner(
     run, kafka, tmp_path, cause
 ):
     if cause == "no partitioner":
         scatter_keys(kafka)
     else:
-        write_with_librdkafka(kafka, "orders", KEYS[:3] if cause == "few keys" else KEYS)
+        write_with_librdkafka(kafka, "orders", KEYS)
     if cause == "added partitions":
         run("topics", "alter", "orders", "--partitions", "14")
     count = len(kafka.records("orders"))
@@ -498,13 +504,13 @@ def test_keys_are_sampled_after_a_quiet_pipe_has_lost_its_connections(run, kafka
 def test_keys_that_fit_no_partitioner_are_reported_without_a_suggestion(run, kafka):
     scatter_keys(kafka)
     warning = run("produce", "orders", "-k", "a", stdin="1\n").stderr
-    assert "No common partitioner fits better" in warning
+    assert "No common partitioner fits" in warning
     assert "--partitioner" not in warning
     assert "Warning" not in run("produce", "orders", stdin="no key\n").stderr
 
 
 def test_user_who_cannot_read_the_topic_still_produces(run, kafka):
-    write_with_librdkafka(kafka, "orders", KEYS)
+    write_with_librdkafka(kafka, "orders", KEYS, COMPACTED)
     kafka.fail("Fetch", "TOPIC_AUTHORIZATION_FAILED", times=100)
     assert run("produce", "orders", "-k", "a", stdin="1\n").stderr == "1 record acknowledged\n"
 
@@ -531,13 +537,107 @@ def test_check_of_keys_reads_about_a_megabyte(run, kafka, monkeypatch):
     assert 2**19 < sum(sizes) < 2**20
 
 
-def test_unanswered_check_of_keys_does_not_disturb_the_load(run, kafka, monkeypatch):
-    monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 0.2)
+def update_keys(run, keys, *options, status=0):
+    lines = b"".join(b"%s:1\n" % key for key in keys)
+    return run("produce", "orders", "-K:", *options, stdin=lines, status=status)
+
+
+@pytest.mark.extended
+def test_sample_waits_for_a_slow_broker(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS, COMPACTED)
+    kafka.delay("Fetch", 1.5, times=1)
+    update_keys(run, KEYS)
+    assert len(places(kafka, "orders")) == len(KEYS)
+
+
+def test_sample_is_repeated_after_a_lost_connection(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS, COMPACTED)
+    kafka.cut_before_reply("Fetch", times=2)
+    assert "Retrying for 60 s" in update_keys(run, KEYS).stderr
+    assert len(places(kafka, "orders")) == len(KEYS)
+
+
+@pytest.mark.parametrize("fault", ["connection", "KAFKA_STORAGE_ERROR"])
+def test_failed_sample_stops_the_load_until_a_partitioner_is_named(run, kafka, fault):
     write_with_librdkafka(kafka, "orders", KEYS)
-    kafka.delay("Fetch", 600, times=2)
-    assert "1 record acknowledged" in run("produce", "orders", "-k", "a", stdin="1\n").stderr
-    assert "took too long" in run("produce", "orders", "-K:", "-Z", stdin="a:\n", status=1).stderr
-    assert all(record.value for record in kafka.records("orders"))
+    if fault == "connection":
+        kafka.cut_before_reply("Fetch", times=100)
+    else:
+        kafka.fail("Fetch", fault, times=100)
+    error = update_keys(run, KEYS, "--retry-timeout", "0", status=1).stderr
+    assert re.search("Cannot read the keys of orders .* --partitioner", error)
+    assert len(kafka.records("orders")) == len(KEYS)
+    update_keys(run, KEYS, "--partitioner", "consistent_random")
+    assert len(places(kafka, "orders")) == len(KEYS)
+
+
+@pytest.mark.parametrize("keys", [KEYS[1:2], KEYS[:3], [key * 200 for key in KEYS]])
+def test_few_or_long_keys_are_followed_too(run, kafka, keys):
+    write_with_librdkafka(kafka, "orders", keys, COMPACTED)
+    assert "Using --partitioner consistent_random" in update_keys(run, keys).stderr
+    assert len(places(kafka, "orders")) == len(keys)
+
+
+def test_sample_goes_on_while_its_large_records_fit_several_partitioners(run, kafka):
+    kafka.create_topic("orders", partitions=2)
+    by_places = {
+        (partition_by("consistent_random", key, 2), partition_by(JAVA, key, 2)): key for key in KEYS
+    }
+    keys = [by_places[0, 0], by_places[1, 0]]
+    for partition, key in enumerate(keys):
+        kafka.append("orders", [NewRecord(bytes(900_000), key)], partition=partition)
+    update_keys(run, keys)
+    assert len(places(kafka, "orders")) == 2
+
+
+def test_older_keys_are_sampled_if_the_newest_records_have_none(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS)
+    for partition in range(7):
+        kafka.append("orders", [b"0"] * 40, partition=partition)
+    assert "Using --partitioner consistent_random" in update_keys(run, KEYS).stderr
+
+
+def test_sample_passes_the_gap_of_expired_tombstones(run, kafka):
+    write_with_librdkafka(kafka, "orders", KEYS, COMPACTED | {"delete.retention.ms": "0"})
+    for partition in range(7):
+        kafka.append("orders", [NewRecord(None, b"%d" % n) for n in range(40)], partition=partition)
+    for _ in range(2):  # The first pass only starts the retention of the tombstones.
+        run("erase")
+    assert len(kafka.records("orders")) == len(KEYS)
+    update_keys(run, KEYS)
+    assert len(places(kafka, "orders")) == len(KEYS)
+
+
+@pytest.mark.parametrize("policy", ["compact", "compact,delete"])
+@pytest.mark.parametrize("way", ["pipe", "file", "csv", "--any-partition", "--resend", "resend"])
+def test_compacted_topic_gets_no_key_until_the_user_chooses_a_partitioner(
+    run, kafka, tmp_path, way, policy
+):
+    scatter_keys(kafka, {"cleanup.policy": policy})
+    kafka.create_topic("dead")
+    kafka.append("dead", [NewRecord(b"1", b"a")])
+    command, text = ["produce", "orders", "-K:"], "a:1\n"
+    if way == "csv":
+        command, text = ["produce", "orders", "--format=csv", "--key-field=id"], "id\na\n"
+    elif way == "resend":
+        command = ["resend", "dead", "--to", "orders", "--yes"]
+    elif way.startswith("--"):
+        command, text = ["produce", "orders", "--json", way], run("consume", "dead", "-J").stdout
+    if way in ("file", "--any-partition"):
+        (tmp_path / "input").write_text(text)
+        command += ["--file", str(tmp_path / "input")]
+    error = run(*command, stdin=text, status=1).stderr
+    assert re.search("orders is compacted.* --partitioner", error)
+    assert ("Nothing was sent" in error) == (way in ("file", "csv", "--any-partition"))
+    assert len(kafka.records("orders")) == 30
+    run(*command, "--partitioner", "fnv1a_random", stdin=text)
+    assert (b"a", partition_by("fnv1a_random", b"a", 7)) in places(kafka, "orders")
+
+
+def test_topic_whose_configs_are_hidden_may_be_compacted(run, kafka, monkeypatch):
+    scatter_keys(kafka)
+    monkeypatch.setattr(target, "all_configs", AsyncMock(return_value=None))
+    assert "may not describe its configs" in update_keys(run, KEYS, status=1).stderr
 
 
 def test_consumer_quota_does_not_hold_up_the_load(run, kafka):

@@ -10,15 +10,14 @@ from confluent_kafka import Producer
 
 from tests import ROOT
 from tidings.client import admin
-from tidings.client.loading import key_placement, resend_plan, resender
+from tidings.client.loading import resend_plan, resender
 from tidings.embedded import NewRecord
 
 pytestmark = pytest.mark.real
 
 
 @pytest.fixture
-def kafka(module_broker, monkeypatch):
-    monkeypatch.setattr(key_placement, "SAMPLE_TIMEOUT_S", 600)
+def kafka(module_broker):
     module_broker.reset()
     for topic in ("dead", "payments", "shipments"):
         module_broker.create_topic(topic, partitions=2)

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from functools import partial
 from itertools import count
 from random import Random
 
@@ -124,13 +125,17 @@ def test_step_is_stored_once_however_often_and_wherever_its_request_arrives(kafk
 
 
 def send_tombstone(kafka, console, way, topic, **query):
-    """Send a tombstone for `key-1` in one of the console's ways, and return the HTTP status."""
-    path, body = f"{topic}/records", {"key": {"text": "key-1"}}
+    return send_value(kafka, console, way, topic, None, **query)
+
+
+def send_value(kafka, console, way, topic, value, **query):
+    """Send a value for `key-1` in one of the console's ways, and return the HTTP status."""
+    path, body = f"{topic}/records", {"key": {"text": "key-1"}, "value": {"text": value}}
     if way == "upload":
-        path, body = f"{topic}/upload", {"key": "key-1", "value": None}
+        path, body = f"{topic}/upload", {"key": "key-1", "value": value}
         query["format"] = "records"
     elif way == "resend":
-        path = f"{new_topic(kafka, [NewRecord(None, b'key-1')])}/resend"
+        path = f"{new_topic(kafka, [NewRecord(value and value.encode(), b'key-1')])}/resend"
         body, query["to"] = {"ranges": [[0, 0, 0]], "producer": None}, topic
     return console.request(f"/api/topics/{path}", query, method="POST", body=body)[0]
 
@@ -153,6 +158,25 @@ def test_tombstone_is_not_placed_by_a_guess(kafka, console, way):
     assert send_tombstone(kafka, console, way, orders, partitioner="murmur2") < 300
     console.send("POST", f"topics/{orders}/records", {"key": {"text": "a"}, "value": {"text": "1"}})
     assert len(kafka.records(orders)) == 32
+
+
+@pytest.mark.parametrize("way", ["records", "upload", "resend"])
+def test_key_of_a_compacted_topic_is_not_placed_by_a_guess(kafka, console, way):
+    orders = new_topic(kafka, numbered(30), partitions=7, configs=COMPACTED)
+    send = partial(send_value, kafka, console, way, orders, "1")
+    assert (send(), send(partitioner="murmur2", is_guess=1)) == (400, 400)
+    assert len(kafka.records(orders)) == 30
+    assert send(partitioner="murmur2") < 300
+    assert len(kafka.records(orders)) == 31
+
+
+def test_failed_sample_leaves_the_partitioner_to_the_user(kafka, console):
+    orders = new_topic(kafka, numbered(30), partitions=7)
+    with kafka.fail("Fetch", "KAFKA_STORAGE_ERROR", times=100):
+        advice = console.get(f"topics/{orders}/partitioning")
+        assert (advice["partitions"], advice["best"]) == (7, None)
+        assert send_value(kafka, console, "records", orders, "1") == 400
+        assert send_value(kafka, console, "records", orders, "1", partitioner="murmur2") == 201
 
 
 def test_upload_that_exceeds_retention_bytes_is_refused(kafka, console):
@@ -599,7 +623,7 @@ def test_correction_can_use_the_schema_and_format_of_its_destination(kafka, cons
 def test_dialog_sends_a_doubtful_tombstone_only_with_a_chosen_partitioner(kafka, console, browser):
     orders = new_topic(kafka, numbered(30), partitions=7)
     page = open_correction(browser, console, new_topic(kafka, [NewRecord(None, b"key-1")]), orders)
-    page.wait_for_text("No common partitioner fits better")
+    page.wait_for_text("No common partitioner fits")
     page.click("Send")
     page.wait_for_text("A tombstone could miss its key")
     assert len(kafka.records(orders)) == 30

@@ -17,13 +17,6 @@ from urllib.parse import quote, urlencode
 WAIT_TIMEOUT_S = 60.0
 CSRF_HEADER = {"X-Tidings-Console": "1"}
 
-_PATIENT_MAIN = f"""
-from tidings.client.loading import key_placement
-key_placement.SAMPLE_TIMEOUT_S = {WAIT_TIMEOUT_S}
-import tidings.__main__
-"""
-"""Runs `tidings` so that its advice on partitioners does not depend on the machine's load."""
-
 
 class Console:
     """A running console."""
@@ -154,7 +147,7 @@ def reverse_proxy(url: str, prefix: str, *, strips: bool) -> Iterator[str]:
 @contextmanager
 def running_console(*options: str) -> Iterator[Console]:
     """Run `tidings console` until the block ends."""
-    command = [sys.executable, "-c", _PATIENT_MAIN, "console", "--port", "0", *options]
+    command = [sys.executable, "-m", "tidings", "console", "--port", "0", *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout

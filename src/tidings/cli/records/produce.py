@@ -171,7 +171,7 @@ def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
     type=Word(PARTITIONER_NAMES),
     help=f"How a key decides the partition, by librdkafka's names. {JAVA} is Java's, "
     "consistent_random is librdkafka's default, and fnv1a_random is Sarama's. Default: the one "
-    "that the topic's recent keys identify, or else Java's.",
+    "that fits the topic's recent keys, Java's first.",
 )
 @click.option(
     "--resend",

@@ -8,12 +8,13 @@ All commands and the console share these rules. They differ only in their `Choic
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from tidings.client.errors import BrokerRefused
 from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.outgoing import Outgoing, samples
 from tidings.client.loading.retention import Fill, Retention, retention_of
 from tidings.client.loading.target import Target
 from tidings.clock import SystemClock
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.inputs.times import epoch_seconds_hint
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
@@ -66,6 +67,7 @@ class Guard:
         self._count = target.partition_count
         self._retention = Retention(target.name)
         self._needs_retention = not choices.ignores_retention
+        self._is_compacted: bool | None = None
         self._now_ms = SystemClock().now_ms()
         self._is_time_stopped = False
         self._warned: set[str] = set()
@@ -92,6 +94,8 @@ class Guard:
         records = samples(records)
         if self.partitioning is None and any(each.is_placed_by_key for each in records):
             await self._choose_partitioner(partitioner)
+        if self.partitioning and self.partitioning.doubt:
+            self._is_compacted = await self.target.is_compacted()
         if self._needs_retention and any(each.timestamp_ms is not None for each in records):
             await self.retention()
         if not self._is_time_stopped:
@@ -134,10 +138,18 @@ class Guard:
             raise InvalidRequest(f"{overflow} {self._to_retain('retention.bytes')}")
 
     def _against_partitioner(self, record: Outgoing) -> str | None:
-        doubt = self.partitioning and self.partitioning.doubt
-        if doubt and record.value is None:
-            return f"The tombstone could miss its key. {doubt} {_CHOOSE_PARTITIONER}"
-        return None
+        doubt, topic = self.partitioning and self.partitioning.doubt, self.target.name
+        if not doubt:
+            return None
+        if record.value is None:
+            harm = "The tombstone could miss its key."
+        elif self._is_compacted:
+            harm = f"{topic} is compacted, and could keep an old value of this key forever."
+        elif self._is_compacted is None:
+            harm = f"{topic} may be compacted: this user may not describe its configs."
+        else:
+            return None
+        return f"{harm} {doubt} {_CHOOSE_PARTITIONER}"
 
     def _against_partition(self, partition: int) -> str | None:
         topic = self.target.name
@@ -157,12 +169,16 @@ class Guard:
         )
 
     async def _choose_partitioner(self, required: str | None) -> None:
-        placement = await self.target.placement()
+        try:
+            placement = await self.target.placement()
+        except (TidingsError, BrokerRefused) as error:
+            kind = Unavailable if isinstance(error, Unavailable) else InvalidRequest
+            raise kind(
+                f"Cannot read the keys of {self.target.name} to find their partitioner: {error}. "
+                f"{_CHOOSE_PARTITIONER}"
+            ) from error
         name = required or placement.best
         self.partitioning = Partitioning(name, placement.objection(name))
-        if placement.has_timed_out and not placement.recommended:
-            doubt = f"Reading the keys of {self.target.name} took too long."
-            self.partitioning = Partitioning(name, doubt)
         if name != JAVA and self._voice:
             self._voice.note(
                 f"Using --partitioner {name}, which has placed keys of {self.target.name}."

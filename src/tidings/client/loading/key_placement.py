@@ -2,16 +2,18 @@
 
 import asyncio
 from collections.abc import Collection, Mapping
+from functools import partial
 from itertools import islice
 from math import comb
 from typing import NamedTuple
+
+from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import fetch
 from tidings.client.errors import BrokerRefused
 from tidings.client.producer import record_bytes
-from tidings.errors import TidingsError
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS, partition_by
 from tidings.protocol.batches.record_batch import read_header
@@ -19,18 +21,19 @@ from tidings.protocol.batches.records import decode_batch
 
 PARTITIONS_MAX = 16
 OFFSETS_MAX = 32
-KEY_BYTES_MAX = 1024
-"""The sample is the end of some partitions. Longer keys are left out, because hashing is slow."""
+"""The sample is the end of some partitions."""
 
 SAMPLE_BYTES = 1024 * 1024
-SAMPLE_TIMEOUT_S = 1.0
-"""The cost of a sample. Brokers return whole batches, so the last batch may exceed the size."""
+"""The size at which a sample ends, unless its keys still fit several partitioners.
+
+Brokers return whole batches, so the last batch may exceed the size.
+"""
 
 FITTING_SHARE = 0.9
 """A few keys may be elsewhere, because a producer can name a partition."""
 
 CHANCE_MAX = 1e-4
-"""A partitioner is recommended only if an unrelated one would fit as well at most this often."""
+"""If no partitioner fits, another than Java's is used only if chance explains it less often."""
 
 _PlacedKey = tuple[bytes, int]
 
@@ -47,82 +50,100 @@ class Placement(NamedTuple):
     """How well the common partitioners explain the recent keys of a topic."""
 
     topic: str
+    partition_count: int
     key_count: int = 0
-    matches: Mapping[str, int] = {}
-    """The number of keys that are where a partitioner puts them."""
-    recommended: str | None = None
-    """The partitioner that explains most of the keys, unless chance can explain that."""
-    has_timed_out: bool = False
+    matches: Mapping[str, int] = dict.fromkeys(PARTITIONERS, 0)
+    """The number of keys that are where a partitioner puts them. Java's comes first."""
+
+    @property
+    def fitting(self) -> list[str]:
+        """The partitioners that the keys do not contradict."""
+        return [name for name in self.matches if self._fits(name)]
 
     @property
     def best(self) -> str:
-        """The recommended partitioner, or else Java's."""
-        return self.recommended or JAVA
-
-    @property
-    def partitioning(self) -> Partitioning:
-        """The choice for a user who names no partitioner."""
-        return Partitioning(self.best, self.objection(self.best))
+        """The partitioner that fits best. If none fits, one that has clearly placed most keys."""
+        name, count = max(self.matches, key=self.matches.__getitem__), self.key_count
+        hits = self.matches[name]
+        if self._fits(name):
+            return name
+        is_clear = 2 * hits > count and _chance(hits, count, self.partition_count) < CHANCE_MAX
+        return name if is_clear else JAVA
 
     def objection(self, partitioner: str) -> str | None:
         """Return how the keys contradict a partitioner, or None if they do not."""
         name = f"{partitioner.removesuffix('_random')}_random"
-        matches = self.matches.get(name, self.key_count)
-        if matches >= FITTING_SHARE * self.key_count:
+        if name not in self.matches or self._fits(name):
             return None
         fact = (
-            f"{self.key_count - matches} of {self.key_count} recent keys of {self.topic} are not "
-            f"where the partitioner {partitioner} puts them, so a key may end up in two partitions."
+            f"{self.key_count - self.matches[name]} of {self.key_count} recent keys of "
+            f"{self.topic} are not where the partitioner {partitioner} puts them, so a key may end "
+            "up in two partitions."
         )
-        if self.recommended not in (None, name):
+        if self.fitting:
             return f"{fact} The keys fit {self.best}, the default of {PARTITIONERS[self.best]}."
-        if max(self.matches.values()) >= FITTING_SHARE * self.key_count:
-            return f"{fact} These keys are too few to identify their partitioner."
-        return f"{fact} No common partitioner fits better. Partitions may have been added."
+        return f"{fact} No common partitioner fits. Partitions may have been added."
+
+    def _fits(self, name: str) -> bool:
+        return self.matches[name] >= FITTING_SHARE * self.key_count
 
 
 async def placement_of(cluster: Cluster, topic: str, leaders: Mapping[int, int]) -> Placement:
-    """Sample the keys of a topic. The result has no keys if the user cannot read the topic.
+    """Sample the keys of a topic. The result has no keys if the user may not read the topic.
 
-    After a timeout, the result has the keys so far. `cluster` is closed if a late response or a
-    quota would hold up its next request.
+    Raises:
+        TidingsError, BrokerRefused: The keys could not be read for another reason.
     """
-    if len(leaders) == 1:
-        return Placement(topic)
-    keys: set[_PlacedKey] = set()
-    timeout = asyncio.timeout(SAMPLE_TIMEOUT_S)
     try:
-        async with timeout:
-            await _sample(cluster, topic, leaders, keys)
-    except* TimeoutError, TidingsError, BrokerRefused:
-        pass  # A producer need not be allowed to read.
-    if timeout.expired() or cluster.is_throttled:
-        cluster.close()
-    loop = asyncio.get_running_loop()
-    placement = await loop.run_in_executor(None, placement_of_keys, topic, keys, len(leaders))
-    return placement._replace(has_timed_out=timeout.expired())
+        if len(leaders) > 1:
+            return await _sample(cluster, topic, leaders)
+    except BrokerRefused as refused:
+        if refused.code != ErrorCode.topic_authorization_failed:
+            raise
+    return Placement(topic, len(leaders))
 
 
-async def _sample(
-    cluster: Cluster, topic: str, leaders: Mapping[int, int], keys: set[_PlacedKey]
-) -> None:
-    """Add to `keys`, one partition at a time, because any response may have an oversized batch."""
-    loop = asyncio.get_running_loop()
+async def _sample(cluster: Cluster, topic: str, leaders: Mapping[int, int]) -> Placement:
+    """Read one partition at a time, because any response may have an oversized batch."""
+    in_thread = partial(asyncio.get_running_loop().run_in_executor, None)
     starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
     filled = [number for number in leaders if ends[number] > starts[number]][:PARTITIONS_MAX]
-    left_bytes = SAMPLE_BYTES
-    for number in filled:
-        first = max(starts[number], ends[number] - OFFSETS_MAX)
-        share_bytes = SAMPLE_BYTES // len(filled)
-        for fetched in await fetch(
-            cluster, topic, leaders, {number: first}, partition_bytes=share_bytes, max_wait_ms=0
-        ):
-            new_keys, size = await loop.run_in_executor(None, _keys_in, fetched.data, first)
+    tails = {number: max(starts[number], ends[number] - OFFSETS_MAX) for number in filled}
+    # Compaction may have emptied the ends, if their records were tombstones.
+    heads = {number: starts[number] for number in filled if starts[number] < tails[number]}
+    keys: set[_PlacedKey] = set()
+    left_bytes, share_bytes = SAMPLE_BYTES, SAMPLE_BYTES // max(len(filled), 1)
+    for positions in (tails, heads):
+        for number, first in positions.items():
+            data = await _batches_at(cluster, topic, {number: leaders[number]}, first, share_bytes)
+            new_keys, size = await in_thread(_keys_in, data, first)
             keys.update((key, number) for key in new_keys)
             left_bytes -= size
             if left_bytes < size:
-                return
+                placement = await in_thread(placement_of_keys, topic, keys, len(leaders))
+                if not keys or len(placement.fitting) < 2:
+                    return placement
+        if keys:
+            break
+    return await in_thread(placement_of_keys, topic, keys, len(leaders))
+
+
+async def _batches_at(
+    cluster: Cluster, topic: str, leader: Mapping[int, int], offset: int, size_bytes: int
+) -> bytes:
+    """Return batches of one partition. Raises the error of the request, and not a group."""
+    positions = dict.fromkeys(leader, offset)
+    try:
+        (fetched,) = await fetch(
+            cluster, topic, leader, positions, partition_bytes=size_bytes, must_advance=True
+        )
+    except ExceptionGroup as group:
+        (error,) = group.exceptions
+        if isinstance(error, BrokerRefused) and error.code == ErrorCode.offset_out_of_range:
+            return b""  # Retention has just deleted these records.
+        raise error from None
+    return fetched.data
 
 
 def _keys_in(data: bytes, first: int) -> tuple[list[bytes], int]:
@@ -136,7 +157,7 @@ def _keys_in(data: bytes, first: int) -> tuple[list[bytes], int]:
     )
     keys, size = [], 0
     for record in islice(records, OFFSETS_MAX):
-        if record.key and len(record.key) <= KEY_BYTES_MAX:
+        if record.key:
             keys.append(record.key)
         size += record_bytes(record)
         if size > SAMPLE_BYTES:
@@ -150,9 +171,7 @@ def placement_of_keys(topic: str, keys: Collection[_PlacedKey], partition_count:
         name: sum(partition_by(name, key, partition_count) == partition for key, partition in keys)
         for name in PARTITIONERS
     }
-    best, count = max(matches, key=matches.__getitem__), len(keys)
-    fits = 2 * matches[best] > count and _chance(matches[best], count, partition_count) < CHANCE_MAX
-    return Placement(topic, count, matches, best if fits else None)
+    return Placement(topic, partition_count, len(keys), matches)
 
 
 def _chance(matches: int, key_count: int, partition_count: int) -> float:

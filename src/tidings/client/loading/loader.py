@@ -154,7 +154,7 @@ class Loader:
                 f"{self.unit} {number} has about {size:,} bytes, but max.message.bytes of "
                 f"{self._topic} is {int(limit):,}. Raise that config, or use compression."
             )
-        if survey.first_keyless is not None and "compact" in configs.get("cleanup.policy", ""):
+        if survey.first_keyless is not None and await self._guard.target.is_compacted():
             raise RecordRefused(
                 f"{self.unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
             )

@@ -44,12 +44,21 @@ class Target:
             self._has_configs = True
         return self._configs
 
+    async def is_compacted(self) -> bool | None:
+        """Return whether the topic is compacted, or None if the user may not know."""
+        configs = await self.configs()
+        return None if configs is None else "compact" in configs.get("cleanup.policy", "")
+
     async def placement(self) -> Placement:
         """Sample the topic's keys."""
-        placement = await self._ask(partial(placement_of, self._cluster, self.name, self._leaders))
-        if not self._cluster.is_open:
-            await self._cluster.reconnect()
-        return placement
+        return await self._read(partial(placement_of, self._cluster, self.name, self._leaders))
+
+    async def _read[T](self, request: Callable[[], Awaitable[T]]) -> T:
+        """Fetch records, and let no quota for consumers hold up the load's next request."""
+        result = await self._ask(request)
+        if self._cluster.is_throttled:
+            await self._ask(self._cluster.reconnect)
+        return result
 
     async def _ask[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Make a request. With retries, get through a broker restart as the producer does."""

@@ -108,16 +108,16 @@ def routes(pool: ConnectionPool) -> list[Route]:
         topic = request.path_params["topic"]
         async with pool.cluster() as cluster:
             target = Target(cluster, topic, await cluster.leaders(topic))
-            placement = await target.placement()
+            advice: Line = {"partitions": target.partition_count}
+            try:
+                placement = await target.placement()
+            except (TidingsError, BrokerRefused) as error:
+                cluster.close()  # A response may still arrive.
+                return JsonResponse(
+                    advice | {"best": None, "objections": {}, "failure": str(error)}
+                )
         objections = {name: placement.objection(name) for name in PARTITIONER_NAMES}
-        return JsonResponse(
-            {
-                "partitions": target.partition_count,
-                "best": placement.best,
-                "objections": objections,
-                "is_unchecked": placement.has_timed_out and not placement.recommended,
-            }
-        )
+        return JsonResponse(advice | {"best": placement.best, "objections": objections})
 
     async def create_producer(request: Request) -> Response:
         """Return a new `StepProducer` for a topic, or null."""

@@ -6,15 +6,14 @@ import { checkbox, choice, h } from "../../shared/dom.js";
 import { settled } from "../../shared/navigate.js";
 
 const PARTITIONERS = [
-  ["", "Best guess, but refuse tombstones"],
+  ["", "Not chosen"],
   ["murmur2_random", "murmur2_random (Java, kafka-python, franz-go, KafkaJS)"],
   ["consistent_random", "consistent_random (librdkafka, confluent-kafka)"],
   ["fnv1a_random", "fnv1a_random (Sarama)"],
   ...["murmur2", "consistent", "fnv1a", "random"].map((name) => [name, name]),
 ];
 
-const UNCHECKED =
-  "Reading the topic's keys took too long. Choose the partitioner of its producers.";
+const CHOOSE = "Choose the partitioner of the topic's producers.";
 
 /**
  * A choice of partitioner. `use(topic)` preselects the one that fits the topic's recent keys, and
@@ -32,8 +31,9 @@ export function partitionerChoice(onPartitions) {
   element.hidden = true;
 
   function warn() {
-    warning.textContent =
-      advice?.objections[select.value || advice.best] ?? (advice?.is_unchecked ? UNCHECKED : "");
+    const unread = advice?.failure && `The topic's keys could not be read: ${advice.failure}.`;
+    const reason = advice?.objections[select.value || advice.best] ?? unread ?? "";
+    warning.textContent = reason && !select.value ? `${reason} ${CHOOSE}` : reason;
   }
 
   async function ask(name) {
@@ -41,7 +41,7 @@ export function partitionerChoice(onPartitions) {
       const found = await get(topicPath(name, "/partitioning"));
       if (name !== topic) return;
       advice = found;
-      const isGuess = Boolean(found.objections[found.best]);
+      const isGuess = !found.best || Boolean(found.objections[found.best]);
       if (!isChosen || !select.value) select.value = isGuess ? "" : found.best;
       select.options[0].hidden = !isGuess;
       element.hidden = found.partitions < 2;
