@@ -267,6 +267,7 @@ def test_json_output_encodes_binary_values_as_base64(run: Run, kafka: RunningBro
     kafka.append("news", [NewRecord(None, b"k", headers, timestamp_ms=5), b"\xfe"])
     tombstone, binary = json_lines(run("consume", "news", "--json"))
     assert tombstone == {
+        "partition_count": 1,
         "partition": 0,
         "offset": 0,
         "timestamp": 5,

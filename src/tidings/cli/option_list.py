@@ -42,7 +42,7 @@ SECTIONS = {
     "produce": {
         COMMON: "file key-field header schema broker help",
         "Input": "format json encoding",
-        "Keys and partitions": "*key key-separator empty-as-null *partition partitioner",
+        "Keys and partitions": "*key key-separator empty-as-null *partition *partition*",
         "Dead letters": "resend failure-headers any-origin",
         "Schemas": "*message key-schema allow-rounding plain-json",
         "CSV files": "delimiter decimal skip-* columns type no-quoting keep-empty-rows",

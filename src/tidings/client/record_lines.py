@@ -60,6 +60,7 @@ class _Line(_Place, forbid_unknown_fields=True):
     key: msgspec.Raw = msgspec.Raw(NULL)
     headers: list[Json] | dict[str, Json] | None = None
     timestamp: _Timestamp | None = None
+    partition_count: Annotated[int, msgspec.Meta(ge=1, lt=2**31)] | None = None
     decoded: tuple[_Part, ...] = ()
     # kcat's names for the value and the timestamp.
     payload: msgspec.Raw = _ABSENT
@@ -85,6 +86,8 @@ class RecordLine(msgspec.Struct, frozen=True):
     headers: Headers
     timestamp_ms: int | None
     partition: int | None
+    partition_count: int | None
+    """That of the record's topic. Other tools, and our releases before 0.8.0, do not print it."""
     decoded: tuple[_Part, ...]
     """The parts that the console's decoded download has replaced by their JSON form."""
     topic: str
@@ -125,6 +128,7 @@ class PrintedLine(msgspec.Struct, gc=False):
     key: Json
     value: Json
     headers: Sequence[Json]
+    partition_count: int
     decoded: list[str] | msgspec.UnsetType = msgspec.UNSET
     transaction: str | msgspec.UnsetType = msgspec.UNSET
 
@@ -134,6 +138,7 @@ def printed_lines(
     records: RecordColumns,
     keys: Sequence[Json],
     values: Sequence[Json],
+    partition_count: int,
     topic: str | msgspec.UnsetType = msgspec.UNSET,
 ) -> list[PrintedLine]:
     """Return the lines of stored records. Keys and values are bytes, or their decoded form."""
@@ -144,12 +149,16 @@ def printed_lines(
             for of_record in records.headers
         ]
     columns = records.offsets, records.timestamps_ms, _contents(keys), _contents(values), headers
-    return [*map(PrintedLine, repeat(topic), partitions, *columns)]
+    return [*map(PrintedLine, repeat(topic), partitions, *columns, repeat(partition_count))]
 
 
-def printed_line(record: ConsumedRecord, key: Json, value: Json) -> PrintedLine:
+def printed_line(
+    record: ConsumedRecord, key: Json, value: Json, partition_count: int
+) -> PrintedLine:
     """Like `printed_lines`, for one record."""
-    return printed_lines([record.partition], columns_with([record]), [key], [value])[0]
+    return printed_lines(
+        [record.partition], columns_with([record]), [key], [value], partition_count
+    )[0]
 
 
 def _contents(column: Sequence[Json]) -> list[Json]:
@@ -292,6 +301,7 @@ def _record_of(line: _Line) -> RecordLine:
         _headers_of(line.headers) if line.headers else (),
         None if timestamp_ms == _NO_TIMESTAMP else timestamp_ms,
         line.partition,
+        line.partition_count,
         line.decoded,
         line.topic or "",
         None if line.offset is None or line.offset < 0 else line.offset,

@@ -74,7 +74,7 @@ def places(kafka, topic):
 # The account ------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mode", [["--resend"], ["--any-partition"], []])
+@pytest.mark.parametrize("mode", [["--resend"], ["--any-partition"], ["--keep-partitions"]])
 def test_resumed_pipe_sends_each_record_once_although_new_ones_have_arrived(run, kafka, mode):
     kafka.create_topic("dead", partitions=2)
     kafka.create_topic("orders", partitions=3, configs={"max.message.bytes": "3000"})

@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Callable
-from pathlib import Path
+from functools import partial
 
 import msgspec
 import pytest
@@ -11,9 +11,12 @@ from click.testing import Result
 from confluent_kafka import Producer
 
 from tidings.embedded import NewRecord
+from tidings.protocol.batches.partitioning import partition_of
 from tidings.testing.real_broker import RunningBroker
 
 pytestmark = pytest.mark.real
+
+KEYS = [b"customer-%d" % number for number in range(60)]
 
 ORDERS = [
     NewRecord(b'{"total": 120, "city": "K\\u00f6ln"}', key=b"a", headers=[("source", b"web")]),
@@ -78,20 +81,82 @@ def test_timestamps_at_both_limits_are_refused_by_their_line(run) -> None:
     assert "Error: line 1: " in run("produce", "old", "--json", stdin=lines, status=1).stderr
 
 
-def test_file_of_keyed_records_is_refused_by_fewer_partitions(run, kafka, tmp_path: Path) -> None:
-    kafka.create_topic("narrow", partitions=2)
-    (tmp_path / "dump").write_text(run("consume", "orders", "--json").stdout)
-    command = ["produce", "narrow", "--json", "--file", str(tmp_path / "dump")]
-    error = run(*command, status=1).stderr
-    assert "Nothing was sent: line 4 (partition 2, offset 0): narrow has no partition 2" in error
-    assert kafka.records("narrow") == []
-    run(*command, "--any-partition")
-    assert len(kafka.records("narrow")) == 4
+def places(kafka, topic):
+    return sorted((record.key, record.partition) for record in kafka.records(topic))
+
+
+@pytest.fixture
+def copy(run, kafka, tmp_path, request):
+    """Return a function that copies 60 keys from four partitions, through a pipe or a file."""
+    kafka.create_topic("old", partitions=4)
+    kafka.append("old", [NewRecord(b"1", key) for key in KEYS])
+    (path := tmp_path / "dump").write_text(lines := run("consume", "old", "--json").stdout)
+    file = str(path) if request.param == "file" else "-"
+    return partial(run, "produce", "new", "--json", "--file", file, stdin=lines)
+
+
+both_ways = pytest.mark.parametrize("copy", ["file", "pipe"], indirect=True)
+
+
+@both_ways
+@pytest.mark.parametrize("count", [2, 3, 6, 8])
+def test_keys_enter_another_number_of_partitions_by_their_hash(copy, kafka, count) -> None:
+    kafka.create_topic("new", partitions=count)
+    error = copy(status=1).stderr
+    assert re.search(f"line 1 .* with 4 partitions, but new has {count}.* --any-partition", error)
+    assert kafka.records("new") == []
+    copy("--any-partition")
+    assert places(kafka, "new") == sorted((key, partition_of(key, count)) for key in KEYS)
+
+
+@both_ways
+@pytest.mark.parametrize("count", [2, 6])
+def test_advice_for_keeping_the_partitions_works_at_once(run, copy, kafka, count) -> None:
+    kafka.create_topic("new", partitions=count)
+    error = copy(status=1).stderr
+    assert ("--keep-partitions" in error) == (count > 4)
+    if count > 4:
+        copy("--keep-partitions")
+    else:
+        assert "--partitions 4" in copy("--keep-partitions", "--resume-at", "60", status=1).stderr
+        run(*error.split("`")[1].split()[1:])
+        copy()
+    assert places(kafka, "new") == places(kafka, "old")
+
+
+@both_ways
+@pytest.mark.parametrize(("count", "options"), [(1, []), (6, ["--partition", "0"])])
+def test_one_partition_takes_all_keys(copy, kafka, count, options) -> None:
+    kafka.create_topic("new", partitions=count)
+    copy(*options)
+    assert places(kafka, "new") == sorted((key, 0) for key in KEYS)
+
+
+@pytest.mark.parametrize("select", [[], ["--partition", "1"], ["--last", "1"], ["--decode"]])
+def test_line_has_the_partition_count_of_its_whole_topic(run, select) -> None:
+    lines = run("consume", "orders", "--json", *select).stdout.splitlines()
+    assert {json.loads(line)["partition_count"] for line in lines} == {3}
+
+
+@pytest.mark.parametrize("fields", [{"key": "k"}, {"key": None, "partition_count": 2}])
+def test_older_dump_and_records_without_keys_keep_their_partitions(run, kafka, fields) -> None:
+    kafka.create_topic("new", partitions=6)
+    run("produce", "new", "--json", stdin=json.dumps({"partition": 1, "value": "a", **fields}))
+    assert [record.partition for record in kafka.records("new")] == [1]
+
+
+def test_file_is_refused_whole_for_a_late_key_from_another_topic(run, kafka, tmp_path) -> None:
+    kafka.create_topic("wide", partitions=5)
+    kafka.append("wide", [NewRecord(b"1", b"k")], partition=0)
+    kafka.create_topic("new", partitions=3)
+    (path := tmp_path / "dump").write_text(run("consume", "orders", "wide", "--json").stdout)
+    error = run("produce", "new", "--json", "--file", str(path), status=1).stderr
+    assert ("Nothing was sent: line 5" in error, kafka.records("new")) == (True, [])
 
 
 @pytest.mark.parametrize("has_offsets", [True, False])
 @pytest.mark.parametrize("adds_partitions", [True, False])
-def test_pipe_stops_at_the_first_key_without_its_partition(
+def test_older_dump_stops_at_the_first_key_without_its_partition(
     run, kafka, has_offsets, adds_partitions
 ) -> None:
     kafka.create_topic("narrow", partitions=2)
@@ -107,7 +172,7 @@ def test_pipe_stops_at_the_first_key_without_its_partition(
     assert sorted(record.value for record in kafka.records("narrow")) == [b"0", b"1"]
     options = re.search(r"--resume-at \S+(?=\.\n)", error)[0].split()
     if adds_partitions:
-        run(*error.split("`")[1].split()[1:])
+        run("topics", "alter", "narrow", "--partitions", "3")
     else:
         options.append("--any-partition")
     run("produce", "narrow", "--json", *options, stdin=lines)

@@ -500,7 +500,7 @@ def test_download_returns_all_matches_as_json_lines(console: Console) -> None:
         1, *range(10, 20), *range(100, 200)
     ]  # fmt: skip
     first = lines[0]
-    assert list(first) == ["partition", "offset", "timestamp", "key", "value", "headers"]
+    assert " ".join(first) == "partition offset timestamp key value headers partition_count"
     assert (first["key"], first["headers"]) == ("key 1", [["Trace", "1"]])
     partition_lines = console.request(path, {"partition": 1, "order": "oldest", "offset": 5})[
         1

@@ -90,6 +90,16 @@ def test_file_keeps_all_bytes(kafka, console, way_out, way_in):
     assert bytes_of(kafka.records(copy)) == bytes_of(AWKWARD)
 
 
+@pytest.mark.parametrize("decode", [0, 1])
+def test_download_of_one_partition_has_the_count_of_its_topic(kafka, console, decode):
+    kafka.create_topic(topic := f"counted-{decode}", partitions=3)
+    kafka.append(topic, [b"a"], partition=1)
+    _, line = console.request(
+        f"/api/topics/{topic}/records.jsonl", {"partition": 1, "decode": decode}
+    )
+    assert json.loads(line)["partition_count"] == 3
+
+
 def test_header_names_that_are_not_utf8_are_stored_and_printed_as_their_bytes(console):
     """The other tests compare names with `name_bytes`, which this test checks against literals."""
     last = json.loads(download(console, "awkward").splitlines()[-1])

@@ -119,9 +119,9 @@ def consume(  # noqa: PLR0913 -- one for each option
     """Print the records of one or more topics.
 
     Each line is the value of a record, in order within its partition. With --json, each line is an
-    object with the partition, offset, timestamp in milliseconds, key, value and headers, and with
-    the topic if there are several. Bytes that are not UTF-8 are printed as {"base64": …}.
-    `tidings produce --json` reads these lines.
+    object with the partition, offset, timestamp in milliseconds, key, value and headers, the
+    topic's partition_count, and the topic if there are several. Bytes that are not UTF-8 are
+    printed as {"base64": …}. `tidings produce --json` reads these lines.
     """
     if formatter is not None and (as_json or keys):
         raise click.UsageError("--format cannot be combined with --json or --keys.")
@@ -196,6 +196,7 @@ class _Cursor:
     """The read progress in one topic. All mappings are keyed by partition."""
 
     topic: str
+    partition_count: int
     leaders: Mapping[int, int]
     positions: dict[int, int]
     committed: dict[int, int]
@@ -240,6 +241,7 @@ class _Reader:
         """Begin a topic. A position that lasts must not pass records that may yet be committed."""
         cluster, selection = self._cluster, self._filters[topic]
         leaders = await cluster.leaders(topic, partition=partition)
+        count = len(leaders if partition is None else await cluster.leaders(topic))
         snapshot = MarkedReader(cluster, topic, leaders)
         tails = await snapshot.take_snapshot()
         ends = {number: tail.stop for number, tail in tails.items()}
@@ -257,7 +259,7 @@ class _Reader:
             selection.use_configs(await ClusterSource(cluster).column_configs(topic))
         positions = {number: span.start for number, span in spans.items()}
         passing = snapshot if self._only_committed and not waits else None
-        return _Cursor(topic, leaders, positions, dict(positions), ends, stops, passing)
+        return _Cursor(topic, count, leaders, positions, dict(positions), ends, stops, passing)
 
     async def resume(self, cursor: _Cursor, group: str, *, warns: bool) -> None:
         """Seek to the group's committed offset in each partition that has one."""
@@ -444,7 +446,8 @@ class _Reader:
 
     def _print(self, cursor: _Cursor, partitions: list[int], records: RecordColumns) -> None:
         if partitions:
-            lines = self._printer.lines(self._filters[cursor.topic], partitions, records)
+            selection = self._filters[cursor.topic]
+            lines = self._printer.lines(selection, partitions, records, cursor.partition_count)
             say_bytes(lines, ends_line=False)
         if self._remaining is not None:
             self._remaining -= len(partitions)

@@ -164,7 +164,15 @@ def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
     "-p", "--partition", type=click.IntRange(min=0), help="Send all records to this partition."
 )
 @click.option(
-    "--any-partition", is_flag=True, help="With --json: ignore the partitions in the input."
+    "--any-partition",
+    is_flag=True,
+    help="With --json: ignore the partitions in the input, so that keys decide.",
+)
+@click.option(
+    "--keep-partitions",
+    is_flag=True,
+    help="With --json: keep the partitions of records with a key, although the source topic has "
+    "another number of partitions. Later records of a key may then go to another partition.",
 )
 @click.option(
     "--partitioner",
@@ -259,6 +267,7 @@ def produce(  # noqa: PLR0913 -- one for each option
     headers: Headers,
     partition: int | None,
     any_partition: bool,
+    keep_partitions: bool,
     partitioner: str | None,
     resend: bool,
     failure_headers: str | None,
@@ -303,6 +312,13 @@ def produce(  # noqa: PLR0913 -- one for each option
         "--key-separator": key_separator,
     }
     key_sources = [name for name, value in key_options.items() if value is not None]
+    partition_options = {
+        "--resend": resend,
+        "--partition": partition is not None,
+        "--any-partition": any_partition,
+        "--keep-partitions": keep_partitions,
+    }
+    placements = [name for name, is_given in partition_options.items() if is_given]
     conflicts = {
         "--json and --format cannot be combined.": as_json and input_format,
         "--json and --key-separator cannot be combined.": as_json and key_separator,
@@ -313,14 +329,15 @@ def produce(  # noqa: PLR0913 -- one for each option
         and input_format not in (None, LINES),
         "--empty-as-null requires --key-separator.": empty_as_null and not key_separator,
         "--resend requires --json.": resend and not as_json,
-        "--resend chooses the partitions, so it cannot be combined with --partition or "
-        "--any-partition.": resend and (any_partition or partition is not None),
+        f"{' and '.join(placements)} cannot be combined, because each chooses the partitions.": len(
+            placements
+        )
+        > 1,
         "--failure-headers requires --resend.": failure_headers and not resend,
         "--any-origin requires --resend.": any_origin and not resend,
         "--partition and --partitioner cannot be combined.": partitioner and partition is not None,
         "--any-partition requires --json.": any_partition and not as_json,
-        "--partition and --any-partition cannot be combined.": any_partition
-        and partition is not None,
+        "--keep-partitions requires --json.": keep_partitions and not as_json,
         "--encoding does not apply to --format whole.": encoding and input_format == WHOLE,
         "--message requires --schema.": message and not schema,
         "--key-message requires --key-schema.": key_message and not key_schema,
@@ -397,9 +414,12 @@ def produce(  # noqa: PLR0913 -- one for each option
                 guard = Guard(
                     Target(cluster, topic, leaders, retries),
                     Choices(
-                        Partitioning(partitioner) if partitioner else None, ignore_retention, codec
+                        Partitioning(partitioner) if partitioner else None,
+                        keeps_partitions=keep_partitions or partition is not None,
+                        ignores_retention=ignore_retention,
+                        compression=codec,
                     ),
-                    Remedies(_RESEND_REMEDY if destination.may_resend else ""),
+                    Remedies("" if placements else _RESEND_REMEDY),
                     Voice(partial(say, err=True), warn),
                 )
                 loader = Loader(

@@ -37,11 +37,6 @@ class Destination:
     _leaders: Mapping[int, int] = field(init=False, default_factory=dict)
     _checked: set[str] = field(init=False, default_factory=set)
 
-    @property
-    def may_resend(self) -> bool:
-        """Whether the options leave the choice of partitions to `--resend`."""
-        return self.partition is None and not self.any_partition
-
     async def open(self, cluster: Cluster) -> Mapping[int, int]:
         """Return the topic's leaders, or raise InvalidRequest if it lacks the chosen partition."""
         is_missing = self.resends and await _is_missing(cluster, self.topic)

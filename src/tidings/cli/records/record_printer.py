@@ -46,7 +46,11 @@ class Printer:
             warn(warning)
 
     def lines(
-        self, selection: RecordFilter, partitions: list[int], records: RecordColumns
+        self,
+        selection: RecordFilter,
+        partitions: list[int],
+        records: RecordColumns,
+        partition_count: int,
     ) -> bytes:
         """Return the output for some records of the topic that `selection` filters."""
         key_origin, value_origin = selection.origins.values()
@@ -64,7 +68,7 @@ class Printer:
                 keys = [*map(partial(self._decoded, key_origin), *places, keys)]
         if self.as_json:
             topic = key_origin.topic if self.shows_topic else msgspec.UNSET
-            lines = printed_lines(partitions, records, keys, values, topic)
+            lines = printed_lines(partitions, records, keys, values, partition_count, topic)
             return visible_json_lines(_encode_lines(lines))
         if formatter is None:
             return b"\n".join([*self._plain(values), b""])

@@ -210,7 +210,9 @@ def resent(
         removed = set(failure.indexes)
         headers = [header for index, header in enumerate(headers) if index not in removed]
     partition = original_partition(failure, topic, partitions)
-    return msgspec.structs.replace(record, headers=headers, timestamp_ms=None, partition=partition)
+    return msgspec.structs.replace(
+        record, headers=headers, timestamp_ms=None, partition=partition, partition_count=None
+    )
 
 
 def outgoing_of(record: ConsumedRecord) -> Outgoing:

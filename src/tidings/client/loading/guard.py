@@ -15,6 +15,7 @@ from tidings.client.loading.retention import Fill, Retention, retention_of
 from tidings.client.loading.target import Target
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError, Unavailable
+from tidings.inputs.quantities import counted
 from tidings.inputs.times import epoch_seconds_hint
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
@@ -26,6 +27,8 @@ class Choices(NamedTuple):
 
     partitioning: Partitioning | None = None
     """None to follow the topic's keys."""
+    keeps_partitions: bool = False
+    """Whether a key stays in its given partition, even if its later records go elsewhere."""
     ignores_retention: bool = False
     compression: Compression = Compression.NONE
 
@@ -43,6 +46,10 @@ class Voice(NamedTuple):
     warn: Callable[[str], None]
 
 
+_PLACE_BY_KEY = (
+    "To place the unsent records by their keys, use --any-partition, with --partitioner unless the "
+    "topic's producers hash keys as Java does."
+)
 _CHOOSE_PARTITIONER = (
     f"Name the partitioner of the topic's producers with --partitioner ({', '.join(PARTITIONERS)})."
 )
@@ -130,7 +137,7 @@ class Guard:
             return None
         if record.partition is None:
             return self._against_partitioner(record)
-        return self._against_partition(record.partition)
+        return self._against_partition(record.partition, record.partition_count)
 
     def check_fill(self, fill: Fill) -> None:
         """Raise InvalidRequest if a load would exceed the size limit of `retention`."""
@@ -151,16 +158,26 @@ class Guard:
             return None
         return f"{harm} {doubt} {_CHOOSE_PARTITIONER}"
 
-    def _against_partition(self, partition: int) -> str | None:
+    def _against_partition(self, partition: int, source_count: int | None) -> str | None:
+        count = self._count
+        is_kept = source_count in (None, count) or count == 1 or self._choices.keeps_partitions
+        if is_kept and partition < count:
+            return None
         topic = self.target.name
-        if partition >= self._count:
+        if source_count is None or partition >= source_count:
             return (
-                f"{topic} has no partition {partition}, and the record has a key. Give the "
-                "topic as many partitions as the source has, at least with `tidings topics alter "
-                f"{topic} --partitions {partition + 1}`. Or add --any-partition, which places the "
-                "unsent records by their keys."
+                f"{topic} has no partition {partition}, and the record has a key. {_PLACE_BY_KEY} "
+                "To keep their partitions, give the topic as many as the source has."
             )
-        return None
+        to_keep = "To keep their partitions anyway, add --keep-partitions."
+        if source_count > count:
+            command = f"tidings topics alter {topic} --partitions {source_count}"
+            to_keep = f"To keep their partitions, first run `{command}`."
+        return (
+            f"The record comes from a topic with {counted(source_count, 'partition')}, but {topic} "
+            f"has {count}, so later records of its key would go to another partition. "
+            f"{_PLACE_BY_KEY} {to_keep}"
+        )
 
     def _to_retain(self, config: str) -> str:
         return (

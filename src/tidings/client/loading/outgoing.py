@@ -65,6 +65,8 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False, array_like=True):
     partition: int | None = None
     source: Source | None = None
     """Where the record was read, if it comes from a topic."""
+    partition_count: int | None = None
+    """The number of partitions among which `partition` was chosen, if the input says so."""
 
     @property
     def is_placed_by_key(self) -> bool:
@@ -226,7 +228,16 @@ def record_of_line(number: int, line: RecordLine, encoders: Encoders) -> Outgoin
         checksum = crc32(line.key if encoders.key else key or b"", line.timestamp_ms or 0)
         checksum = crc32((value or b"") if is_plain else line.value, checksum)
         source = Source(line.topic, line.partition, line.offset, checksum)
-    return Outgoing(number, key, value, line.headers, line.timestamp_ms, line.partition, source)
+    return Outgoing(
+        number,
+        key,
+        value,
+        line.headers,
+        line.timestamp_ms,
+        line.partition,
+        source,
+        line.partition_count,
+    )
 
 
 def in_chunks(records: Iterable[Outgoing], count: int | None = None) -> Iterator[list[Outgoing]]:
@@ -318,8 +329,8 @@ class Survey:
         """The size and line number of the largest record."""
         self.first_keyless: int | None = None
         self._oldest_ms: int | None = None
-        # The first record with a key, by whether it is a tombstone, and by its partition.
-        self._kinds: dict[tuple[bool, int | None], int] = {}
+        # The first record with a key, by whether it is a tombstone, and by its partition and count.
+        self._kinds: dict[tuple[bool, int | None, int | None], int] = {}
         self.add(records)
 
     def add(self, records: Iterable[Outgoing]) -> None:
@@ -338,7 +349,8 @@ class Survey:
             if record.key is None:
                 self.first_keyless = self.first_keyless or record.number
             elif len(kinds) <= EXAMPLES_MAX:
-                kinds.setdefault((record.value is None, record.partition), record.number)
+                kind = record.value is None, record.partition, record.partition_count
+                kinds.setdefault(kind, record.number)
             time_ms = record.timestamp_ms
             if time_ms is not None and (self._oldest_ms is None or time_ms < self._oldest_ms):
                 self._oldest_ms = time_ms
@@ -359,7 +371,13 @@ class Survey:
         return [
             Outgoing(0, None, b"", timestamp_ms=self._oldest_ms),
             *(
-                Outgoing(number, b"", None if is_tombstone else b"", partition=partition)
-                for (is_tombstone, partition), number in self._kinds.items()
+                Outgoing(
+                    number,
+                    b"",
+                    None if is_tombstone else b"",
+                    partition=partition,
+                    partition_count=count,
+                )
+                for (is_tombstone, partition, count), number in self._kinds.items()
             ),
         ]

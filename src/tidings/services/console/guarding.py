@@ -5,7 +5,7 @@ from starlette.requests import Request
 from tidings.client.loading.guard import Choices
 from tidings.client.loading.key_placement import Partitioning
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
-from tidings.services.console.responses import choice_of
+from tidings.services.console.responses import choice_of, is_on
 
 _GUESS = "No common partitioner fits the recent keys of the topic."
 
@@ -15,8 +15,3 @@ def choices_of(request: Request) -> Choices:
     partitioner = choice_of(request, "partitioner", ("", *PARTITIONER_NAMES))
     doubt = _GUESS if is_on(request, "is_guess") else None
     return Choices(Partitioning(partitioner, doubt) if partitioner else None)
-
-
-def is_on(request: Request, name: str) -> bool:
-    """Return a query parameter that is 0 or 1."""
-    return choice_of(request, name, ("0", "1")) == "1"

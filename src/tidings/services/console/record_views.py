@@ -84,14 +84,23 @@ def _failure(headers: Headers, characters: int) -> Line | None:
 
 
 def for_file(
-    _schemas: Schemas, _topic: str, _formats: RecordFormats, record: ConsumedRecord
+    partition_count: int,
+    _schemas: Schemas,
+    _topic: str,
+    _formats: RecordFormats,
+    record: ConsumedRecord,
 ) -> bytes:
     """Format a record as a line of `tidings consume --json`, which keeps all of its bytes."""
-    return _encoded(record, printed_line(record, record.fields.key, record.fields.value))
+    line = printed_line(record, record.fields.key, record.fields.value, partition_count)
+    return _encoded(record, line)
 
 
 def for_decoded_file(
-    schemas: Schemas, topic: str, formats: RecordFormats, record: ConsumedRecord
+    partition_count: int,
+    schemas: Schemas,
+    topic: str,
+    formats: RecordFormats,
+    record: ConsumedRecord,
 ) -> bytes:
     """Format a record as `tidings consume --json --decode` does, and name the decoded parts."""
     origins = origins_of(topic, formats)
@@ -109,7 +118,7 @@ def for_decoded_file(
     readable = with_text_headers(record, formats)
     if [*readable.fields.headers] != [*record.fields.headers]:
         decoded_parts.append("headers")
-    line = printed_line(readable, key, value)
+    line = printed_line(readable, key, value, partition_count)
     line.decoded = decoded_parts
     return _encoded(record, line)
 

@@ -37,6 +37,7 @@ from tidings.services.console.responses import (
     body_of,
     choice_of,
     failure,
+    is_on,
     number_of,
 )
 from tidings.services.console.schema_decoding import Schemas
@@ -84,10 +85,11 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def whole(request: Request) -> Response:
         """Send all matching records as a JSON Lines download."""
-        render = for_decoded_file if choice_of(request, "decode", ("0", "1")) == "1" else for_file
-        _filter(schemas, ColumnConfigs(), request, render)  # Validate before the download starts.
+        line_of = for_decoded_file if is_on(request, "decode") else for_file
+        _filter(schemas, ColumnConfigs(), request, for_page)  # Validate before the download starts.
         async with pool.cluster() as cluster:
             await _spans(cluster, await _leaders(cluster, request), request)
+            render = partial(line_of, len(await cluster.leaders(request.path_params["topic"])))
         name = f"{request.path_params['topic']}.jsonl"
         return StreamingResponse(
             _file(pool, schemas, request, render),
@@ -278,7 +280,7 @@ def _filter[T](
         search=request.query_params.get("find", ""),
         scope=choice_of(request, "where", SCOPES),
         conditions=[read_condition(text, now_ms, _time_zone(request))] if text.strip() else [],
-        only_committed=choice_of(request, "committed", ("0", "1")) == "1",
+        only_committed=is_on(request, "committed"),
         report=report,
     )
     selection.use_configs(configs)

@@ -94,6 +94,11 @@ def choice_of(request: Request, name: str, choices: Sequence[str]) -> str:
     return text
 
 
+def is_on(request: Request, name: str) -> bool:
+    """Return a query parameter that is 0 or 1, and by default 0."""
+    return choice_of(request, name, ("0", "1")) == "1"
+
+
 def failure(error: BaseException) -> tuple[int, str]:
     """Return the HTTP status and message for an error. Unexpected errors are re-raised."""
     match error:

@@ -44,12 +44,13 @@ from tidings.inputs.text import read_encoding
 from tidings.protocol.batches.headers import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
-from tidings.services.console.guarding import choices_of, is_on
+from tidings.services.console.guarding import choices_of
 from tidings.services.console.resending import NAMES_MAX
 from tidings.services.console.responses import (
     JsonResponse,
     choice_of,
     failure,
+    is_on,
     number_of,
 )
 from tidings.services.console.schema_decoding import Schemas
