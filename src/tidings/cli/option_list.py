@@ -58,7 +58,7 @@ SECTIONS = {
     "resend": {
         COMMON: "grep where dry-run yes broker help",
         "Selection": "partition from until count key",
-        "Delivery": "to failure-headers partitioner group in-doubt",
+        "Delivery": "to failure-headers partitioner plain-json group in-doubt",
         "TLS and authentication": _SECURITY,
     },
     "sql": {

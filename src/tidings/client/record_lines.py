@@ -30,6 +30,7 @@ RECORD_LINE_BYTES_MAX = 6 * RESPONSE_BYTES_MAX
 _ABSENT = msgspec.Raw()
 _NO_TIMESTAMP = -1
 _QUOTE = ord('"')
+_JSON_STARTS = frozenset(b'{["-0123456789tfn \t\r\n')
 _SHOWN_CHARACTERS = 80
 
 _Timestamp = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
@@ -75,6 +76,7 @@ class _Line(_Place, forbid_unknown_fields=True):
 
 _decode_line = msgspec.json.Decoder(_Line).decode
 _decode_string = msgspec.json.Decoder(str).decode
+_decode_document = msgspec.json.Decoder(msgspec.Raw).decode
 _decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -97,11 +99,6 @@ class RecordLine(msgspec.Struct, frozen=True):
     has_key_schema: bool
     has_value_schema: bool
     """Whether kcat has decoded the part with a schema."""
-
-    def is_verbatim(self) -> bool:
-        """Return whether the key and the value are both strings or null, and not marked decoded."""
-        is_marked = self.decoded or self.has_key_schema or self.has_value_schema
-        return not is_marked and self.key[0] in b'"n' and self.value[0] in b'"n'
 
     @property
     def has_json_value(self) -> bool:
@@ -210,6 +207,25 @@ def _base64_of(document: bytes) -> msgspec.Raw | None:
     except RecursionError:
         return None
     return members["base64"] if list(members) == ["base64"] else None
+
+
+def is_json(data: bytes) -> bool:
+    """Return whether stored bytes are a JSON document."""
+    if not data or data[0] not in _JSON_STARTS:
+        return False
+    try:
+        _decode_document(data)
+    except ValueError:
+        return False
+    except RecursionError:
+        pass
+    return True
+
+
+def text_document(part: bytes) -> bytes | None:
+    """Return the JSON in a key or value that a line has as a string, as for a plain JSON topic."""
+    text = bytes_of(part) if part[0] == _QUOTE else None
+    return text if text and is_json(text) else None
 
 
 def is_record_line(line: bytes) -> bool:

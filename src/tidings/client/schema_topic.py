@@ -16,8 +16,10 @@ _NO_SCHEMAS = (ErrorCode.unknown_topic_or_partition, ErrorCode.topic_authorizati
 class SchemaTopic:
     """The schemas read from the registry's topic so far."""
 
-    def __init__(self) -> None:
+    def __init__(self, subject_text: str = "") -> None:
+        """With `subject_text`, other subjects than those that contain it may be left out."""
         self.catalog = Catalog()
+        self._subject_text = subject_text.encode()
         self._next: dict[int, int] = {}
 
     async def read_new(self, cluster: Cluster) -> None:
@@ -45,5 +47,6 @@ class SchemaTopic:
         }
         self._next = positions
         async for record in consume(cluster, TOPIC, leaders, positions, ends, committed=True):
-            self.catalog.apply(record.fields.key, record.fields.value)
+            if self._subject_text in (record.fields.key or b""):
+                self.catalog.apply(record.fields.key, record.fields.value)
         self._next = ends

@@ -369,7 +369,7 @@ def test_plain_json_enters_a_topic_with_a_schema_only_with_the_option(run, kafka
         registry.register_schema("orders-value", Schema('"int"', "AVRO"))
     (path := tmp_path / "dump").write_text('{"value": "text"}\n' * 20_000 + '{"value": 7}\n')
     command = ["produce", "orders", "--json", "--file", str(path)]
-    assert "Nothing was sent: the value on line 20001" in run(*command, status=1).stderr
+    assert "Nothing was sent: line 20001: The value is plain JSON" in run(*command, status=1).stderr
     assert "Warning" not in run(*command, "--plain-json").stderr
     assert kafka.records("orders")[-1].value == b"7"
 

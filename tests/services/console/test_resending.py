@@ -179,6 +179,32 @@ def test_failed_sample_leaves_the_partitioner_to_the_user(kafka, console):
         assert send_value(kafka, console, "records", orders, "1", partitioner="murmur2") == 201
 
 
+def topic_with_schema(kafka):
+    with SchemaRegistryClient({"url": kafka.schema_registry_url}) as registry:
+        registry.register_schema(f"{(name := new_topic(kafka))}-value", Schema('"int"', "AVRO"))
+    return name
+
+
+@pytest.mark.parametrize("way", ["upload", "resend"])
+def test_plain_json_enters_a_topic_with_a_schema_only_by_choice(kafka, console, way):
+    send = partial(send_value, kafka, console, way, orders := topic_with_schema(kafka))
+    assert (send("7"), kafka.records(orders)) == (400, [])
+    assert max(send("7", plain_json=1), send("broken")) < 300
+    assert [record.value for record in kafka.records(orders)] == [b"7", b"broken"]
+
+
+def test_uploaded_rows_need_the_schema_of_their_topic(kafka, console):
+    path = f"/api/topics/{(orders := topic_with_schema(kafka))}/upload"
+    status, error = console.request(path, {"format": "json"}, method="POST", body=[7])
+    assert (status, f"choose the schema {orders}-value" in error.decode()) == (400, True)
+    console.request(path, {"format": "json", "subject": f"{orders}-value"}, method="POST", body=[7])
+    assert [record.value[5:] for record in kafka.records(orders)] == [b"\x0e"]
+
+
+def test_form_sends_plain_text_as_chosen(kafka, console):
+    assert send_value(kafka, console, "records", topic_with_schema(kafka), "7") == 201
+
+
 def test_upload_that_exceeds_retention_bytes_is_refused(kafka, console):
     orders = new_topic(kafka, configs={"retention.bytes": "1000"})
     path, rows = f"/api/topics/{orders}/upload", [{"note": "x" * 100}] * 20
@@ -620,12 +646,36 @@ def test_correction_can_use_the_schema_and_format_of_its_destination(kafka, cons
 
 
 @pytest.mark.extended
+def test_dialog_offers_to_send_plain_json_after_its_refusal(kafka, console, browser):
+    orders = topic_with_schema(kafka)
+    page = send_all(browser, console, new_topic(kafka, numbered(3)), orders)
+    page.click("Send")
+    page.wait_for_text("The value is plain JSON")
+    page.click_label("Store plain JSON, although the topic has a schema (--plain-json)")
+    page.click("Send")
+    page.wait_for_text("3 of 3 records sent")
+    assert stored(kafka, orders) == [0, 1, 2]
+
+
+@pytest.mark.extended
+def test_upload_without_the_offered_schema_is_a_choice(kafka, console, browser):
+    page = Page(browser, f"{console.url}/topics/{(orders := topic_with_schema(kafka))}")
+    page.click("⋯")
+    page.click("Upload a file…")
+    page.choose("Schema", "None: plain JSON")
+    page.choose_file("a.json", '"[1, 2]"')
+    page.click("Upload")
+    page.wait_for_text("2 records stored")
+    assert stored(kafka, orders) == [1, 2]
+
+
+@pytest.mark.extended
 def test_dialog_sends_a_doubtful_tombstone_only_with_a_chosen_partitioner(kafka, console, browser):
     orders = new_topic(kafka, numbered(30), partitions=7)
     page = open_correction(browser, console, new_topic(kafka, [NewRecord(None, b"key-1")]), orders)
     page.wait_for_text("No common partitioner fits")
     page.click("Send")
-    page.wait_for_text("A tombstone could miss its key")
+    page.wait_for_text("The tombstone could miss its key")
     assert len(kafka.records(orders)) == 30
 
 

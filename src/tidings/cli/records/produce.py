@@ -23,7 +23,7 @@ from tidings.cli.records.produce_input import (
     InputSettings,
 )
 from tidings.cli.records.produce_progress import send_all
-from tidings.cli.records.produce_schemas import PlainJsonCheck, SchemaChoice
+from tidings.cli.records.produce_schemas import SchemaChoice
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.cluster import Cluster
 from tidings.client.loading.file_check import SurveyedFile, check_files
@@ -49,6 +49,10 @@ _ALLOCATIONS_PER_COLLECTION = 100_000
 
 
 _RESEND_REMEDY = "To give them the current time, add --resend, which also chooses their partitions."
+_SCHEMA_REMEDIES = {
+    "key": "To serialize it, add --key-schema {subject}.",
+    "value": "To serialize it, add --schema {subject}.",
+}
 
 
 def _headers(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> Headers:
@@ -214,7 +218,7 @@ def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
 @click.option(
     "--plain-json",
     is_flag=True,
-    help="With --json: store JSON documents as they are, although the topic has a schema.",
+    help="Store JSON as it is, although the topic has a registered schema.",
 )
 @click.option(
     "--encoding",
@@ -343,7 +347,6 @@ def produce(  # noqa: PLR0913 -- one for each option
         "--key-message requires --key-schema.": key_message and not key_schema,
         "--allow-rounding requires --schema or --key-schema.": allow_rounding
         and not (schema or key_schema),
-        "--plain-json requires --json.": plain_json and not as_json,
         "--key-schema requires --key-field, --constant-key, --key-separator or --json.": key_schema
         and not (key_sources or as_json),
     }
@@ -381,10 +384,11 @@ def produce(  # noqa: PLR0913 -- one for each option
     codec = Compression[compression.upper()]
 
     async def act(cluster: Cluster) -> None:
-        encoders = Encoders()
+        encoders, catalog = Encoders(), None
         if schema or key_schema:
             schemas = RegisteredSchemas()
             await schemas.refresh(cluster)
+            catalog = schemas.decoder.catalog
             encoders = Encoders(
                 *(
                     SchemaChoice(*choice).encoder(schemas, allows_rounding=allow_rounding)
@@ -412,14 +416,16 @@ def produce(  # noqa: PLR0913 -- one for each option
                 leaders = await destination.open(cluster)
                 retries = Retries(retry_timeout_s, warn)
                 guard = Guard(
-                    Target(cluster, topic, leaders, retries),
+                    Target(cluster, topic, leaders, retries, catalog),
                     Choices(
                         Partitioning(partitioner) if partitioner else None,
                         keeps_partitions=keep_partitions or partition is not None,
+                        allows_plain_json=plain_json,
+                        serialized=encoders.parts,
                         ignores_retention=ignore_retention,
                         compression=codec,
                     ),
-                    Remedies("" if placements else _RESEND_REMEDY),
+                    Remedies("" if placements else _RESEND_REMEDY, _SCHEMA_REMEDIES),
                     Voice(partial(say, err=True), warn),
                 )
                 loader = Loader(
@@ -434,14 +440,12 @@ def produce(  # noqa: PLR0913 -- one for each option
                     start=resume_at,
                     on_refusal=warn if skip_refused else None,
                 )
-                json_check = PlainJsonCheck(cluster, topic, is_allowed=plain_json)
                 if survey is not None:
                     await _check(loader, records, survey)
-                    await json_check.check(records.unserialized)
                     await check_files(loader, guard, [_surveyed(records, survey, destination)])
             except InvalidRequest as error:
                 raise InvalidRequest(f"Nothing was sent: {error}") from error
-            await send_all(records, survey, destination, loader, plain_json=json_check)
+            await send_all(records, survey, destination, loader)
 
     run_with_cluster(broker, act)
 

@@ -28,7 +28,7 @@ from tidings.client.loading.outgoing import (
 )
 from tidings.client.loading.source_offsets import Source
 from tidings.client.loading.spool import Spool
-from tidings.client.record_lines import RecordLine, is_record_line, read_record
+from tidings.client.record_lines import is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.binary import BinaryInput
 from tidings.inputs.line_splitting import split_keys
@@ -71,14 +71,6 @@ class InputSettings(NamedTuple):
     )
 
 
-class Unserialized(NamedTuple):
-    """A key or value of `--json` that may need a schema, and has none."""
-
-    number: int
-    is_decoded: bool
-    """Whether the line shows that the source topic has other bytes."""
-
-
 def _format_of(source: BinaryIO) -> str | None:
     """Detect a row format from the file name and magic bytes.
 
@@ -117,8 +109,6 @@ class Input:
         self.blank_lines = 0
         self.uncommitted = 0
         """The number of `--json` records that are left out because of their transactions."""
-        self.unserialized: dict[str, Unserialized] = {}
-        """The first such line for each of `key` and `value`."""
         self._record_lines: RecordLines | None = None
         self._may_garble = self._format == RECORDS and not (
             settings.rows.encoding or "utf"
@@ -308,22 +298,10 @@ class Input:
             self.uncommitted += 1
             return None
         record = record_of_line(number, parsed, self.encoders)
-        if self.encoders.value or not parsed.is_verbatim():
-            self._note_unserialized(record, parsed)
         if record.key is None and self._key is not None:
             key = self._text_record(number, self._constant_key(), None).key
             return msgspec.structs.replace(record, key=key)
         return record
-
-    def _note_unserialized(self, record: Outgoing, line: RecordLine) -> None:
-        noted, (key_encoder, value_encoder) = self.unserialized, self.encoders
-        if value_encoder is None and "value" not in noted and line.has_json_value:
-            noted["value"] = Unserialized(record.number, line.has_value_schema)
-        if record.key and key_encoder is None and "key" not in noted:
-            # Beside decoded values, a string without a schema id may be a decoded key too.
-            is_suspect = (value_encoder is not None or "value" in noted) and record.key[0] != 0
-            if is_suspect or line.has_decoded_key:
-                noted["key"] = Unserialized(record.number, line.has_decoded_key)
 
     def _whole_chunks(self) -> Iterator[list[Outgoing]]:
         value = self._source.read(WHOLE_BYTES_MAX + 1)

@@ -13,7 +13,6 @@ import click
 from tidings.cli.output import progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
 from tidings.cli.records.produce_input import Input
-from tidings.cli.records.produce_schemas import PlainJsonCheck
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
 from tidings.client.loading.outgoing import (
@@ -37,14 +36,11 @@ async def send_all(
     survey: Survey | None,
     destination: Destination,
     loader: Loader,
-    *,
-    plain_json: PlainJsonCheck,
 ) -> None:
     """Send all records. However that ends, print what was sent and how to continue."""
 
     async def send(signals: _Signals) -> None:
         for chunk in _chunks(records, survey, destination, loader):
-            await plain_json.check(records.unserialized)
             await loader.send(chunk, signals.deferred)
             sent = counted(loader.acknowledged, "record")
             show_progress(

@@ -66,6 +66,11 @@ SEND, SKIP = "send", "skip"
     help="How to place letters that name no partition. Default: as the topic's recent keys.",
 )
 @click.option(
+    "--plain-json",
+    is_flag=True,
+    help="Also send letters of plain JSON to a topic that has a registered schema.",
+)
+@click.option(
     "-g",
     "--group",
     help="The group that remembers the sent letters. Default: tidings-resend-TOPIC.",
@@ -91,6 +96,7 @@ def resend(  # noqa: PLR0913 -- one for each option
     fallback: str | None,
     failure_headers: str,
     partitioner: str | None,
+    plain_json: bool,
     group: str | None,
     in_doubt: str | None,
     dry_run: bool,
@@ -119,7 +125,8 @@ def resend(  # noqa: PLR0913 -- one for each option
             if resender.ledgers[number].attempt:
                 await _end_interruption(resender, number, in_doubt, is_preview=dry_run)
         reader = _Letters(cluster, topic, leaders, resender, schemas, selection)
-        guards = _Guards(cluster, Choices(Partitioning(partitioner) if partitioner else None))
+        partitioning = Partitioning(partitioner) if partitioner else None
+        guards = _Guards(cluster, Choices(partitioning, allows_plain_json=plain_json))
         letters = reader.selected(start, stop)
         plan = await _plan(cluster, letters, count, fallback, unsent, guards=guards)
         for warning in selection.warnings():

@@ -6,8 +6,9 @@
   `source_offsets`, or at a `resume_point` if the records have no offsets. `advice` says what to do
   if the next input does not fit.
 - A `guard` stops a load before a harmful record, and `file_check` applies it to whole files first.
-  It asks its `target` about the topic. `key_placement` infers the topic's partitioner, and
-  `retention` finds the records that the topic would delete at once.
+  It asks its `target` about the topic. `key_placement` infers the topic's partitioner,
+  `retention` finds the records that the topic would delete at once, and `plain_json` those that
+  lack its schema.
 - `dead_letters` decides how a record is sent again.
 - `originals` completes the dead letters of share groups.
 - `resender` sends the steps of a `resend_plan`, and records them in a `resend_ledger`.

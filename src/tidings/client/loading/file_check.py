@@ -56,6 +56,6 @@ async def _are_examples_harmless(
         if file.examples is None:
             return False
         await loader.prepare(file.examples)
-        if any(map(guard.objection, file.examples)):
+        if guard.reads_contents or any(map(guard.objection, file.examples)):
             return False
     return True

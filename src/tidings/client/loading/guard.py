@@ -1,12 +1,15 @@
 """Stops a load before a record that the topic would accept, although that does harm.
 
-Retention would delete such a record at once, or it would miss the partition of its key.
+Retention would delete such a record at once, it would miss the partition of its key, or it would
+stop the consumers that expect a schema.
 
 All commands and the console share these rules. They differ only in their `Choices` and `Remedies`.
 """
 
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
+import shlex
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client.errors import BrokerRefused
 from tidings.client.loading.key_placement import Partitioning
@@ -21,6 +24,9 @@ from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
 from tidings.topics.expiry import has_expired
 
+if TYPE_CHECKING:
+    from tidings.client.loading.plain_json import SchemaRule
+
 
 class Choices(NamedTuple):
     """What the user has decided about a load."""
@@ -29,6 +35,9 @@ class Choices(NamedTuple):
     """None to follow the topic's keys."""
     keeps_partitions: bool = False
     """Whether a key stays in its given partition, even if its later records go elsewhere."""
+    allows_plain_json: bool = False
+    serialized: Collection[str] = ()
+    """Which of `key` and `value` the load serializes with a schema, in all of its records."""
     ignores_retention: bool = False
     compression: Compression = Compression.NONE
 
@@ -37,6 +46,8 @@ class Remedies(NamedTuple):
     """The sentences that only some front ends can add to an objection, because of their options."""
 
     expiry: str = ""
+    schemas: Mapping[str, str] = {}
+    """For `key` and `value`, how to serialize it. `{subject}` stands for the topic's subject."""
 
 
 class Voice(NamedTuple):
@@ -74,6 +85,8 @@ class Guard:
         self._count = target.partition_count
         self._retention = Retention(target.name)
         self._needs_retention = not choices.ignores_retention
+        self._schemas: SchemaRule | None = None
+        self._needs_schemas = not choices.allows_plain_json
         self._is_compacted: bool | None = None
         self._now_ms = SystemClock().now_ms()
         self._is_time_stopped = False
@@ -83,6 +96,11 @@ class Guard:
     def partitioner(self) -> str:
         """The partitioner for the records that were prepared."""
         return self.partitioning.partitioner if self.partitioning else JAVA
+
+    @property
+    def reads_contents(self) -> bool:
+        """Whether `objection` looks at the bytes of the prepared records. If not, `samples` do."""
+        return self._schemas is not None
 
     def stop_time(self) -> None:
         """Let no record of a file expire between the check and its turn."""
@@ -99,6 +117,8 @@ class Guard:
     async def prepare(self, records: Sequence[Outgoing], partitioner: str | None = None) -> None:
         """Look up what the check of these records needs. A resumed load may need `partitioner`."""
         records = samples(records)
+        if self._needs_schemas and records:
+            await self._find_schemas()
         if self.partitioning is None and any(each.is_placed_by_key for each in records):
             await self._choose_partitioner(partitioner)
         if self.partitioning and self.partitioning.doubt:
@@ -125,14 +145,27 @@ class Guard:
             self._warn_once("time", f"{name_of(record)} is dated 1970: {hint}")
         if self.partitioning and self.partitioning.doubt and record.is_placed_by_key:
             self._warn_once("keys", self.partitioning.doubt)
+        if record.decoded and not self._choices.allows_plain_json:
+            for part in record.decoded:
+                self._warn_once(
+                    part,
+                    f"the {part} on {name_of(record)} is stored as plain JSON, although it was "
+                    f"decoded. {self._to_serialize(part, 'SUBJECT')}".rstrip(),
+                )
         return None
 
     def objection(self, record: Outgoing) -> str | None:
-        """Return why a prepared record must not be sent, or None. It is a rule for `samples`."""
+        """Return why a prepared record must not be sent, or None."""
         time_ms = record.timestamp_ms
         if time_ms is not None and has_expired(time_ms, self._now_ms, self._retention.age_ms_max):
             expiry = self._retention.describe_expiry(time_ms)
             return f"{expiry} {self._to_retain('retention.ms')} {self._remedies.expiry}".rstrip()
+        if self._schemas and (part := self._schemas.plain_part(record)):
+            return (
+                f"The {part} is plain JSON, but {self.target.name} has a registered schema. "
+                f"{self._to_serialize(part, self._schemas.subjects[part])}To store it as it is, "
+                "add --plain-json."
+            )
         if record.key is None:
             return None
         if record.partition is None:
@@ -185,15 +218,26 @@ class Guard:
             f"{config}=-1`. To send them anyway, add --ignore-retention."
         )
 
+    def _to_serialize(self, part: str, subject: str) -> str:
+        remedy = self._remedies.schemas.get(part)
+        return f"{remedy.format(subject=shlex.quote(subject))} " if remedy else ""
+
+    async def _find_schemas(self) -> None:
+        topic = self.target.name
+        with _explained(f"the schemas of {topic}", "To go on without them, add --plain-json."):
+            catalog = await self.target.catalog()
+        if catalog is not None and any(f"{topic}-" in subject for subject in catalog.subjects):
+            from tidings.client.loading.plain_json import SchemaRule  # noqa: PLC0415 -- slow
+
+            configs = await self.target.configs() or {}
+            rule = SchemaRule(topic, catalog, configs, self._choices.serialized)
+            self._schemas = rule if rule.subjects else None
+        self._needs_schemas = False
+
     async def _choose_partitioner(self, required: str | None) -> None:
-        try:
+        sought = f"the keys of {self.target.name} to find their partitioner"
+        with _explained(sought, _CHOOSE_PARTITIONER):
             placement = await self.target.placement()
-        except (TidingsError, BrokerRefused) as error:
-            kind = Unavailable if isinstance(error, Unavailable) else InvalidRequest
-            raise kind(
-                f"Cannot read the keys of {self.target.name} to find their partitioner: {error}. "
-                f"{_CHOOSE_PARTITIONER}"
-            ) from error
         name = required or placement.best
         self.partitioning = Partitioning(name, placement.objection(name))
         if name != JAVA and self._voice:
@@ -205,6 +249,16 @@ class Guard:
         if self._voice and subject not in self._warned:
             self._warned.add(subject)
             self._voice.warn(message)
+
+
+@contextmanager
+def _explained(sought: str, remedy: str) -> Iterator[None]:
+    """Say why a load has read something, if that fails."""
+    try:
+        yield
+    except (TidingsError, BrokerRefused) as error:
+        kind = Unavailable if isinstance(error, Unavailable) else InvalidRequest
+        raise kind(f"Cannot read {sought}: {str(error).rstrip('.')}. {remedy}") from error
 
 
 def _name_of(record: Outgoing) -> str:

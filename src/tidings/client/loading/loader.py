@@ -180,7 +180,8 @@ class Loader:
 
     async def _send_prepared(self, chunk: Sequence[Outgoing]) -> None:
         guard, name_of = self._guard, self._name_of
-        checked = samples(chunk) if self._is_past_start(self.records_read) else chunk
+        reads_each = (guard and guard.reads_contents) or not self._is_past_start(self.records_read)
+        checked = chunk if reads_each else samples(chunk)
         indexes: list[int] = []
         for index in self._new_indexes(checked, self.account, self.records_read):
             if guard is not None and (objection := guard.admit(chunk[index], name_of)):

@@ -9,7 +9,7 @@ import msgspec
 
 from tidings.client.loading.source_offsets import Source
 from tidings.client.producer import record_bytes, record_sizes
-from tidings.client.record_lines import NULL, RecordLine, bytes_of
+from tidings.client.record_lines import NULL, RecordLine, bytes_of, text_document
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import RUN_BYTES
 from tidings.inputs.rows.formats import open_rows
@@ -67,6 +67,8 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """Where the record was read, if it comes from a topic."""
     partition_count: int | None = None
     """The number of partitions among which `partition` was chosen, if the input says so."""
+    decoded: tuple[str, ...] = ()
+    """The parts that the input shows as decoded, and that no schema has serialized again."""
 
     @property
     def is_placed_by_key(self) -> bool:
@@ -148,6 +150,11 @@ class Encoders(NamedTuple):
     key: Encoder | None = None
     value: Encoder | None = None
 
+    @property
+    def parts(self) -> list[str]:
+        """Which of `key` and `value` have a schema."""
+        return [part for part, encoder in zip(self._fields, self, strict=True) if encoder]
+
     def warnings(self) -> list[str]:
         """Return a message for each field in which a schema has changed a value so far."""
         return [
@@ -184,6 +191,16 @@ def _encode(encoder: Encoder, part: str, document: bytes) -> bytes | None:
         raise InvalidRequest(f"the {part} does not fit its schema: {error}") from error
 
 
+def _encode_part(encoder: Encoder, part: str, document: bytes) -> bytes | None:
+    """Serialize the key or value of a line, or else the JSON that it has as a string."""
+    try:
+        return _encode(encoder, part, document)
+    except InvalidRequest:
+        if (inner := text_document(document)) is None:
+            raise
+    return _encode(encoder, part, inner)
+
+
 def open_file(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:
     """Open a seekable data file; see `open_rows`."""
     if row_format == "parquet":
@@ -217,17 +234,20 @@ def record_of_line(number: int, line: RecordLine, encoders: Encoders) -> Outgoin
                 "Download the records without decoding, or choose a schema to serialize them with."
             )
     try:
-        is_plain = encoders.value is None or line.value == NULL
-        value = bytes_of(line.value) if is_plain else encoders.value_bytes(line.value)
-        key = encoders.key_bytes(line.key)
+        encoder = None if line.value == NULL else encoders.value
+        value = _encode_part(encoder, "value", line.value) if encoder else bytes_of(line.value)
+        key = _encode_part(encoders.key, "key", line.key) if encoders.key else bytes_of(line.key)
     except InvalidRequest as error:
         raise InvalidRequest(f"line {number} is not a record: {error}") from error
     source = None
     if line.partition is not None and line.offset is not None:
         # The checksum depends neither on how a tool escapes bytes, nor on a schema's version.
         checksum = crc32(line.key if encoders.key else key or b"", line.timestamp_ms or 0)
-        checksum = crc32((value or b"") if is_plain else line.value, checksum)
+        checksum = crc32(line.value if encoder else value or b"", checksum)
         source = Source(line.topic, line.partition, line.offset, checksum)
+    decoded: tuple[str, ...] = ("value",) if line.has_value_schema and not encoders.value else ()
+    if key is not None and not encoders.key and line.has_decoded_key:
+        decoded += ("key",)
     return Outgoing(
         number,
         key,
@@ -237,6 +257,7 @@ def record_of_line(number: int, line: RecordLine, encoders: Encoders) -> Outgoin
         line.partition,
         source,
         line.partition_count,
+        decoded,
     )
 
 

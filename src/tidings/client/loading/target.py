@@ -3,14 +3,20 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
+from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster, with_retries
 from tidings.client.loading.key_placement import Placement, placement_of
 from tidings.client.producer import Retries
 from tidings.client.topics import all_configs
+from tidings.data.schemas.topic_records import TOPIC
 from tidings.errors import Unavailable
+
+if TYPE_CHECKING:
+    from tidings.data.schemas.catalog import Catalog
 
 
 class Target:
@@ -22,13 +28,18 @@ class Target:
         name: str,
         leaders: Mapping[int, int],
         retries: Retries | None = None,
+        catalog: Catalog | None = None,
     ) -> None:
-        """With `retries`, nothing else may use `cluster` during a lookup."""
+        """With `retries`, nothing else may use `cluster` during a lookup.
+
+        A caller that has just read the registered schemas passes their `catalog`.
+        """
         self.name = name
         self.partition_count = len(leaders)
         self._cluster = cluster
         self._leaders = leaders
         self._retries = retries
+        self._catalog = catalog
         self._configs: Mapping[str, str] | None = None
         self._has_configs = False
 
@@ -52,6 +63,16 @@ class Target:
     async def placement(self) -> Placement:
         """Sample the topic's keys."""
         return await self._read(partial(placement_of, self._cluster, self.name, self._leaders))
+
+    async def catalog(self) -> Catalog | None:
+        """Return at least the topic's schemas, or None if the user can read no registry."""
+        if self._catalog is None and await self._ask(partial(may_read, self._cluster, TOPIC)):
+            from tidings.client.schema_topic import SchemaTopic  # noqa: PLC0415 -- slow to import
+
+            schemas = SchemaTopic(f"{self.name}-")
+            await self._read(partial(schemas.read_new, self._cluster))
+            self._catalog = schemas.catalog
+        return self._catalog
 
     async def _read[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Fetch records, and let no quota for consumers hold up the load's next request."""

@@ -11,7 +11,10 @@ _GUESS = "No common partitioner fits the recent keys of the topic."
 
 
 def choices_of(request: Request) -> Choices:
-    """Read `partitioner`, and `is_guess` if the page has found that it does not fit the topic."""
+    """Read the choices. With `is_guess`, the page has found that `partitioner` does not fit."""
     partitioner = choice_of(request, "partitioner", ("", *PARTITIONER_NAMES))
     doubt = _GUESS if is_on(request, "is_guess") else None
-    return Choices(Partitioning(partitioner, doubt) if partitioner else None)
+    return Choices(
+        Partitioning(partitioner, doubt) if partitioner else None,
+        allows_plain_json=is_on(request, "plain_json"),
+    )

@@ -99,7 +99,8 @@ async def append(
     if partition is not None and partition not in leaders:
         raise UnknownTopicOrPartition(f"{topic} has no partition {partition}")
     content = await content_of(cluster, schemas, topic, new_record, _NOTHING, ())
-    guard = Guard(Target(cluster, topic, leaders), choices)
+    # The form offers the topic's schema first, so plain text is the user's choice.
+    guard = Guard(Target(cluster, topic, leaders), choices._replace(allows_plain_json=True))
     await guard.check([Outgoing(1, *content, partition=partition)])
     producer = Producer(cluster, topic, leaders, Compression.NONE, partitioner=guard.partitioner)
     results = await producer.send(columns_of([(SystemClock().now_ms(), *content)]), [partition])

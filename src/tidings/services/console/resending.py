@@ -220,15 +220,15 @@ async def _send(
         runs = [(*each, DELETED) for each in _ranges_of(deleted)]
         runs += [(*each, NOT_SENT) for each in _ranges_of(places - deleted)]
         return {"runs": runs, "producer": step.producer}
+    visible = await schemas.visible(cluster)
     if step.edited is not None:
-        visible = await schemas.visible(cluster)
         chunk = [await _edited(cluster, visible, request, step, records[0], len(leaders))]
     elif any(record.transaction for record in records):
         raise HTTPException(400, "The records of aborted and open transactions are not sent.")
     else:
         records = await _completed(cluster, records)
         chunk = await run_in_threadpool(_unedited, records, topic, len(leaders), step)
-    guard = Guard(Target(cluster, topic, leaders), choices)
+    guard = Guard(Target(cluster, topic, leaders, catalog=visible.catalog), choices)
     await guard.check(chunk)
     refusals: list[str] = []
     loader = Loader(

@@ -8,6 +8,7 @@ from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import Cluster
 from tidings.client.schemas import RegisteredSchemas
 from tidings.data.schemas.avro.example import example_payload
+from tidings.data.schemas.catalog import Catalog
 from tidings.data.schemas.lookup import Origin, own_subject
 from tidings.data.schemas.parsed_schema import InvalidSchema, JsonDialect
 from tidings.data.schemas.topic_records import TOPIC, SchemaVersion
@@ -33,6 +34,11 @@ class Schemas:
 
     def __init__(self) -> None:
         self.registered = RegisteredSchemas()
+
+    @property
+    def catalog(self) -> Catalog:
+        """The subjects and their versions."""
+        return self.registered.decoder.catalog
 
     async def visible(self, cluster: Cluster) -> Schemas:
         """Return the schemas that the user of `cluster` may read.
@@ -78,7 +84,7 @@ class Schemas:
         """
         if origin.format is not None:
             return {"has_format": True, "schema": _name_of_format(origin)}
-        subject = own_subject(self.registered.decoder.catalog, origin)
+        subject = own_subject(self.catalog, origin)
         version = self.registered.version(subject) if extras.REGISTRY.is_installed() else None
         if version is None:
             return None

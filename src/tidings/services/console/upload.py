@@ -20,7 +20,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.kcat_lines import is_from_kcat, with_base64
 from tidings.client.loading.dead_letters import failure_of, resent
 from tidings.client.loading.file_check import SurveyedFile, check_files
-from tidings.client.loading.guard import Guard
+from tidings.client.loading.guard import Guard, Remedies
 from tidings.client.loading.loader import Loader
 from tidings.client.loading.outgoing import (
     RESEND_RECORDS,
@@ -70,6 +70,7 @@ PREVIEW_RECORDS = 3
 _START_BYTES = 64
 _WHOLE, _RECORDS = "whole", "records"
 _RECORDS_NOTE = "Each record keeps its key and value, and gets the current time."
+_REMEDIES = Remedies(schemas={"value": "To serialize it, choose the schema {subject}."})
 _KEYS_WARNING = (
     "Warning: the keys were decoded, and are stored as plain JSON. To serialize them, use "
     "`tidings produce --json --key-schema`."
@@ -112,12 +113,15 @@ def routes(pool: ConnectionPool) -> list[Route]:
         data = await read_body(request)
         async with slots, pool.cluster() as cluster:
             leaders = await cluster.leaders(topic)
-            file = await run_in_threadpool(
-                _Upload, request, data, await schemas.visible(cluster), len(leaders)
-            )
+            visible = await schemas.visible(cluster)
+            file = await run_in_threadpool(_Upload, request, data, visible, len(leaders))
             if is_preview:
                 return JsonResponse(await run_in_threadpool(file.preview))
-            guard = Guard(Target(cluster, topic, leaders), choices_of(request))
+            guard = Guard(
+                Target(cluster, topic, leaders, catalog=visible.catalog),
+                choices_of(request)._replace(serialized=file.serialized),
+                file.remedies,
+            )
             return await _load(cluster, leaders, request, file, guard, progress)
 
     return [
@@ -223,6 +227,9 @@ class _Upload:
             row_format = "json" if self._has_records else self._format
             self._rows = open_file(file, row_format, self._options(request))
         self.unit = self._rows.unit if self._rows else "line"
+        # No schema changes the stored bytes in a file of records.
+        self.serialized = () if self._has_records else self._encoders.parts
+        self.remedies = None if self._has_records else _REMEDIES
 
     def _options(self, request: Request) -> RowOptions:
         query, encoder = request.query_params, self._encoders.value

@@ -4,6 +4,7 @@ import { form } from "../../shared/dialogs.js";
 import { checkbox, h } from "../../shared/dom.js";
 import { count, plural } from "../../shared/format.js";
 import { produced } from "../../shared/navigate.js";
+import { plainJsonChoice } from "./destination.js";
 import { DELETED, IN_DOUBT, LEFT_OUT, NOT_SENT, REFUSED, SENT } from "./ledger.js";
 import {
   countOf,
@@ -18,13 +19,15 @@ import {
 /**
  * A form that starts or continues a sending, and then shows its account in place of `fields`.
  *
- * `start()` returns a new sending. `onSent(sending)` is called once all records are sent.
+ * `start(choices)` returns a new sending, whose requests have `choices` in their query.
+ * `onSent(sending)` is called once all records are sent.
  */
 export function sendingForm({ topic, title, fields = [], action, start, onSent, sending: given }) {
   let sending = given;
   let stopping = new AbortController();
   let isRunning = false;
-  const inputs = h("div", { class: "configs" }, fields);
+  const plainJson = plainJsonChoice();
+  const inputs = h("div", { class: "configs" }, fields, plainJson.element);
   const summary = h("p", { class: "verdict", role: "status" });
   const lines = h("pre", { class: "sample" });
   const skips = checkbox("Go on without the records that the topic refuses");
@@ -36,7 +39,7 @@ export function sendingForm({ topic, title, fields = [], action, start, onSent, 
     isRunning = true;
     show();
     try {
-      sending ??= await start();
+      sending ??= await start({ plain_json: Number(plainJson.isOn()) });
       await proceed(
         topic,
         sending,
@@ -45,7 +48,8 @@ export function sendingForm({ topic, title, fields = [], action, start, onSent, 
       );
     } catch (error) {
       // With nothing to account for, the user can correct the form.
-      if (start && isBlank(sending, 1)) {
+      if (start && isBlank(sending, error.isInvalid ? Infinity : 1)) {
+        plainJson.offer(error);
         await dismiss(topic, sending);
         sending = undefined;
       }

@@ -122,3 +122,15 @@ export function headerRemoval(isOn, onchange) {
     },
   };
 }
+
+/** A checkbox that lets plain JSON into a topic with a schema. `offer(error)` shows it if needed. */
+export function plainJsonChoice() {
+  const box = checkbox("Store plain JSON, although the topic has a schema (--plain-json)");
+  box.element.hidden = true;
+  return {
+    ...box,
+    offer(error) {
+      if (error.message.includes("--plain-json")) box.element.hidden = false;
+    },
+  };
+}

@@ -77,12 +77,12 @@ export async function sendRecord(topic, record, isCopy) {
       inputs.placement,
     ],
     action: isCopy ? "Produce" : "Send",
-    async start() {
+    async start(given) {
       const to = destination.value();
-      const partitioning = await inputs.partitioner.query(to);
+      const choices = { ...given, ...(await inputs.partitioner.query(to)) };
       await offerSchemas(to);
-      const choices = { again: repetition.again(), isCopy: isOwnCopy() };
-      return begin(topic, [step], { to, partitioning, ...choices, ...changes() });
+      const repeats = { again: repetition.again(), isCopy: isOwnCopy() };
+      return begin(topic, [step], { to, choices, ...repeats, ...changes() });
     },
     onSent(sending) {
       dialog.close();

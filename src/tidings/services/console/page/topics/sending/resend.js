@@ -33,12 +33,12 @@ export async function resend(topic, query) {
     summary.textContent = words.join(" ");
   }
 
-  async function start() {
+  async function start(choices) {
     if (!isCounted) throw new Error("The records have not been counted yet.");
     const to = destination.value();
     return begin(topic, steps, {
       to,
-      partitioning: await partitioner.query(to),
+      choices: { ...choices, ...(await partitioner.query(to)) },
       again: repetition.again(),
       removes_headers: removal.isOn(),
     });

@@ -59,14 +59,15 @@ function excluded(ledger, { query, again, isCopy }) {
  * Store a new sending. A step is a list of ranges.
  *
  * `again` says whether to include the records that are `sent` or `inDoubt`. With `isCopy`, the
- * ledger's offsets are neither used nor changed. `edited` and `options` go into each request.
+ * ledger's offsets are neither used nor changed. `choices`, `edited` and `options` go into each
+ * request.
  * Fails if the destination `to` does not exist, or if no record remains.
  */
-export async function begin(topic, steps, { to, partitioning, again, isCopy, edited, ...options }) {
+export async function begin(topic, steps, { to, choices, again, isCopy, edited, ...options }) {
   if (!steps.length) throw new Error("There are no records to send.");
   const sending = {
     id: newId(),
-    query: { id: topic.id, to, ...partitioning },
+    query: { id: topic.id, to, ...choices },
     options,
     again,
     isCopy,

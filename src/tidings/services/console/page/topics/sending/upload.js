@@ -7,7 +7,7 @@ import { count, plural, size } from "../../shared/format.js";
 import { sleep } from "../../shared/freshness.js";
 import { produced, settled } from "../../shared/navigate.js";
 import { onTopic } from "../../shared/rights.js";
-import { headerRemoval, partitionerChoice } from "./destination.js";
+import { headerRemoval, partitionerChoice, plainJsonChoice } from "./destination.js";
 
 const BYTES_MAX = 32 * 1024 * 1024;
 
@@ -49,6 +49,7 @@ export async function upload(topic) {
     hasChosenRemoval = true;
   });
   const skips = checkbox("Go on without the records that the topic refuses (--skip-refused)");
+  const plainJson = plainJsonChoice();
   let hasChosenRemoval = false;
   let newest = 0;
   let previewed;
@@ -111,6 +112,7 @@ export async function upload(topic) {
       ...(await partitioner.query(topic)),
       removes_headers: Number(removal.isOn()),
       skips_refused: Number(skips.isOn()),
+      plain_json: Number(plainJson.isOn() || Boolean(schema?.subject && !query.subject)),
     };
     if (running.isStopped) throw new Error("Stopped before any record was sent.");
     summary.textContent = "Checking the file…";
@@ -119,6 +121,7 @@ export async function upload(topic) {
       return await post(choices, closing.signal);
     } catch (error) {
       summary.textContent = "";
+      plainJson.offer(error);
       // Another click must not send the stored records again.
       if (error.body?.resume_at !== undefined) {
         resumeAt(error.body.resume_at);
@@ -169,6 +172,7 @@ export async function upload(topic) {
       field("Key field", input("key", { list: fieldNames.id }), "Leave empty for no key."),
       fieldNames,
       schema && field("Schema", choice("Schema", encodings, schema.subject, set("subject"))),
+      plainJson.element,
       partitioner.element,
       removal.element,
       h(
