@@ -8,7 +8,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from tidings.client.loading import spool as spool_module
 from tidings.client.loading.outgoing import (
     Outgoing,
     SimilarRecords,
@@ -52,7 +51,7 @@ CHUNKS = [
 
 
 def test_spool_returns_its_chunks_from_any_position():
-    spool = Spool(io.BytesIO())
+    spool = Spool(io.BytesIO(), 10**6)
     for number, chunk in enumerate(CHUNKS):
         spool.add(chunk, (number, 7))
     for first in (0, 1, 0):
@@ -76,9 +75,8 @@ class FullDisk(io.BytesIO):
     ],
     ids=["full disk", "limit", "binary header name", "huge number"],
 )
-def test_spool_gives_up_on_what_it_cannot_keep(file, record, monkeypatch):
-    monkeypatch.setattr(spool_module, "SPOOL_BYTES_MAX", 100)
-    spool = Spool(file())
+def test_spool_gives_up_on_what_it_cannot_keep(file, record):
+    spool = Spool(file(), 100)
     spool.add([record], ())
     spool.add(CHUNKS[0], ())
     assert not spool.is_intact

@@ -12,25 +12,24 @@ import click
 from tidings.cli.client_options import Brokers, broker_option, pairs, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.option_list import CommandBySection
-from tidings.cli.output import say, show_progress, warn
+from tidings.cli.output import say, warn
 from tidings.cli.records.produce_destination import KEEP, REMOVE, Destination
+from tidings.cli.records.produce_files import check_inputs, open_inputs, start_of
 from tidings.cli.records.produce_input import (
     FORMATS,
     LINES,
     RECORDS,
     WHOLE,
-    Input,
     InputSettings,
 )
 from tidings.cli.records.produce_progress import send_all
 from tidings.cli.records.produce_schemas import SchemaChoice
 from tidings.cli.settings.values import Duration, InputFile, ParsedValue, Word
 from tidings.client.cluster import Cluster
-from tidings.client.loading.file_check import SurveyedFile, check_files
 from tidings.client.loading.guard import Choices, Guard, Remedies, Voice
 from tidings.client.loading.key_placement import Partitioning
-from tidings.client.loading.loader import Loader, RecordRefused
-from tidings.client.loading.outgoing import Encoders, Survey, readdressed
+from tidings.client.loading.loader import Loader
+from tidings.client.loading.outgoing import Encoders
 from tidings.client.loading.resume_point import Position, read_position
 from tidings.client.loading.target import Target
 from tidings.client.producer import Retries
@@ -118,11 +117,13 @@ def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
 @topic_argument
 @click.option(
     "--file",
-    "source",
+    "sources",
     type=InputFile(),
-    default="-",
+    multiple=True,
+    default=["-"],
     show_default="standard input",
-    help="The file to read. It is validated before anything is sent.",
+    help="The file to read. Can be repeated: all files are validated before anything is sent, and "
+    "are sent in order.",
 )
 @click.option(
     "--format",
@@ -261,7 +262,7 @@ def _csv_options[Command: Callable[..., object]](command: Command) -> Command:
 def produce(  # noqa: PLR0913 -- one for each option
     *,
     topic: str,
-    source: BinaryIO,
+    sources: Sequence[BinaryIO],
     input_format: str | None,
     as_json: bool,
     key_field: str | None,
@@ -333,10 +334,7 @@ def produce(  # noqa: PLR0913 -- one for each option
         and input_format not in (None, LINES),
         "--empty-as-null requires --key-separator.": empty_as_null and not key_separator,
         "--resend requires --json.": resend and not as_json,
-        f"{' and '.join(placements)} cannot be combined, because each chooses the partitions.": len(
-            placements
-        )
-        > 1,
+        f"{' and '.join(placements)} each choose the partitions. Use one.": len(placements) > 1,
         "--failure-headers requires --resend.": failure_headers and not resend,
         "--any-origin requires --resend.": any_origin and not resend,
         "--partition and --partitioner cannot be combined.": partitioner and partition is not None,
@@ -370,6 +368,7 @@ def produce(  # noqa: PLR0913 -- one for each option
         )
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
+    start = start_of(sources, resume_at)
     chosen_format = RECORDS if as_json else LINES if key_separator else input_format
     destination = Destination(
         topic,
@@ -409,10 +408,7 @@ def produce(  # noqa: PLR0913 -- one for each option
                     empty_as_null,
                     splits_binary=chosen_format == LINES,
                 )
-                records = Input(source, settings, cleanup)
-                for note in records.notes:
-                    say(note, err=True)
-                survey = records.estimate() or _survey(records)
+                inputs = open_inputs(sources, settings, cleanup)
                 leaders = await destination.open(cluster)
                 retries = Retries(retry_timeout_s, warn)
                 guard = Guard(
@@ -435,50 +431,13 @@ def produce(  # noqa: PLR0913 -- one for each option
                     SystemClock().now_ms,
                     compression=codec,
                     guard=guard,
-                    unit=records.unit,
                     retries=retries,
-                    start=resume_at,
+                    start=start,
                     on_refusal=warn if skip_refused else None,
                 )
-                if survey is not None:
-                    await _check(loader, records, survey)
-                    await check_files(loader, guard, [_surveyed(records, survey, destination)])
+                await check_inputs(inputs, destination, loader, guard)
             except InvalidRequest as error:
                 raise InvalidRequest(f"Nothing was sent: {error}") from error
-            await send_all(records, survey, destination, loader)
+            await send_all(inputs, destination, loader)
 
     run_with_cluster(broker, act)
-
-
-def _survey(records: Input) -> Survey | None:
-    """Validate all records, unless the input can be read only once."""
-    if not records.is_repeatable:
-        return None
-    show_progress("Checking the file…")
-    try:
-        return records.survey()
-    finally:
-        show_progress("")
-
-
-def _surveyed(records: Input, survey: Survey, destination: Destination) -> SurveyedFile:
-    # The headers of a dead letter decide its partition, and the examples have no headers.
-    examples = None if destination.resends else survey.examples()
-    return SurveyedFile(
-        records.unit,
-        survey,
-        None if examples is None else [*map(destination.address, examples)],
-        lambda: (readdressed(chunk, destination.address) for chunk in records.chunks()),
-    )
-
-
-async def _check(loader: Loader, records: Input, survey: Survey | None) -> None:
-    """Raise InvalidRequest if the topic would reject a record."""
-    if survey is None:
-        return
-    try:
-        await loader.check(survey)
-    except RecordRefused as error:
-        if not survey.is_estimate:
-            raise RecordRefused(f"{error} To go on without it, add --skip-refused.") from error
-        await _check(loader, records, _survey(records))

@@ -34,6 +34,8 @@ class Destination:
     resends: bool
     any_origin: bool
     failure_headers: str | None
+    unit: str = "line"
+    """What a message puts before a record's number."""
     _leaders: Mapping[int, int] = field(init=False, default_factory=dict)
     _checked: set[str] = field(init=False, default_factory=set)
 
@@ -65,7 +67,7 @@ class Destination:
         if partition is not None and self.partitioner:
             self.warn_once(
                 "kept partition",
-                f"line {record.number} keeps its partition. Add --any-partition to apply "
+                f"{self.unit} {record.number} keeps its partition. Add --any-partition to apply "
                 "--partitioner to such records too.",
             )
         # The modulo keeps the records of a source partition together, but not where a key belongs.
@@ -92,15 +94,15 @@ class Destination:
     def _check_letter(self, record: Outgoing, failure: Failure) -> None:
         if lacks_record(record.key, record.value, record.headers):
             raise InvalidRequest(
-                f"line {record.number} is a dead letter without a copy of its record. Use "
+                f"{self.unit} {record.number} is a dead letter without a copy of its record. Use "
                 "`tidings resend`, which finds the original."
             )
         is_foreign = all(origin["topic"] != self.topic for origin in failure.origins)
         if failure.origins and is_foreign and not self.any_origin:
             raise InvalidRequest(
-                f"line {record.number} is a dead letter of {failure.topics[0]}. Use `tidings "
-                f"resend` to send each letter to its origin, or add --any-origin to send it to "
-                f"{self.topic}."
+                f"{self.unit} {record.number} is a dead letter of {failure.topics[0]}. Use "
+                "`tidings resend` to send each letter to its origin, or add --any-origin to send "
+                f"it to {self.topic}."
             )
 
     def _warn_of_failure_headers(self, record: Outgoing, failure: Failure) -> None:
@@ -110,7 +112,7 @@ class Destination:
             names = list(dict.fromkeys(record.headers[index][0] for index in indexes))
             self.warn_once(
                 "headers",
-                f"line {record.number} keeps the headers of its failure: "
+                f"{self.unit} {record.number} keeps the headers of its failure: "
                 f"{', '.join(names[:NAMED_HEADERS_MAX])}. Such headers travel downstream, and a "
                 "count of attempts leaves the record without a retry. Add --failure-headers "
                 f"{REMOVE}, or --failure-headers {KEEP} to confirm.",

@@ -27,7 +27,7 @@ from tidings.client.loading.outgoing import (
     row_chunks,
 )
 from tidings.client.loading.source_offsets import Source
-from tidings.client.loading.spool import Spool
+from tidings.client.loading.spool import SPOOL_BYTES_MAX, Spool
 from tidings.client.record_lines import is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.binary import BinaryInput
@@ -77,7 +77,7 @@ def _format_of(source: BinaryIO) -> str | None:
     Raises:
         InvalidRequest: The file is in a binary format that cannot be read.
     """
-    if not _is_regular(source):
+    if not is_regular(source):
         return None
     try:
         return detect_format(str(source.name), source)
@@ -88,7 +88,13 @@ def _format_of(source: BinaryIO) -> str | None:
 class Input:
     """The records in a file, a pipe or a terminal."""
 
-    def __init__(self, source: BinaryIO, settings: InputSettings, cleanup: ExitStack) -> None:
+    def __init__(
+        self,
+        source: BinaryIO,
+        settings: InputSettings,
+        cleanup: ExitStack,
+        spool_bytes_max: int = SPOOL_BYTES_MAX,
+    ) -> None:
         """Open the input. Formats that need random access copy a pipe to a temporary file.
 
         Raises:
@@ -97,6 +103,7 @@ class Input:
         self._source = source
         self._settings = settings
         self._cleanup = cleanup
+        self._spool_bytes_max = spool_bytes_max
         self._spool: Spool | None = None
         self._totals = 0, 0
         self._replayed = 0
@@ -104,7 +111,7 @@ class Input:
         default_format = LINES if settings.key_field is None else "jsonl"
         self._format = settings.format or _format_of(source) or default_format
         self.encoders = settings.encoders
-        self._start = source.tell() if _is_regular(source) else None
+        self._start = source.tell() if is_regular(source) else None
         self._rows: RowFile | None = None
         self.blank_lines = 0
         self.uncommitted = 0
@@ -173,7 +180,8 @@ class Input:
         # Splitting lines again is cheaper than keeping them.
         if self._format not in (LINES, WHOLE) or any(self.encoders):
             with suppress(OSError):
-                spool = Spool(self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
+                file = self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115
+                spool = Spool(file, self._spool_bytes_max)
         for chunk in self._read():
             survey.add(chunk)
             if spool is not None:
@@ -322,7 +330,8 @@ class Input:
         return None if self._key is None else os.fsencode(self._key)
 
 
-def _is_regular(source: BinaryIO) -> bool:
+def is_regular(source: BinaryIO) -> bool:
+    """Return whether a stream is a file, which can be read again."""
     try:
         return stat.S_ISREG(os.fstat(source.fileno()).st_mode)
     except OSError:  # an in-memory stream

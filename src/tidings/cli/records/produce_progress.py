@@ -12,6 +12,7 @@ import click
 
 from tidings.cli.output import progress_bar, say, show_progress, warn
 from tidings.cli.records.produce_destination import Destination
+from tidings.cli.records.produce_files import OpenInput
 from tidings.cli.records.produce_input import Input
 from tidings.client.loading.account import MissingRecords, OtherInput
 from tidings.client.loading.loader import Loader, RecordRefused
@@ -31,21 +32,21 @@ _HANGUP = getattr(signal, "SIGHUP", None)
 """The signal of a closed terminal, which Windows lacks."""
 
 
-async def send_all(
-    records: Input,
-    survey: Survey | None,
-    destination: Destination,
-    loader: Loader,
-) -> None:
+async def send_all(inputs: Sequence[OpenInput], destination: Destination, loader: Loader) -> None:
     """Send all records. However that ends, print what was sent and how to continue."""
+    total = sum(each.survey.count for each in inputs if each.survey)
+    begun: list[Input] = []
 
     async def send(signals: _Signals) -> None:
-        for chunk in _chunks(records, survey, destination, loader):
-            await loader.send(chunk, signals.deferred)
-            sent = counted(loader.acknowledged, "record")
-            show_progress(
-                f"{progress_bar(loader.records_read, survey.count)} {sent}" if survey else sent
-            )
+        for records, survey, unit in inputs:
+            begun.append(records)
+            loader.unit = destination.unit = unit
+            for chunk in _chunks(records, survey, destination, loader):
+                await loader.send(chunk, signals.deferred)
+                sent = counted(loader.acknowledged, "record")
+                show_progress(
+                    f"{progress_bar(loader.records_read, total)} {sent}" if survey else sent
+                )
         loader.account.check_end()
 
     with _Signals().caught() as signals:
@@ -56,8 +57,8 @@ async def send_all(
                 signals.hold()
         except BaseException as error:
             if loader.has_offsets:
-                loader.account.note_rest(records.rest())
-            _print_account(records, loader, has_lines=True)
+                loader.account.note_rest(inputs[0].records.rest())
+            _print_account(begun, loader, has_lines=True)
             if isinstance(error, MissingRecords | OtherInput):
                 for line in (f"Error: {error}", *loader.advice(error)):
                     _report(line)
@@ -67,7 +68,7 @@ async def send_all(
             if isinstance(error, RecordRefused):
                 raise RecordRefused(f"{error}. To go on without it, add --skip-refused.") from error
             raise
-        _print_account(records, loader, has_lines=destination.resends)
+        _print_account(begun, loader, has_lines=destination.resends)
         if destination.resends and (position := loader.position()):
             # The input also ends if the command that writes it has failed.
             _report(f"To leave out these records in another run, add --resume-at {position}.")
@@ -97,12 +98,16 @@ def _has_offsets(chunk: Sequence[Outgoing]) -> bool:
     return chunk[0].source is not None
 
 
-def _print_account(records: Input, loader: Loader, *, has_lines: bool) -> None:
+def _print_account(inputs: Sequence[Input], loader: Loader, *, has_lines: bool) -> None:
     show_progress("")
     _report(f"{counted(loader.acknowledged, 'record')} acknowledged")
     for count, noun, fate in (
-        (records.blank_lines, "blank line", "skipped"),
-        (records.uncommitted, "record", "of aborted or open transactions left out"),
+        (sum(each.blank_lines for each in inputs), "blank line", "skipped"),
+        (
+            sum(each.uncommitted for each in inputs),
+            "record",
+            "of aborted or open transactions left out",
+        ),
         (loader.left_out, "record", "left out by --resume-at"),
         (loader.skipped, "refused record", "skipped"),
     ):

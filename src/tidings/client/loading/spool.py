@@ -8,6 +8,7 @@ import msgspec
 from tidings.client.loading.outgoing import Outgoing, SimilarRecords
 
 SPOOL_BYTES_MAX = 1024 * 1024 * 1024
+"""The size of all spools of a load."""
 
 _Columns = tuple[list[int], list[bytes | None], list[bytes | None]]
 
@@ -21,9 +22,10 @@ _decode = msgspec.msgpack.Decoder(tuple[Counts, list[Outgoing], _Columns | None]
 class Spool:
     """Chunks that have not been addressed yet, in a temporary file."""
 
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: BinaryIO, bytes_max: int) -> None:
         """`file` must be empty and unbuffered."""
         self._file = file
+        self._bytes_max = bytes_max
         self._sizes: list[int] = []
         self.is_intact = True
         """False once a chunk could not be kept. The input must then be read again."""
@@ -37,7 +39,7 @@ class Spool:
                 data = _encode((counts, [], ([*chunk.numbers], chunk.keys, chunk.values)))
             else:
                 data = _encode((counts, chunk, None))
-            fits = self._file.tell() + len(data) <= SPOOL_BYTES_MAX
+            fits = self._file.tell() + len(data) <= self._bytes_max
             self.is_intact = fits and self._file.write(data) == len(data)
             self._sizes.append(len(data))
         except OSError, TypeError, ValueError, OverflowError:
