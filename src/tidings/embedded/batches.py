@@ -10,11 +10,12 @@ from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import Header, Headers, NewRecord, Record
 from tidings.engine.log import NewBatch
 from tidings.errors import InvalidRequest
-from tidings.inputs.topic_configs import SchemaRule
+from tidings.inputs.topic_configs import SchemaRule, TopicConfig
 from tidings.protocol.batches.columns import RecordColumns, cut, sizes_of
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
 from tidings.protocol.batches.records import columns_of, encode_columns
 from tidings.topics.append_rules import AppendRules, accept
+from tidings.topics.expiry import age_limit_ms, describe_expiry, has_expired
 from tidings.types import TopicPartition
 
 _PRODUCE_VERSION = 13
@@ -62,22 +63,36 @@ def records_of(
     return map(Record, repeat(topic), repeat(partition), *fields, repeat(topic_id))
 
 
-def add_new(columns: RecordColumns, records: Iterable[NewRecord | bytes], now_ms: int) -> None:
-    """Validate records and add them to the columns. The timestamp defaults to `now_ms`.
+def add_new(columns: RecordColumns, records: Iterable[NewRecord | bytes], now_ms: int) -> int:
+    """Validate records and add them to the columns. Return their lowest timestamp.
+
+    The timestamp defaults to `now_ms`.
 
     Raises:
         InvalidRequest: A record or one of its fields is invalid.
     """
     listed: list[Any] = list(records)
-    count = len(listed)
+    count, oldest_ms = len(listed), now_ms
     if countOf(map(type, listed), bytes) == count:
         new = RecordColumns([now_ms] * count, [None] * count, listed, [()] * count)
     else:
         new = columns_of([_fields_of(record, now_ms) for record in listed])
+        oldest_ms = min(new.timestamps_ms)
     columns.timestamps_ms += new.timestamps_ms
     columns.keys += new.keys
     columns.values += new.values
     columns.headers += new.headers
+    return oldest_ms
+
+
+def check_retention(topic: str, config: TopicConfig, timestamp_ms: int, now_ms: int) -> None:
+    """Raise InvalidRequest if a topic's retention would delete a new record at once."""
+    limit_ms = age_limit_ms(
+        config.cleanup_policy, config.retention_ms, config.message_timestamp_type
+    )
+    if has_expired(timestamp_ms, now_ms, limit_ms):
+        expiry = describe_expiry(timestamp_ms, f"retention.ms of {topic} is {limit_ms}")
+        raise InvalidRequest(f"{expiry} To append it anyway, pass ignore_retention=True.")
 
 
 def _fields_of(record: NewRecord | bytes, now_ms: int) -> tuple[Any, ...]:

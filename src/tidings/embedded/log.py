@@ -14,7 +14,13 @@ from tidings.core.entry import CommitOffsets
 from tidings.core.limits import TOPIC_PARTITIONS_MAX
 from tidings.data.sql.async_session import open_session
 from tidings.embedded.arguments import mapping, milliseconds, text, texts, whole
-from tidings.embedded.batches import PlannedBatch, add_new, plan_batches, size_bounds
+from tidings.embedded.batches import (
+    PlannedBatch,
+    add_new,
+    check_retention,
+    plan_batches,
+    size_bounds,
+)
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reader import Reading
 from tidings.embedded.records import Headers, NewRecord, Record, TopicInfo
@@ -177,6 +183,7 @@ class EmbeddedLog:
         commit: Commit | None = None,
         expected_offset: int | None = None,
         topic_id: bytes | None = None,
+        ignore_retention: bool = False,
     ) -> Record:
         """Append a record; return it with its offset once it is durable. See `append_many`."""
         (record,) = await self.append_many(
@@ -186,6 +193,7 @@ class EmbeddedLog:
             commit=commit,
             expected_offset=expected_offset,
             topic_id=topic_id,
+            ignore_retention=ignore_retention,
         )
         return record
 
@@ -199,6 +207,7 @@ class EmbeddedLog:
         commit: Commit | None = None,
         expected_offset: int | None = None,
         topic_id: bytes | None = None,
+        ignore_retention: bool = False,
     ) -> list[Record]:
         """Append records atomically, and return them in order once they are durable.
 
@@ -214,11 +223,14 @@ class EmbeddedLog:
         With `topic_id`, taken from a record that was read, the append fails if the topic has been
         deleted and recreated since.
 
+        A record whose timestamp is so old that the topic's retention would delete it at once is
+        refused, unless `ignore_retention` is true.
+
         Raises:
             Conflict: The next offset is not `expected_offset`.
             UnknownTopicOrPartition: There is no such topic or partition, or the topic id differs.
-            InvalidRequest: A record is invalid, too large or too far in the future for the topic,
-                or the records exceed the size limit per call (64 MiB).
+            InvalidRequest: A record is invalid, too large, too old or too far in the future for the
+                topic, or the records exceed the size limit per call (64 MiB).
         """
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
@@ -226,7 +238,7 @@ class EmbeddedLog:
             now_ms = self._clock.now_ms()
             if topic_id is not None:
                 self._check_id(topic, topic_id)
-            change = NewRecords(topic, records, partition, compression)
+            change = NewRecords(topic, records, partition, compression, ignore_retention)
             batches = self._plan([change], now_ms)
             if expected_offset is not None:
                 batches = [_on_condition(batches, expected_offset, commit)]
@@ -269,12 +281,15 @@ class EmbeddedLog:
         # The latest batch of each partition.
         last: dict[TopicPartition, tuple[CompressionName, list[int]]] = {}
         columns = RecordColumns()
-        for topic, records, partition, compression in changes:
+        for topic, records, partition, compression, ignores_retention in changes:
             numbers = self._numbers(topic, partition)
             without_key = numbers[self._turns[topic] % len(numbers)]
             self._turns[topic] += 1
             start = len(columns.keys)
-            add_new(columns, records, now_ms)
+            oldest_ms = add_new(columns, records, now_ms)
+            if oldest_ms < now_ms and not ignores_retention:
+                config = self._log.config_of(self._log.state.topics[topic])
+                check_retention(topic, config, oldest_ms, now_ms)
             added = range(start, len(columns.keys))
             groups = group_by_partition(columns.keys, added, JAVA, numbers, without_key)
             for number, indexes in groups.items():

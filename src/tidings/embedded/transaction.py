@@ -15,12 +15,13 @@ type Commit = tuple[str, Record | Sequence[Record]]
 
 
 class NewRecords(NamedTuple):
-    """The records passed to a single append, with their topic, partition and compression."""
+    """The records passed to a single append, with its other arguments."""
 
     topic: str
     records: Iterable[NewRecord | bytes]
     partition: int | None
     compression: CompressionName
+    ignores_retention: bool
 
 
 Execute = Callable[[Sequence[NewRecords], Sequence[Commit]], Awaitable[list[Record]]]
@@ -51,10 +52,11 @@ class Transaction:
         headers: Headers = (),
         timestamp_ms: int | None = None,
         partition: int | None = None,
+        ignore_retention: bool = False,
     ) -> None:
         """Add a record to the transaction."""
         record = NewRecord(value, key, headers, timestamp_ms)
-        self.append_many(topic, [record], partition=partition)
+        self.append_many(topic, [record], partition=partition, ignore_retention=ignore_retention)
 
     def append_many(
         self,
@@ -63,12 +65,15 @@ class Transaction:
         *,
         partition: int | None = None,
         compression: CompressionName = "none",
+        ignore_retention: bool = False,
     ) -> None:
         """Add records to the transaction."""
         self._check()
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
-        self._changes.append(NewRecords(topic, list(records), partition, compression))
+        self._changes.append(
+            NewRecords(topic, list(records), partition, compression, ignore_retention)
+        )
 
     def commit(self, group: str, *records: Record) -> None:
         """Commit a group's offsets, marking these records and all earlier ones as processed."""

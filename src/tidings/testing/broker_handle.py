@@ -170,7 +170,8 @@ class BrokerHandle:
     ) -> list[Record]:
         """Append records directly, without a client; return them with their offsets.
 
-        A string is encoded as UTF-8, and a dictionary as JSON.
+        A string is encoded as UTF-8, and a dictionary as JSON. As from a client, a timestamp may be
+        older than the topic's retention.
 
         Raises:
             UnknownTopicOrPartition: There is no such topic or partition.
@@ -180,7 +181,7 @@ class BrokerHandle:
             raise InvalidRequest("append takes a list of records: put the record in a list")
         encoded = list(map(_encoded, records))
         appended = self._thread.with_log(
-            lambda log: log.append_many(topic, encoded, partition=partition)
+            lambda log: log.append_many(topic, encoded, partition=partition, ignore_retention=True)
         )
         self._thread.extension.note_appended(appended)
         return appended

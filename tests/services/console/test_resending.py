@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 import threading
+import urllib.error
 import urllib.request
 from collections import Counter
 from collections.abc import Iterator
@@ -211,6 +212,22 @@ def test_upload_that_exceeds_retention_bytes_is_refused(kafka, console):
     status, error = console.request(path, {"format": "json"}, method="POST", body=rows)
     assert (status, b"retention.bytes" in error, kafka.records(orders)) == (400, True, [])
     assert console.request(path, {"format": "json"}, method="POST", body=rows[:5])[0] == 201
+    query = {"format": "json", "ignores_retention": 1}
+    assert console.request(path, query, method="POST", body=rows)[0] == 201
+
+
+OLD_DUMP = '{"partition": 0, "offset": 0, "timestamp": 5000, "key": null, "value": "1"}'
+
+
+def test_upload_keeps_an_expired_timestamp_only_with_the_override(kafka, console):
+    orders = new_topic(kafka, configs={"retention.ms": "3600000"})
+    with pytest.raises(urllib.error.HTTPError) as refusal:
+        upload(console, orders, OLD_DUMP, "keeps_timestamps=1")
+    with refusal.value as response:
+        assert re.search(b"retention.ms of .* --ignore-retention", response.read())
+    upload(console, orders, OLD_DUMP)
+    upload(console, orders, OLD_DUMP, "keeps_timestamps=1&ignores_retention=1")
+    assert [record.timestamp_ms == 5000 for record in kafka.records(orders)] == [False, True]
 
 
 def test_step_with_a_deleted_record_sends_nothing(kafka, console):
@@ -655,6 +672,23 @@ def test_dialog_offers_to_send_plain_json_after_its_refusal(kafka, console, brow
     page.click("Send")
     page.wait_for_text("3 of 3 records sent")
     assert stored(kafka, orders) == [0, 1, 2]
+
+
+@pytest.mark.extended
+def test_upload_offers_to_keep_timestamps_and_to_ignore_retention(kafka, console, browser):
+    orders = new_topic(kafka, numbered(1), configs={"retention.ms": "3600000"})
+    page = Page(browser, f"{console.url}/topics/{orders}")
+    page.click("⋯")
+    page.click("Upload a file…")
+    page.choose_file("a.jsonl", json.dumps(OLD_DUMP))
+    page.wait_for_text("Keep the timestamps of the records")
+    page.click_label("Keep the timestamps of the records")
+    page.click("Upload")
+    page.wait_for_text("so retention would delete it at once")
+    page.click_label("Also send what retention would delete at once (--ignore-retention)")
+    page.click("Upload")
+    page.wait_for_text("1 record stored")
+    assert kafka.records(orders)[1].timestamp_ms == 5000
 
 
 @pytest.mark.extended

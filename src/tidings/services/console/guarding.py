@@ -17,4 +17,5 @@ def choices_of(request: Request) -> Choices:
     return Choices(
         Partitioning(partitioner, doubt) if partitioner else None,
         allows_plain_json=is_on(request, "plain_json"),
+        ignores_retention=is_on(request, "ignores_retention"),
     )

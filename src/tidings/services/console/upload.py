@@ -69,7 +69,10 @@ PREVIEW_RECORDS = 3
 
 _START_BYTES = 64
 _WHOLE, _RECORDS = "whole", "records"
-_RECORDS_NOTE = "Each record keeps its key and value, and gets the current time."
+_RECORDS_NOTES = {
+    False: "Each record keeps its key and value, and gets the current time.",
+    True: "Each record keeps its key, value and timestamp.",
+}
 _REMEDIES = Remedies(schemas={"value": "To serialize it, choose the schema {subject}."})
 _KEYS_WARNING = (
     "Warning: the keys were decoded, and are stored as plain JSON. To serialize them, use "
@@ -196,6 +199,7 @@ class _Upload:
             partitions=partitions,
             removes_headers=is_on(request, "removes_headers"),
         )
+        self._keeps_timestamps = is_on(request, "keeps_timestamps")
         self.uncommitted = 0
         """The number of records that `records` has left out because of their transactions."""
         self._failure_headers: dict[str, None] = {}
@@ -271,7 +275,10 @@ class _Upload:
                 self._has_decoded_keys |= line.has_decoded_key
                 # Text and Base64 are the stored bytes, which a schema must not serialize again.
                 encoders = self._encoders if line.has_json_value else Encoders()
-                yield self._resent(record_of_line(row.number, line, encoders))
+                record = self._resent(record_of_line(row.number, line, encoders))
+                if self._keeps_timestamps:
+                    record = msgspec.structs.replace(record, timestamp_ms=line.timestamp_ms)
+                yield record
             else:
                 yield record_of_row(row, self.unit, self._key, self._encoders)
 
@@ -299,7 +306,7 @@ class _Upload:
         count = Survey(self.records()).count
         warnings = [f"Warning: {warning}" for warning in self._encoders.warnings()]
         if self._has_records:
-            fields, warnings = [], [_RECORDS_NOTE, *warnings]
+            fields, warnings = [], [_RECORDS_NOTES[self._keeps_timestamps], *warnings]
         if self._has_decoded_keys:
             warnings.append(_KEYS_WARNING)
         if self.uncommitted:

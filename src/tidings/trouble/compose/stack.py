@@ -322,4 +322,4 @@ async def _write_topics(
         await log.create_topic(name, info.partitions, configs=info.configs)
         for record in records:
             copy = NewRecord(record.value, record.key, record.headers, record.timestamp_ms)
-            await log.append_many(name, [copy], partition=record.partition)
+            await log.append_many(name, [copy], partition=record.partition, ignore_retention=True)

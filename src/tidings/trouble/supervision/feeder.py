@@ -185,7 +185,9 @@ class Feeder:
     ) -> None:
         for start in range(0, len(records), BACKLOG_BATCH_RECORDS_MAX):
             batch = records[start : start + BACKLOG_BATCH_RECORDS_MAX]
-            appended = await log.append_many(partition.topic, batch, partition=partition.partition)
+            appended = await log.append_many(
+                partition.topic, batch, partition=partition.partition, ignore_retention=True
+            )
             if self._thread.recorder is not None:
                 self._thread.recorder.note_appended(appended)
 

@@ -49,6 +49,11 @@ export async function upload(topic) {
     hasChosenRemoval = true;
   });
   const skips = checkbox("Go on without the records that the topic refuses (--skip-refused)");
+  const timestamps = checkbox("Keep the timestamps of the records", false, () =>
+    set("keeps_timestamps")(Number(timestamps.isOn())),
+  );
+  timestamps.element.hidden = true;
+  const expired = checkbox("Also send what retention would delete at once (--ignore-retention)");
   const plainJson = plainJsonChoice();
   let hasChosenRemoval = false;
   let newest = 0;
@@ -111,6 +116,7 @@ export async function upload(topic) {
       id,
       ...(await partitioner.query(topic)),
       removes_headers: Number(removal.isOn()),
+      ignores_retention: Number(expired.isOn()),
       skips_refused: Number(skips.isOn()),
       plain_json: Number(plainJson.isOn() || Boolean(schema?.subject && !query.subject)),
     };
@@ -122,6 +128,7 @@ export async function upload(topic) {
     } catch (error) {
       summary.textContent = "";
       plainJson.offer(error);
+      if (error.message.includes(" --")) dialog.querySelector("details").open = true;
       // Another click must not send the stored records again.
       if (error.body?.resume_at !== undefined) {
         resumeAt(error.body.resume_at);
@@ -153,6 +160,7 @@ export async function upload(topic) {
     if (result.error?.includes(" --")) dialog.querySelector("details").open = true;
     sample.replaceChildren(h("code", {}, result.rows.join("\n")));
     sample.hidden = !result.rows.length;
+    timestamps.element.hidden = result.format !== "records";
     removal.list(result.failure_headers ?? []);
     if (!hasChosenRemoval) removal.set(Boolean(result.is_from_here));
     if (result.fields) {
@@ -175,12 +183,14 @@ export async function upload(topic) {
       plainJson.element,
       partitioner.element,
       removal.element,
+      timestamps.element,
       h(
         "details",
         {},
         h("summary", {}, "More options"),
         OPTIONS.map(([name, label, placeholder]) => field(label, input(name, { placeholder }))),
         skips.element,
+        expired.element,
       ),
       summary,
       sample,
