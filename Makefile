@@ -18,11 +18,12 @@ help:  ## List the targets.
 	  /^[a-z-]+:.*## / { printf "  %-15s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # This takes half a minute. OPTIONS override these defaults: make challenge OPTIONS="--design gossip".
-CHALLENGE := --node-count 5 --concurrency 2n --rate 100 --time-limit 20 --latency 10 \
-  --nemesis partition --nemesis-interval 5
+CHALLENGE := --node-count=5 --concurrency=2n --rate=100 --time-limit=20 --latency=10 \
+  --nemesis=partition --nemesis-interval=5
+OVERRIDDEN = $(foreach word,$(filter --%,$(OPTIONS)),$(firstword $(subst =, ,$(word)))=%)
 
 challenge: install  ## Run the kafka workload on real node processes.
-	$(BIN)/tidings challenge $(CHALLENGE) $(OPTIONS)
+	$(BIN)/tidings challenge $(filter-out $(OVERRIDDEN),$(CHALLENGE)) $(OPTIONS)
 
 install: $(if $(wildcard $(VENV)/.done),setup,$(VENV)/.installed)  ## Install Tidings with its extras, pytest and a Kafka client.
 

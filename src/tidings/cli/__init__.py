@@ -11,8 +11,9 @@ A command is imported only when it is used, so that a challenge node starts quic
 - `command_list` and `option_list` group commands and options by task. `spellings` translates the
   options of other Kafka tools, and `examples` has the examples in the help. `outline` shows help
   and completions without importing a command, from a file that `make generated` writes.
-- `output` prints, and `ignored_options` reports options without effect. `startup` prepares the
-  process.
+- `repeats` joins or refuses repeated options. Like `spellings`, it reads them with `words`.
+- `output` prints, `error_messages` tidies errors, and `ignored_options` reports options without
+  effect. `startup` prepares the process.
 """
 
 import errno
@@ -25,14 +26,16 @@ import click
 
 import tidings
 from tidings.cli.command_list import COMMANDS, GroupBySection, module_of, unknown_command
+from tidings.cli.error_messages import tidy_errors
 from tidings.cli.examples import add_examples
 from tidings.cli.startup import import_without_gc, prepare_process
-from tidings.inputs.escaping import visible
 
 # kio imports hypothesis if it is installed, which would take longer than the command itself.
 sys.modules.setdefault("hypothesis", None)  # type: ignore[arg-type] # as import documents it
 
 _HELP_OPTIONS = ["-h", "--help"]
+
+_ARGUMENTS = f"{__name__}.arguments"
 
 _NOT_WRITTEN = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
@@ -82,7 +85,9 @@ class _Commands(GroupBySection):
             ctx.exit()
         elif args[:1] == ["version"]:
             args = ["--version", *args[1:]]
-        return super().parse_args(ctx, args)
+        ctx.meta[_ARGUMENTS] = list(args)
+        with tidy_errors(args):
+            return super().parse_args(ctx, args)
 
     def _command_path(self, ctx: click.Context, words: list[str]) -> list[str]:
         """Return the words that name a command. Others are dropped, or `run` would execute them."""
@@ -91,20 +96,9 @@ class _Commands(GroupBySection):
         return words[: 2 if isinstance(self.get_command(ctx, words[0]), click.Group) else 1]
 
     def invoke(self, ctx: click.Context) -> Any:  # noqa: ANN401 -- click's own signature
-        urls = [word for word in ctx.args if "://" in word and "@" in word]
         try:
-            return super().invoke(ctx)
-        except click.ClickException as error:
-            from tidings.inputs.urls import describe_url  # noqa: PLC0415 -- help starts faster
-
-            message = error.message
-            # Click quotes an argument that it does not expect.
-            if isinstance(error, click.UsageError):
-                for url in urls:
-                    message = message.replace(url, describe_url(url))
-            # The message may quote a client-supplied name.
-            error.message = visible(message)  # type: ignore[misc] # click never does
-            raise
+            with tidy_errors(ctx.meta[_ARGUMENTS]):
+                return super().invoke(ctx)
         except OSError as error:
             # Click handles a broken pipe itself.
             if error.errno not in _NOT_WRITTEN:
@@ -119,7 +113,8 @@ class _Commands(GroupBySection):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        from tidings.cli.spellings import translate  # noqa: PLC0415 -- help starts faster
+        from tidings.cli.repeats import merge_repeats  # noqa: PLC0415 -- help starts faster
+        from tidings.cli.spellings import translate  # noqa: PLC0415
 
         name = args[0]
         if name not in COMMANDS and not name.startswith("-") and not ctx.resilient_parsing:
@@ -127,7 +122,7 @@ class _Commands(GroupBySection):
         _, command, words = super().resolve_command(ctx, args)
         if command is None or ctx.resilient_parsing:
             return name, command, words
-        return name, command, translate(name, command, words)
+        return name, command, merge_repeats(name, command, translate(name, command, words))
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         del ctx

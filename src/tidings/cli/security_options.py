@@ -42,9 +42,15 @@ _KEPT = f"{__name__}.values"
 
 
 def _keep(context: click.Context, parameter: click.Parameter, value: object) -> None:
-    """Store an option's value. A command's options override its group's."""
-    if context.get_parameter_source(str(parameter.name)) is not ParameterSource.DEFAULT:
-        context.meta.setdefault(_KEPT, {})[parameter.name] = value
+    """Store an option's value. The command line of a group or its command overrides a variable."""
+    source, kept = (
+        context.get_parameter_source(str(parameter.name)),
+        context.meta.setdefault(_KEPT, {}),
+    )
+    if source is ParameterSource.COMMANDLINE:
+        kept[parameter.name] = value
+    elif source is not ParameterSource.DEFAULT:
+        kept.setdefault(parameter.name, value)
 
 
 def connection_options[Command: Callable[..., object]](command: Command) -> Command:

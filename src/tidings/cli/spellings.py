@@ -5,10 +5,12 @@ options always take precedence, so no translation can change the result of a val
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import NamedTuple
 
 import click
+
+from tidings.cli.words import options_by_name, runs_a_program, split_option
 
 
 class Option(NamedTuple):
@@ -36,6 +38,13 @@ class Hint(NamedTuple):
 Spelling = Option | Flag | Argument | Hint
 
 _CONFIG_HINT = Hint("Put client properties in a file, and use --command-config FILE.")
+_KCAT: Mapping[str, Spelling] = {
+    "-q": Hint("Only records go to standard output, so redirect standard error instead."),
+    "-L": Hint("Use `tidings topics`, with list or describe."),
+    "-Q": Hint(
+        "To find the offset of a time, use `tidings consume` with --from, --count and --json."
+    ),
+}
 _TOPIC = dict.fromkeys(("-t", "--topic"), Argument())
 _GROUP = dict.fromkeys(("-g", "--group"), Argument())
 _PARTITION = {"-p": Option("--partition")}
@@ -70,6 +79,12 @@ _OF_COMMAND: Mapping[str, Mapping[str, Spelling]] = {
         **dict.fromkeys(("-C", "-e"), Flag()),
         "--from-beginning": Flag(("--from", "earliest")),
         "-G": Option("--group"),
+        **_KCAT,
+        "-D": Hint("Use --format with the delimiter, as in --format '%s;'."),
+        "-Z": Hint("Use --json, which prints null, or --format with %S, which prints -1 for null."),
+        "-O": Hint("Use --format with %o."),
+        "-u": Hint("The output is not buffered. Remove the option."),
+        **dict.fromkeys(("-s", "-r"), Hint("Use --decode, which finds the schemas itself.")),
         "-K": Hint("Use --keys, or --format."),
         "--property": Hint("To print keys, use --keys. For other fields, use --format or --json."),
         "--isolation-level": Hint(
@@ -80,6 +95,8 @@ _OF_COMMAND: Mapping[str, Mapping[str, Spelling]] = {
     "produce": {
         **_TOPIC,
         "-P": Flag(),
+        **_KCAT,
+        "-D": Hint("Records are lines. For one record with line breaks, use --format whole."),
         "-l": Hint("Use --file FILE --format lines."),
         "-f": Hint("Use --file to read a file, or --key-separator to split lines."),
         "--compression-codec": Option("--compression"),
@@ -130,7 +147,7 @@ _OF_COMMAND: Mapping[str, Mapping[str, Spelling]] = {
 
 def spellings_of(path: str, command: click.Command) -> dict[str, Spelling]:
     """Return the other tools' spellings for a command, such as `topics create`."""
-    own = _options(command)
+    own = options_by_name(command)
     tables = [table for name, table in _OF_OPTION.items() if name in own]
     tables.append(_OF_COMMAND.get(path, {}))
     return {
@@ -144,13 +161,12 @@ def translate(path: str, command: click.Command, words: Sequence[str]) -> list[s
     Raises:
         UsageError: A word has no exact equivalent. The message suggests what to use.
     """
-    own, spellings = _options(command), spellings_of(path, command)
-    takes_command = command.context_settings.get("allow_interspersed_args") is False
+    own, spellings = options_by_name(command), spellings_of(path, command)
     result: list[str] = []
     arguments: list[str] = []
-    rest = iter(words)
-    for word in rest:
-        name, attached = _split(word)
+    rest: Iterator[str] = iter(words)
+    while (word := next(rest, None)) is not None:
+        name, attached = split_option(word)
         match spellings.get(name):
             case _ if word == "--":
                 return [*result, "--", *arguments, *rest]
@@ -169,32 +185,18 @@ def translate(path: str, command: click.Command, words: Sequence[str]) -> list[s
                 )
             case Flag(ours) if attached is None:
                 result += ours
+            case Flag(ours) if not name.startswith("--"):
+                result += ours
+                rest = chain([f"-{attached}"], rest)  # More short options follow, as in -Ce.
             case _ if isinstance(command, click.Group) and word in command.commands:
                 subcommand = command.commands[word]
                 return [*result, word, *translate(f"{path} {word}", subcommand, list(rest))]
-            case _ if not word.startswith("-") and takes_command:
+            case _ if not word.startswith("-") and runs_a_program(command):
                 return [*result, word, *rest]
             case _:
                 has_value = name in own and not own[name].is_flag and attached is None
                 result += [word, *islice(rest, own[name].nargs if has_value else 0)]
     return [*result, "--", *arguments] if arguments else result
-
-
-def _options(command: click.Command) -> dict[str, click.Option]:
-    return {
-        name: option
-        for option in command.params
-        if isinstance(option, click.Option)
-        for name in (*option.opts, *option.secondary_opts)
-    }
-
-
-def _split(word: str) -> tuple[str, str | None]:
-    """Split `--name=value` or `-nvalue`. The value is None if the word has none."""
-    if word.startswith("--"):
-        name, equals, value = word.partition("=")
-        return name, value if equals else None
-    return (word[:2], word[2:] or None) if word.startswith("-") else (word, None)
 
 
 def _value(name: str, attached: str | None, rest: Iterator[str]) -> str:
@@ -209,5 +211,5 @@ def _check_offset(name: str, value: str) -> None:
     if name in ("-o", "--offset") and value.startswith("-") and value[1:].isdecimal():
         raise click.UsageError(
             f"{name} cannot count from the end of a partition. To print the newest records, use "
-            f"`tidings consume --last {value[1:]}`."
+            f"the option --last {value[1:]} of `tidings consume`."
         )

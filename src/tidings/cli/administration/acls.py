@@ -103,35 +103,54 @@ def acls(**_of_commands: object) -> None:
 
 
 @acls.command(name="list")
-@click.option("--topic", metavar="NAME", help="List only the ACLs of this topic.")
-@click.option("--group", metavar="NAME", help="List only the ACLs of this consumer group.")
-@click.option("--principal", type=_PRINCIPAL, help="List only the ACLs of this user.")
+@click.option("--topic", multiple=True, metavar="NAME", help="List only the ACLs of this topic.")
+@click.option(
+    "--group", multiple=True, metavar="NAME", help="List only the ACLs of this consumer group."
+)
+@click.option(
+    "--principal", multiple=True, type=_PRINCIPAL, help="List only the ACLs of this user."
+)
 @broker_option
 @json_option
 def list_acls(
-    *, topic: str | None, group: str | None, principal: str | None, broker: Brokers, as_json: bool
+    *,
+    topic: Sequence[str],
+    group: Sequence[str],
+    principal: Sequence[str],
+    broker: Brokers,
+    as_json: bool,
 ) -> None:
-    """List the ACLs."""
-    if topic is not None and group is not None:
-        raise click.UsageError("--topic and --group cannot be combined.")
-    kind, name = ResourceType.ANY, None
-    if topic is not None:
-        kind, name = ResourceType.TOPIC, topic
-    elif group is not None:
-        kind, name = ResourceType.GROUP, group
-    pattern = PatternType.ANY if name is None else PatternType.MATCH
+    """List the ACLs. Each filter can be repeated."""
+    resources = _resources(topic, group, (), cluster=False)
+    filters = _filters([(kind, name, PatternType.MATCH) for kind, name in resources], principal)
 
     async def act(cluster: Cluster) -> None:
-        listed = await client.acls(cluster, AclFilter(kind, name, pattern, principal))
-        _say(listed, as_json=as_json)
+        listed = [await client.acls(cluster, acl_filter) for acl_filter in filters]
+        _say(dict.fromkeys(itertools.chain.from_iterable(listed)), as_json=as_json)
 
     run_with_cluster(broker, act)
+
+
+def _filters(
+    patterns: Sequence[tuple[ResourceType, str | None, PatternType]],
+    principals: Sequence[str | None],
+) -> list[AclFilter]:
+    """Return a filter for each resource and principal. An empty list stands for any."""
+    patterns, principals = (
+        patterns or [(ResourceType.ANY, None, PatternType.ANY)],
+        principals or [None],
+    )
+    return [AclFilter(*pattern, user) for pattern in patterns for user in principals]
 
 
 @acls.command()
 @_resource_options
 @click.option(
-    "--principal", type=_PRINCIPAL, required=True, help="The user name, or * for all users."
+    "--principal",
+    multiple=True,
+    type=_PRINCIPAL,
+    required=True,
+    help="The user name, or * for all users.",
 )
 @click.option("--allow", type=_OPERATION_LIST, help="The operations to allow, such as read,write.")
 @click.option(
@@ -140,7 +159,11 @@ def list_acls(
     help="The operations to deny. This overrides ACLs that allow them.",
 )
 @click.option(
-    "--host", type=_HOST, default=ANYTHING, help="Apply only to connections from this IP address."
+    "--host",
+    multiple=True,
+    type=_HOST,
+    default=[ANYTHING],
+    help="Apply only to connections from this IP address.",
 )
 @broker_option
 def add(
@@ -150,13 +173,13 @@ def add(
     transactional_id: Sequence[str],
     cluster: bool,
     prefixed: bool,
-    principal: str,
+    principal: Sequence[str],
     allow: Sequence[Operation] | None,
     deny: Sequence[Operation] | None,
-    host: str,
+    host: Sequence[str],
     broker: Brokers,
 ) -> None:
-    """Allow or deny operations on resources for a user."""
+    """Allow or deny operations on resources for a user. Each option can be repeated."""
     resources = _resources(topic, group, transactional_id, cluster=cluster)
     rules = [(Permission.ALLOW, operation) for operation in allow or ()]
     rules += [(Permission.DENY, operation) for operation in deny or ()]
@@ -169,8 +192,9 @@ def add(
     _check_operations([kind for kind, _ in resources], [operation for _, operation in rules])
     _check_prefix(resources)
     added = [
-        Acl(kind, name, _pattern(kind, prefixed=prefixed), principal, host, operation, permission)
+        Acl(kind, name, _pattern(kind, prefixed=prefixed), user, source, operation, permission)
         for (kind, name), (permission, operation) in itertools.product(resources, rules)
+        for user, source in itertools.product(principal, host)
     ]
 
     async def act(joined: Cluster) -> None:
@@ -205,7 +229,7 @@ def _pattern(kind: ResourceType, *, prefixed: bool) -> PatternType:
 
 @acls.command()
 @_resource_options
-@click.option("--principal", type=_PRINCIPAL, help="The user.")
+@click.option("--principal", multiple=True, type=_PRINCIPAL, help="The user. Can be repeated.")
 @click.option("--all", "every", is_flag=True, help="Remove all ACLs.")
 @broker_option
 def remove(
@@ -215,7 +239,7 @@ def remove(
     transactional_id: Sequence[str],
     cluster: bool,
     prefixed: bool,
-    principal: str | None,
+    principal: Sequence[str],
     every: bool,
     broker: Brokers,
 ) -> None:
@@ -224,10 +248,8 @@ def remove(
     if every == bool(resources or principal):
         raise click.UsageError("Specify a resource, --principal or --all.")
     _check_prefix(resources)
-    filters = [
-        AclFilter(kind, name, _pattern(kind, prefixed=prefixed), principal)
-        for kind, name in resources
-    ] or [AclFilter(principal=principal)]
+    patterns = [(kind, name, _pattern(kind, prefixed=prefixed)) for kind, name in resources]
+    filters = _filters(patterns, principal)
 
     async def act(joined: Cluster) -> None:
         removed = [await client.remove_acls(joined, acl_filter) for acl_filter in filters]

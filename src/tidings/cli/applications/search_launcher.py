@@ -30,6 +30,7 @@ from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say
 from tidings.cli.settings.listener_overrides import Serving
 from tidings.cli.settings.resolution import PREFIX
+from tidings.cli.words import options_by_name
 from tidings.errors import InvalidRequest
 from tidings.inputs.setting_keys import key_of
 from tidings.system.process import Process
@@ -86,9 +87,11 @@ def advice_on(
 class TakesBrokerSettings(CommandBySection):
     """A command that accepts the options of `serve` besides its own."""
 
+    also_takes = (_SETTINGS,)
+
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """See `click.Command`."""
-        own, settings = _value_counts(self.get_params(ctx)), _value_counts(_SETTINGS.params)
+        own, settings = _value_counts(self), _value_counts(_SETTINGS)
         own_words: list[str] = []
         broker_words = ctx.meta[_BROKER_WORDS] = []
         left = iter(args)
@@ -130,13 +133,9 @@ def fixed_resource(port: int) -> str:
     return f"the value of {fixed[0]}" if fixed else ""
 
 
-def _value_counts(parameters: Sequence[click.Parameter]) -> dict[str, int]:
-    return {
-        name: 0 if option.is_flag else option.nargs
-        for option in parameters
-        if isinstance(option, click.Option)
-        for name in (*option.opts, *option.secondary_opts)
-    }
+def _value_counts(command: click.Command) -> dict[str, int]:
+    options = options_by_name(command).items()
+    return {name: 0 if option.is_flag else option.nargs for name, option in options}
 
 
 @contextmanager

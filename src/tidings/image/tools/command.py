@@ -6,6 +6,7 @@ import click
 from click.core import ParameterSource
 
 from tidings.cli.client_options import split_pair
+from tidings.cli.error_messages import tidy_errors
 from tidings.cli.output import say_bytes
 
 
@@ -14,7 +15,14 @@ class Tool(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """See `click.Command`."""
-        return super().parse_args(ctx, list(self._spelled_out(ctx, args)))
+        ctx.meta[__name__] = list(args)
+        with tidy_errors(args):
+            return super().parse_args(ctx, list(self._spelled_out(ctx, args)))
+
+    def invoke(self, ctx: click.Context) -> object:
+        """See `click.Command`."""
+        with tidy_errors(ctx.meta[__name__]):
+            return super().invoke(ctx)
 
     def _spelled_out(self, context: click.Context, arguments: Sequence[str]) -> Iterator[str]:
         parameters = [item for item in self.get_params(context) if isinstance(item, click.Option)]
