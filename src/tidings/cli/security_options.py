@@ -6,6 +6,7 @@ so commands need not pass them on.
 
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -138,9 +139,17 @@ def security_settings() -> ClientSecurity:
     """
     options: dict[str, object] = click.get_current_context().meta.get(_KEPT, {})
     try:
-        return _security(options) if options else OPEN
+        return replace(_security(options), options=security_words()) if options else OPEN
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
+
+
+def security_words() -> tuple[str, ...]:
+    """Return the options that repeat the running command's TLS and login, also from variables."""
+    words: list[str] = []
+    for name, value in click.get_current_context().meta.get(_KEPT, {}).items():
+        words += [f"--{name.replace('_', '-')}", *([] if value is True else [str(value)])]
+    return tuple(words)
 
 
 def http_security_settings() -> ClientSecurity:

@@ -26,6 +26,7 @@ request over a `connection`.
 - `erasure` requests an erasure pass from Tidings.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
+- `printed_commands` builds the commands that messages advise.
 - `errors` translates broker errors. `authorized_operations` queries the user's permissions, and
   `visibility` whether they hide a part of a list.
 """

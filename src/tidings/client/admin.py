@@ -228,6 +228,9 @@ _DESCRIBED_BY = {
 }
 """The describe API for each group type that uses broker-side assignment."""
 
+_OF_ANOTHER_TYPE = (ErrorCode.group_id_not_found, ErrorCode.unsupported_version)
+"""Kafka advertises such an API even if that type of group is turned off."""
+
 
 async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupInfo:
     """Return a group's state and members. `kind` is the group type, if known."""
@@ -237,10 +240,12 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
         for described_type, module in _DESCRIBED_BY.items():
             if kind in ("", described_type) and coordinator.serves(module):
                 (description,) = (await coordinator.ask(module, group_ids=[group])).groups
-                if ErrorCode(description.error_code) is not ErrorCode.group_id_not_found:
+                if ErrorCode(description.error_code) not in _OF_ANOTHER_TYPE:
                     check(f"group {group}", description.error_code)
                     return _group_info(group, description, described_type)
         (description,) = (await coordinator.ask("describe_groups", groups=[group])).groups
+        if description.error_code == ErrorCode.group_id_not_found:
+            return GroupInfo(group, "Dead", [], CLASSIC)
         check(f"group {group}", description.error_code)
         return _group_info(group, description, CLASSIC)
 

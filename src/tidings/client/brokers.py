@@ -9,7 +9,8 @@ from tidings.client.metrics_client import MetricsPage, Sample, ask_page, parse, 
 from tidings.client.overview import quantile
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import InvalidRequest, Unavailable
-from tidings.inputs.urls import describe_url
+from tidings.inputs.urls import describe_url, without_credentials
+from tidings.system.shell import shell_line
 
 CONCURRENT_REQUESTS_MAX = 16
 """The number of brokers that are queried concurrently."""
@@ -61,9 +62,10 @@ def cluster_state(url: str, security: ClientSecurity = OPEN) -> ClusterState:
         sample.labels for sample in read_page(url, security).get("tidings_cluster_broker_info", ())
     ]
     if not brokers:
+        top = shell_line(["tidings", "top", *security.options, without_credentials(url)])
         raise InvalidRequest(
             f"the broker at {describe_url(url)} is not part of a cluster; "
-            "`tidings top` shows its activity"
+            f"`{top}` shows its activity"
         )
     with ThreadPoolExecutor(CONCURRENT_REQUESTS_MAX) as threads:
         scheme = "https" if url.startswith("https:") or security.tls is not None else "http"

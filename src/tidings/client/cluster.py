@@ -12,6 +12,7 @@ from tidings.client.checked_coordinator import CheckedCoordinator, Coordinator
 from tidings.client.connection import Connection, connect
 from tidings.client.errors import BrokerRefused, check
 from tidings.client.fetch_order import FetchOrder
+from tidings.client.printed_commands import PrintedCommands
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import Unavailable, UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
@@ -53,6 +54,8 @@ class Cluster:
         """The security settings for all connections."""
         self.bootstrap: Sequence[tuple[str, int]] = ()
         """The addresses at which `reconnect` looks for the cluster first."""
+        self.commands = PrintedCommands(())
+        """Builds the commands that act on this cluster."""
         self.fetch_order = FetchOrder()
         self._home = home
         # By broker and channel.
@@ -271,6 +274,7 @@ async def reach(*addresses: tuple[str, int], security: ClientSecurity = OPEN) ->
     """
     cluster = Cluster(await _connect_to_any(addresses, security), security)
     cluster.bootstrap = addresses
+    cluster.commands = PrintedCommands(addresses, security.options)
     return cluster
 
 

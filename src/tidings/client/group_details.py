@@ -284,6 +284,29 @@ async def committed_positions(
     return {partition: SharePosition(offset, None) for partition, offset in offsets.items()}
 
 
+async def refuse_share_group(cluster: Cluster, group: str, topic: str) -> None:
+    """Raise InvalidRequest for a share group, which looks like a consumer group without offsets.
+
+    Raises:
+        BrokerRefused: The client is not authorized.
+    """
+    if (await admin.describe_group(cluster, group)).type != admin.SHARE:
+        return
+    positions = await committed_positions(cluster, group, is_share=True)
+    text = (
+        f"{group} is a share group, and has no offset that separates finished from waiting jobs. "
+        f"`{cluster.commands.line('groups describe', name=group)}` counts the waiting ones"
+    )
+    for (name, number), (start, lag) in sorted(positions.items()):
+        if name == topic and lag != 0:
+            read = cluster.commands.line(
+                "consume", "--partition", number, "--from", start, name=topic
+            )
+            text += f", and `{read}` prints a partition from its oldest unfinished job on"
+            break
+    raise InvalidRequest(f"{text}.")
+
+
 async def commit_all(
     cluster: Cluster, group: str, offsets: Mapping[PartitionKey, int], *, is_share: bool = False
 ) -> None:

@@ -152,7 +152,7 @@ class RegisteredSchemas:
             raise InvalidRequest(f"{subject} has no version {version}.")
         if schema is None:
             similar = get_close_matches(subject, self._topic.catalog.subjects, 1)
-            hint = f"Did you mean {similar[0]}?" if similar else "See `tidings schemas list`."
+            hint = f"Did you mean {similar[0]}?" if similar else "Register its schema first."
             raise InvalidRequest(f"Subject {subject} does not exist. {hint}")
         try:
             return SchemaEncoder(schema, self.parsed(schema), message)

@@ -51,6 +51,8 @@ class ClientSecurity:
     """The name by which brokers apply quotas, and show group members."""
     has_certificate: bool = False
     """Whether `tls` presents a client certificate."""
+    options: tuple[str, ...] = ()
+    """The command-line options that gave these settings, for `PrintedCommands`."""
 
     @property
     def has_credentials(self) -> bool:

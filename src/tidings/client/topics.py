@@ -234,17 +234,18 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
             if partition.error_code:
                 subject = f"partition {partition.partition_index} of {topic}"
                 is_policy = partition.error_code == ErrorCode.policy_violation
-                cause = _explain_compaction(topic) if is_policy else None
+                cause = _explain_compaction(cluster, topic) if is_policy else None
                 refused = refused or BrokerRefused(subject, partition.error_code, cause)
     if refused is not None:
         raise refused
 
 
-def _explain_compaction(topic: str) -> str:
+def _explain_compaction(cluster: Cluster, topic: str) -> str:
     """Explain POLICY_VIOLATION, which DeleteRecords has no message for."""
     # The policy `delete` also turns retention on, which would delete the keys that should stay.
+    configs = ("cleanup.policy=compact,delete", "retention.ms=-1", "retention.bytes=-1")
+    options = (word for config in configs for word in ("--config", config))
     return (
         "the topic is compacted, and its cleanup.policy lacks delete. Send tombstones, or allow "
-        f"purging with `tidings topics alter {topic} --config cleanup.policy=compact,delete "
-        "--config retention.ms=-1 --config retention.bytes=-1`"
+        f"purging with `{cluster.commands.line('topics alter', *options, name=topic)}`"
     )

@@ -20,6 +20,11 @@ def without_password(text: str) -> str:
     return _CREDENTIALS.sub("…@", text)
 
 
+def without_credentials(url: str) -> str:
+    """Return a URL that is still valid, but has no user and no password."""
+    return _CREDENTIALS.sub("", url)
+
+
 def with_quoted_credentials(url: str) -> str:
     """Percent-encode a URL's user and password.
 

@@ -9,6 +9,7 @@ from ipaddress import ip_address
 
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
+from tidings.client.printed_commands import PrintedCommands
 from tidings.client.security import ClientLogin, ClientSecurity, in_process_context
 from tidings.errors import Unavailable
 from tidings.kafka.broker import Broker
@@ -43,7 +44,12 @@ async def reach_inside(broker: Broker, listeners: Sequence[Listening], who: Visi
         in_process_context() if listener.settings.protocol.is_encrypted else None,
         None if who.user is None else ClientLogin(*who.user),
     )
-    return Cluster(connection, security, broker.settings.node_id)
+    cluster = Cluster(connection, security, broker.settings.node_id)
+    options = ["--tls"] * (security.tls is not None) + (
+        ["--user", who.user.name] if who.user else []
+    )
+    cluster.commands = PrintedCommands([listener.advertised[:2]], options)
+    return cluster
 
 
 def client_of(who: Visitor) -> Client:

@@ -16,5 +16,6 @@
 - `outage_log` logs a failure that is retried, and its end.
 - `process` starts and stops a user's command, and `process_group` signals all that it has started.
 - `real_time` has the clocks that an application's tests cannot freeze.
+- `shell` quotes a command for the user's shell.
 - `shielding` waits for a future without cancelling it.
 """

@@ -1,8 +1,6 @@
 """Detects optional dependencies (extras), and explains how to install missing ones."""
 
-import os
 import re
-import shlex
 import sys
 from contextlib import suppress
 from functools import cache
@@ -12,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from tidings.errors import InvalidRequest
+from tidings.system.shell import shell_line
 
 _REQUIREMENT = re.compile(r"""(?P<package>[^;]+);\s*extra == ['"](?P<extra>\w+)['"]""")
 _FLOOR = re.compile(r"(?P<name>[\w.-]+).*>=(?P<version>[\d.]+).*")
@@ -95,9 +94,7 @@ def _install_command(packages: list[str]) -> str:
         words = ["uv", "pip", "install", "--python", sys.executable, *packages]
     else:
         words = [sys.executable, "-m", "pip", "install", *packages]
-    if os.name == "nt":
-        return " ".join(f'"{word}"' if re.search("[ <>]", word) else word for word in words)
-    return shlex.join(words)
+    return shell_line(words)
 
 
 ARROW = Extra("tables", ("pyarrow",))

@@ -120,11 +120,11 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
         say_table(titles, [[*map(_cell, row.values())] for row in rows])
         for offset in offsets:
             if offset.beyond_end:
-                say(
-                    f"Warning: the committed offset of {offset.topic} {offset.partition} is beyond "
-                    "the end, so the group may skip new records. Stop its members and run `tidings "
-                    "groups reset`.",
-                    err=True,
+                options = "--topic", offset.topic, "--partition", offset.partition, "--to", "latest"
+                warn(
+                    f"the committed offset of {offset.topic} {offset.partition} is beyond the end, "
+                    "so the group may skip new records. Stop its members and run "
+                    f"`{cluster.commands.line('groups reset', *options, name=group)}`."
                 )
 
     run_with_cluster(broker, act)

@@ -43,10 +43,10 @@ def rebuild(*, topic: str, types: str | None, no_wait: bool, broker: Brokers) ->
 
     async def act(cluster: Cluster) -> None:
         if await _config(cluster, topic, TABLE_ENABLE) != "true":
-            raise InvalidRequest(
-                f"{topic} has no active table. Enable it with: "
-                f"tidings topics alter {topic} --config {TABLE_ENABLE}=true"
+            enable = cluster.commands.line(
+                "topics alter", "--config", f"{TABLE_ENABLE}=true", name=topic
             )
+            raise InvalidRequest(f"{topic} has no active table. Enable it with `{enable}`.")
         changes = {TABLE_REBUILD: "true"} | ({} if types is None else {TYPES_CONFIG: types})
         await change_configs(cluster, ConfigResourceType.TOPIC, topic, changes)
         say(f"requested a rebuild of the table {topic}")

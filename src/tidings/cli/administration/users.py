@@ -87,12 +87,14 @@ def add(*, name: str, password_file: Path | None, broker: Brokers) -> None:
 
     async def act(cluster: Cluster) -> None:
         if name in await client.users(cluster):
+            change = cluster.commands.line("users password", name=name)
             raise click.ClickException(
-                f"User {name} already exists. Use `tidings users password` to change the password."
+                f"User {name} already exists. To change the password, run `{change}`."
             )
         await client.set_password(cluster, name, new)
         if count := await _count_acls(cluster, name):
-            say(f"{count} existing ACLs apply to {name}: `tidings acls list --principal {name}`")
+            listing = cluster.commands.line("acls list", "--principal", user(name))
+            say(f"{count} existing ACLs apply to {name}: `{listing}`")
 
     new = _password(password_file, name)
     run_with_cluster(broker, act)
@@ -115,7 +117,7 @@ def password(*, name: str, password_file: Path | None, broker: Brokers) -> None:
 
     async def act(cluster: Cluster) -> None:
         if name not in await client.users(cluster):
-            raise _unknown(name)
+            raise _unknown(cluster, name)
         await client.set_password(cluster, name, new)
 
     new = _password(password_file, name)
@@ -131,16 +133,18 @@ def delete(*, name: str, broker: Brokers) -> None:
     async def act(cluster: Cluster) -> None:
         by_name = await client.users(cluster)
         if name not in by_name:
-            raise _unknown(name)
+            raise _unknown(cluster, name)
         await client.delete_user(cluster, name, by_name[name])
         if count := await _count_acls(cluster, name):
+            removal = cluster.commands.line("acls remove", "--principal", user(name))
             say(
                 f"{count} ACLs for {name} remain, and will apply to a new user with that name: "
-                f"`tidings acls remove --principal {name}` removes them"
+                f"`{removal}` removes them"
             )
 
     run_with_cluster(broker, act)
 
 
-def _unknown(name: str) -> click.ClickException:
-    return click.ClickException(f"User {name} does not exist. See `tidings users list`.")
+def _unknown(cluster: Cluster, name: str) -> click.ClickException:
+    listing = cluster.commands.line("users list")
+    return click.ClickException(f"User {name} does not exist. See `{listing}`.")

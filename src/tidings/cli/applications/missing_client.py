@@ -6,7 +6,6 @@ port of localhost.
 
 import os
 import re
-import shlex
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from itertools import islice
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from tidings.system.local_ports import is_taken
 from tidings.trouble.environment import BROKER_VARIABLES
+from tidings.trouble.passwords import shell_line
 
 KAFKA_PORT = 9092
 
@@ -83,7 +83,7 @@ def describe_missing_client(
         registry = ["--schema-registry-port", registry_ports[0]]
 
     def line(*options: str) -> str:
-        return "  " + shlex.join(["tidings", "run", *options, *registry, *arguments])
+        return "  " + shell_line(["tidings", "run", *options, *registry, *arguments])
 
     lines = [notice]
     if has_other:

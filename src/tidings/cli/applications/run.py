@@ -2,7 +2,6 @@
 
 import asyncio
 import operator
-import shlex
 import signal
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -50,6 +49,7 @@ from tidings.system.process import CannotStart
 from tidings.testing.real_broker import TroubleThread
 from tidings.trouble.cluster.nodes import NODES
 from tidings.trouble.environment import RESET_VARIABLE
+from tidings.trouble.passwords import shell_line
 
 _ARGUMENTS = f"{__name__}.arguments"
 
@@ -192,9 +192,10 @@ class _Suite:
         ):
             say_text(advice, err=True)
         if self.has_failed and 0 < self.refused_replicas <= NODES:
+            line = shell_line(["tidings", "run", "--three-nodes", *arguments])
             say_text(
                 f"A topic with {self.refused_replicas} replicas was refused, since there is one "
-                f"broker. For three, use:\n  tidings run --three-nodes {shlex.join(arguments)}",
+                f"broker. For three, use:\n  {line}",
                 err=True,
             )
         self._job.exit()

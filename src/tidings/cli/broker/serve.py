@@ -48,6 +48,7 @@ from tidings.kafka.settings import (
 )
 from tidings.kafka.web.parts import WebPart
 from tidings.protocol.security.protocols import SecurityProtocol
+from tidings.system.shell import shell_line
 
 if TYPE_CHECKING:
     from tidings.deployment.location import ClusterLocation
@@ -191,7 +192,7 @@ def _reasons(group: BaseExceptionGroup[TidingsError], location: object) -> str:
     text = "; ".join(dict.fromkeys(str(reason) for reason in reasons))
     if not any(isinstance(reason, Corrupt) for reason in reasons):
         return text
-    command = f"tidings verify {location}" if isinstance(location, Path) else "tidings verify"
+    command = shell_line(["tidings", "verify", *[str(location)] * isinstance(location, Path)])
     return f"{text}. `{command}` shows what is damaged, and which records are lost."
 
 

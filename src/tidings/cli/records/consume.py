@@ -1,6 +1,5 @@
 """`tidings consume`: prints records."""
 
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -29,6 +28,7 @@ from tidings.client.consumer import (
     records_in,
 )
 from tidings.client.errors import BrokerRefused
+from tidings.client.group_details import refuse_share_group
 from tidings.client.marked_reader import MarkedReader
 from tidings.client.positions import Position, offsets_of_position, range_between
 from tidings.client.record_filter import RecordFilter
@@ -265,6 +265,8 @@ class _Reader:
         """Seek to the group's committed offset in each partition that has one."""
         offsets = await admin.committed(self._cluster, group, {cursor.topic: list(cursor.leaders)})
         committed = {number: offset for (_, number), offset in offsets.items()}
+        if not committed:
+            await refuse_share_group(self._cluster, group, cursor.topic)
         await self._check_range(cursor, group, committed)
         cursor.positions |= committed
         selection = self._filters[cursor.topic]
@@ -286,11 +288,12 @@ class _Reader:
         ends = await admin.offsets(self._cluster, cursor.topic, cursor.leaders, admin.LATEST)
         for number, offset in offsets.items():
             if not starts[number] <= offset <= ends[number]:
+                options = "--topic", cursor.topic, "--partition", number, "--to", "earliest"
+                reset = self._cluster.commands.line("groups reset", *options, name=group)
                 raise click.ClickException(
                     f"The committed offset {offset} of {group} is out of range: partition {number} "
                     f"of {cursor.topic} starts at {starts[number]} and ends at {ends[number]}. To "
-                    f"read it from the start, run `tidings groups reset {shlex.quote(group)} "
-                    f"--topic {cursor.topic} --partition {number} --to earliest`."
+                    f"read it from the start, run `{reset}`."
                 )
 
     async def print_last(self, cursor: _Cursor, count: int) -> None:

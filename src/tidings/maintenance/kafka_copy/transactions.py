@@ -1,6 +1,5 @@
 """Finds out what lies behind the open transactions of a snapshot, and who has opened them."""
 
-import shlex
 from collections import Counter
 from functools import partial
 from itertools import islice
@@ -113,18 +112,18 @@ async def find_remainders(
         age_ms = max(now_ms - first.max_timestamp_ms, 0) if first.max_timestamp_ms >= 0 else 0
         if listing is None or stables[name] > partitions[name].stable:
             return transaction(age_ms=age_ms)
-        servers = source.place.rpartition("://")[2]
+        commands = source.cluster.commands
         is_hanging = info is None or info.state not in _OPEN_STATES or name not in info.partitions
         if info is None or is_hanging:
             if listing.missing_right or listing.has_offline_coordinator:
                 return transaction(age_ms=age_ms, missing_right=listing.missing_right)
-            command = ["kafka-transactions.sh", "--bootstrap-server", servers, "abort"]
-            command += ["--topic", name.topic, "--partition", str(name.partition)]
-            command += ["--start-offset", str(first.base_offset)]
+            place = "--topic", name.topic, "--partition", name.partition
+            command = commands.kafka_line(
+                "kafka-transactions.sh", "abort", *place, "--start-offset", first.base_offset
+            )
         elif info.is_ongoing:
             age_ms = max(now_ms - info.started_ms, 0)
-            command = ["tidings", "transactions", "abort", "--broker", servers]
-            command += ["--", info.transactional_id]
+            command = commands.line("transactions abort", name=info.transactional_id)
         else:
             # Its outcome is decided, and the marker is on its way.
             return transaction(age_ms=age_ms)
@@ -133,7 +132,7 @@ async def find_remainders(
             age_ms=age_ms,
             timeout_ms=timeout_ms,
             is_hanging=is_hanging,
-            abort_command=shlex.join(command) if age_ms > timeout_ms else None,
+            abort_command=command if age_ms > timeout_ms else None,
         )
 
     return {

@@ -186,8 +186,7 @@ class Tables:
 
 def no_table(name: str) -> CatalogError:
     """Return the error for a table that does not exist."""
-    hint = f"tidings topics alter {name} --config table.enable=true"
-    text = f"There is no table {name} yet. Create it with: {hint}"
+    text = f"There is no table {name} yet. To create it, set table.enable=true on its topic."
     return CatalogError(404, "NoSuchTableException", text)
 
 

@@ -1,6 +1,7 @@
 // All consumer groups, with their lag.
 
 import { get } from "../shared/api.js";
+import { commandBlock } from "../shared/commands.js";
 import { h } from "../shared/dom.js";
 import { count, rate } from "../shared/format.js";
 import { showListing } from "../shared/listing.js";
@@ -46,7 +47,7 @@ export function some(names, most = 2) {
   return names.slice(0, most).join(", ") + (others > 0 ? ` and ${others} more` : "") || "–";
 }
 
-export const showGroups = (main, signal) =>
+export const showGroups = async (main, signal) =>
   showListing(main, signal, {
     title: "Consumer groups",
     thing: "group",
@@ -58,6 +59,6 @@ export const showGroups = (main, signal) =>
     },
     nothing: [
       h("p", {}, "There are no consumer groups yet. To create one:"),
-      h("pre", {}, "tidings consume news --group readers"),
+      await commandBlock("tidings consume news --group readers"),
     ],
   });

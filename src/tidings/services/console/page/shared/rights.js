@@ -1,6 +1,7 @@
 // Rights that the user may lack.
 
 import { about, get } from "./api.js";
+import { commandBlock, inShell } from "./commands.js";
 import { h } from "./dom.js";
 
 /** A right has an operation and what it is for: as text, and as an option of `tidings acls add`. */
@@ -15,10 +16,6 @@ export const onGroup = (operation, name) => ({
   on: `the group ${name}`,
   option: `--group ${inShell(name)}`,
 });
-
-/** A name as one word of a command. */
-const inShell = (name) =>
-  /^[\w.-]+$/.test(name) ? name : `'${name.replaceAll("'", String.raw`'\''`)}'`;
 
 /** What to say about an error of something that needs a right: brokers may not name it. */
 export const reasonOf = (error, needed) =>
@@ -60,7 +57,7 @@ export async function withRight(place, { operation, on, option }, show, head = [
       ` on ${on}.`,
     ),
     h("p", {}, "An administrator can grant it with:"),
-    h("pre", {}, `tidings acls add --principal ${principal} --allow ${operation} ${option}`),
+    await commandBlock(`tidings acls add --principal ${principal} --allow ${operation} ${option}`),
   );
   return false;
 }

@@ -1,6 +1,7 @@
 // All topics, and new ones.
 
 import { get } from "../shared/api.js";
+import { commandBlock } from "../shared/commands.js";
 import { changing, h } from "../shared/dom.js";
 import { count, rate, size } from "../shared/format.js";
 import { showListing } from "../shared/listing.js";
@@ -15,7 +16,7 @@ const COLUMNS = [
   { key: "size_bytes", head: "Size", cell: (topic) => size(topic.size_bytes) },
 ];
 
-export const showTopics = (main, signal) =>
+export const showTopics = async (main, signal) =>
   showListing(main, signal, {
     title: "Topics",
     thing: "topic",
@@ -27,7 +28,7 @@ export const showTopics = (main, signal) =>
     },
     nothing: [
       h("p", {}, "There are no topics yet. Create one, or let a producer do it:"),
-      h("pre", {}, "echo hello | tidings produce news"),
+      await commandBlock("echo hello | tidings produce news"),
     ],
     action: changing(h("button", { class: "primary", onclick: createTopic }, "New topic")),
   });
