@@ -24,6 +24,7 @@ from tests import ROOT
 from tests.programs.trouble.frameworks import builds, catalog
 from tests.programs.trouble.searches import SOUND
 from tests.programs.trouble.services import run_services
+from tests.support.cli.defaults import with_defaults
 from tests.support.servers import databases
 from tests.support.servers.ports import free_port
 
@@ -79,7 +80,12 @@ SEARCHES = {
 def measure(tidings: Sequence[str], name: str, options: Sequence[str]) -> str:
     """Run a search with further options, and return a row of the table."""
     with tempfile.TemporaryDirectory() as folder, SEARCHES[name](Path(folder)) as arguments:
-        command = [*tidings, "trouble", "--strict", "--output=runs", *options, *arguments]
+        command = [
+            *tidings,
+            "trouble",
+            *with_defaults(("--strict", "--output=runs"), options),
+            *arguments,
+        ]
         began_s = time.perf_counter()
         result = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
         elapsed_s = time.perf_counter() - began_s

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from tests import ROOT
+from tests.support.cli.defaults import with_defaults
 from tests.support.sweeps import sample
 from tidings.challenge.node.designs import MODULES
 from tidings.types import Json
@@ -16,12 +17,12 @@ pytestmark = pytest.mark.real
 
 CLI = (sys.executable, "-m", "tidings")
 
-SHORT = ("--time-limit", "6", "--nemesis-interval", "2", "--recovery-time", "3")
+SHORT = ("--time-limit=6", "--nemesis-interval=2", "--recovery-time=3")
 
 
 def run_challenge(store: Path, *options: str) -> Json:
     """Run `tidings challenge` and return the contents of results.json."""
-    command = [*CLI, "challenge", "--store", str(store), *SHORT, *options]
+    command = [*CLI, "challenge", "--store", str(store), *with_defaults(SHORT, options)]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
     assert result.returncode in (0, 1), result.stdout + result.stderr
     return msgspec.json.decode((store / "results.json").read_bytes())

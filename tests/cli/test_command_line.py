@@ -160,12 +160,6 @@ def test_broker_address_accepts_common_forms(kafka: RunningBroker, template: str
     assert "news" in result.stdout
 
 
-def test_subcommand_option_overrides_the_group_option(kafka: RunningBroker) -> None:
-    arguments = ["topics", "-b", "127.0.0.1:1", "create", "x", "-b", kafka.bootstrap_servers]
-    result = CliRunner().invoke(main, arguments)
-    assert result.stdout == "created x\n"
-
-
 def test_unreachable_broker_error_shows_address() -> None:
     with broker() as stopped:
         address = stopped.bootstrap_servers

@@ -107,8 +107,8 @@ def test_table_that_is_not_enabled(run, kafka):
 
 def test_users_and_their_acls(run):
     run("acls", "add", "--principal", ODD, "--allow", "read", "--topic", "a")
-    assert "read" in paste(run("users", "add", "--", ODD, stdin="one\n"))
-    paste(run("users", "add", "--", ODD, stdin="two\n", status=1), stdin="three\n")
+    assert "read" in paste(run("users", "add", "--", ODD, stdin="one\n" * 2))
+    paste(run("users", "add", "--", ODD, stdin="two\n" * 2, status=1), stdin="three\n" * 2)
     assert ODD in paste(run("users", "delete", "nobody", status=1))
     paste(run("users", "delete", "--", ODD))
     assert json.loads(run("acls", "list", "--json")) == []

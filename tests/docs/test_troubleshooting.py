@@ -18,6 +18,7 @@ from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests import ROOT
+from tests.support.cli.defaults import with_defaults
 from tests.support.servers import databases
 from tests.support.servers.isolation import isolated
 from tests.support.servers.observed_broker import (
@@ -88,7 +89,7 @@ def check_startup_error(
     symptoms: Row, *options: object, variables: dict[str, str] | None = None
 ) -> None:
     """Check that `tidings serve` exits with the documented message."""
-    arguments = ["serve", "--port", "0", *NO_SERVICES, *map(str, options)]
+    arguments = ["serve", *with_defaults(["--port=0", *NO_SERVICES], options)]
     result = CliRunner().invoke(main, arguments, env=variables)
     assert result.exit_code != 0
     assert re.search(symptoms.pattern, " ".join(result.output.split())), result.output

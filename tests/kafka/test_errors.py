@@ -4,6 +4,7 @@ from tidings.errors import Corrupt, Indeterminate, TidingsError, Unavailable
 from tidings.kafka.errors import CODE_OF_ERROR, code_of
 from tidings.kafka.groups.group_errors import code_of_refusal
 from tidings.ports import AccessDenied
+from tidings.topics.names import InvalidTopicName
 
 
 def test_each_error_class_has_a_distinct_code() -> None:
@@ -12,6 +13,7 @@ def test_each_error_class_has_a_distinct_code() -> None:
         for error_class in vars(tidings.errors).values()
         if isinstance(error_class, type) and error_class.__base__ is TidingsError
     ]
+    error_classes.append(InvalidTopicName)
     assert sorted(map(str, CODE_OF_ERROR)) == sorted(map(str, error_classes))
     assert len(dict.fromkeys(CODE_OF_ERROR.values())) == len(error_classes)
 

@@ -11,6 +11,7 @@ from tests.support.kafka.broker_in_memory import CLUSTER_ID, call, call_on
 from tests.support.kafka.groups_log import GroupsLog
 from tests.support.kafka.topics_log import TopicsLog
 from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.registrations import RELEASE
 from tidings.errors import Unavailable
 from tidings.kafka.broker import CATCH_UP_TIMEOUT_S, SLOW_STORE_S, Broker
 from tidings.kafka.known_brokers import KnownBroker, Listener, group_key, partition_key
@@ -28,6 +29,7 @@ class TwoBrokers:
     node_ids = (1, 2)
     absent_ids = (4,)
     hides_leader_epochs = False
+    oldest_release = RELEASE
     may_count_as_dead = False
     is_dropped = False
 

@@ -179,7 +179,6 @@ def parse_table(result: Result) -> list[list[str]]:
         ),
         (["remove"], "--principal or --all"),
         (["remove", "--all", "--topic", "t"], "--principal or --all"),
-        (["list", "--topic", "t", "--group", "g"], "cannot be combined"),
     ],
 )
 def test_acls_command_rejects_invalid_options(broker: Addresses, arguments, reason) -> None:

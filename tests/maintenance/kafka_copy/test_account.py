@@ -134,7 +134,7 @@ def _with_offline_coordinator(body):
 
 
 FORGOTTEN = {"list_transactions": lambda body: body.update(transaction_states=[])}
-HANGING = "kafka-transactions.sh --bootstrap-server old abort --topic orders --partition 0"
+HANGING = "kafka-transactions.sh --bootstrap-server old:9092 abort --topic orders --partition 0"
 
 
 @pytest.mark.parametrize(
@@ -145,7 +145,7 @@ HANGING = "kafka-transactions.sh --bootstrap-server old abort --topic orders --p
         (
             _with_state(transaction_timeout=60_000),
             70,
-            "tidings transactions abort --broker old -- 'a; b'",
+            "tidings transactions abort 'a; b' -b old:9092",
         ),
         (_with_state(transaction_timeout=60_000, transaction_state="PrepareCommit"), 70, None),
         (_with_state(transaction_timeout=60_000, topics=[]), 70, f"{HANGING} --start-offset 0"),

@@ -16,6 +16,7 @@ import duckdb
 import pytest
 from click.testing import CliRunner
 
+from tests.support.cli.defaults import with_defaults
 from tidings.cli import main
 
 TIMEOUT_S = 180.0
@@ -67,7 +68,7 @@ def running_broker(folder: Path, *options: str) -> Iterator[TableBroker]:
     (folder / "queue.py").write_text("raise SystemExit")
     has_store = any(option.startswith("--store") for option in options)
     data = [] if has_store else [f"--data={folder / 'data'}"]
-    serve = ["serve", *data, "--log-format=json", *_OPTIONS, *options]
+    serve = ["serve", *data, "--log-format=json", *with_defaults(_OPTIONS, options)]
     command = [sys.executable, "-P", "-m", "tidings", *serve]
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -12,6 +12,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
 from tidings.client.consumer import consume
+from tidings.client.printed_commands import PrintedCommands
 from tidings.client.share_offsets import share_positions
 from tidings.core.entry import (
     EndTransaction,
@@ -57,6 +58,7 @@ class DirectCluster(Cluster):
     def __init__(self, broker, before=None):
         super().__init__(Connection("old", self), home=broker.settings.node_id)
         self._broker, self._before = broker, before
+        self.commands = PrintedCommands([("old", 9092)])
 
     async def exchange(self, frame):
         if self._before:

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
+from tests.support.cli.defaults import with_defaults
 from tests.support.servers import dependencies
 from tests.support.servers.hosts import LOOPBACK, Host
 from tests.support.servers.ports import free_port
@@ -47,7 +48,7 @@ def tidings(
     """
     port = free_port()
     command = [sys.executable, "-m", "tidings", "serve", "--port", str(port)]
-    command += ["--retention-ms", "-1", *options]
+    command += with_defaults(["--retention-ms=-1"], options)
     if {"--data", "--store", "--order"}.isdisjoint(options):
         command.append("--memory")
     if advertise:

@@ -14,6 +14,7 @@ from tests.programs.trouble.frameworks.catalog import INPUTS, SERVICES, Service
 from tests.programs.trouble.searches import SOUND, Search, run_if_selected, search
 from tests.programs.trouble.selection import RESULTS
 from tests.programs.trouble.verdicts import Result
+from tests.support.cli.defaults import with_defaults
 from tests.support.servers import databases
 
 FOLDER = RESULTS / "frameworks"
@@ -24,7 +25,7 @@ def search_variant(service: Service, variant: str, jdbc_url: str, run_count: int
     archive = class_archive(service)
     if archive is not None and not archive.exists():
         training = command_of(service, SOUND, f"-XX:ArchiveClassesAtExit={archive}")
-        arguments = ["--runs=1", "--stop-timeout=10m", *options, "--", *training]
+        arguments = ["--runs=1", *with_defaults(["--stop-timeout=10m"], options), "--", *training]
         search(FOLDER / "training", INPUTS, arguments)
     command = command_of(service, variant, f"-XX:SharedArchiveFile={archive}")
     arguments = [f"--runs={run_count}", *options, "--", *command]
