@@ -35,6 +35,7 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.inputs.config_type import InvalidConfig
+from tidings.inputs.quantities import plain_configs
 from tidings.inputs.times import TimeRange
 from tidings.ports import Clock
 from tidings.protocol.batches.columns import RecordColumns
@@ -90,7 +91,7 @@ class EmbeddedLog:
     ) -> bool:
         """Create a topic. Return False if it already exists, even with different configs.
 
-        `configs` are Kafka's topic configs, for example `{"retention.ms": "3600000"}`.
+        `configs` are Kafka's topic configs, for example `{"retention.ms": "1h"}`.
 
         Raises:
             InvalidRequest: The name, the number of partitions or a config is invalid.
@@ -724,6 +725,6 @@ def _compression(name: str) -> Compression:
 
 def _parsed(configs: Mapping[str, str]) -> dict[str, str]:
     try:
-        return parse_configs(configs)
+        return parse_configs(plain_configs(configs))
     except InvalidConfig as error:
         raise InvalidRequest(str(error)) from error

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping
 from fractions import Fraction
+from itertools import pairwise
 
 from tidings.errors import InvalidRequest
 
@@ -125,6 +126,16 @@ def config_in_words(name: str, plain: str) -> str | None:
             parts += [counted(count, unit)] if count else []
         return " ".join(parts) or "0 milliseconds"
     return size_in_words(int(plain)) if name.endswith(".bytes") else None
+
+
+def short_duration(time_ms: int) -> str:
+    """Return a duration in its two largest units, such as `45s`, `2m05s` or `3d04h`."""
+    seconds = time_ms // 1000
+    for large, small in pairwise("dhms"):
+        if seconds >= _SECONDS[large]:
+            count, rest = divmod(seconds, _SECONDS[large])
+            return f"{count}{large}{rest // _SECONDS[small]:02}{small}"
+    return f"{seconds}s"
 
 
 def size_in_words(size_bytes: int) -> str:

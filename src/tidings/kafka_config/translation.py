@@ -4,8 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from tidings.deployment.stored_retention import NO_COMPACTION
+from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import InvalidConfig
 from tidings.inputs.deleting_configs import COARSER_UNITS
+from tidings.inputs.quantities import plain_config
 from tidings.inputs.setting_keys import ResolvedValue
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import BROKER_CONFIGS
@@ -121,8 +123,9 @@ def _topic_defaults(properties: Properties) -> dict[str, ResolvedValue]:
     for name, topic_config in TOPIC_CONFIG_OF.items():
         if value := properties.take(name):
             try:
-                pairs.append(f"{topic_config}={BROKER_CONFIGS[name].parse(value.value)}")
-            except InvalidConfig as error:
+                plain = BROKER_CONFIGS[name].parse(plain_config(name, value.value))
+                pairs.append(f"{topic_config}={plain}")
+            except (InvalidConfig, InvalidRequest) as error:
                 raise value.error(f"{error}.") from error
             sources.append(value.source)
     return {"topic_defaults": ResolvedValue(", ".join(sources), ";".join(pairs))} if pairs else {}
