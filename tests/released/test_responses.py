@@ -110,8 +110,9 @@ def test_recording_covers_every_json_command_and_registry_route():
         p for p in json_commands if any(name.startswith(f"tidings {p} ") for name in RECORDED)
     }
     # `produce --json` is an input format, and test_cluster_command.py covers `cluster --json`.
-    # No released version has `copy --json`, or the commands for configs.
+    # The recording is older than `copy --json`, and than the commands for configs and queues.
     unreleased = {"copy", "brokers configs", "groups configs", "schemas compatibility"}
+    unreleased |= {"queues list", "queues describe"}
     assert json_commands - covered == {"produce", "cluster", *unreleased}
     for route, methods in ROUTES.items():
         pattern = re.compile("/" + re.sub(r"\{\w+\}", "[^/]+", route) + r"(\?.*)?")

@@ -11,6 +11,7 @@ from kio.schema.errors import ErrorCode
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.registrations import RELEASE
 from tidings.kafka.broker import Broker
 from tidings.kafka.known_brokers import KnownBroker, Listener
 from tidings.topics.configs import earlier_counts
@@ -25,6 +26,7 @@ class ThreeBrokers:
     node_ids = (1, 2, 3)
     absent_ids: tuple[int, ...] = (4,)
     hides_leader_epochs: bool = False
+    oldest_release = RELEASE
 
     def live(self, _listener: Listener) -> Sequence[KnownBroker]:
         return [KnownBroker(node_id, f"host{node_id}", 9092) for node_id in self.node_ids]

@@ -16,6 +16,7 @@ from tests.support.kafka.broker_in_memory import (
 )
 from tests.support.kafka.single_broker import single_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.deployment.registrations import RELEASE
 from tidings.inputs.zones import read_zone_subnets
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.preferences import Preferences
@@ -38,6 +39,7 @@ class Brokers:
 
     absent_ids = ()
     hides_leader_epochs = False
+    oldest_release = RELEASE
     may_count_as_dead = False
     is_dropped = False
 
