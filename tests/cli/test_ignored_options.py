@@ -139,10 +139,9 @@ EVERYWHERE = """
 BROKER = """
     --config --kafka-environment --data --memory --listen --advertise --ssl-* --sasl-*
     --listener-security-protocol-map --connections-max-reauth-ms
-    --users-file --topic --host --port --metrics-port --auto-create --partitions --retention-*
-    --topic-defaults --compaction-interval-ms --offsets-* --hold-format-level --super-users
-    --erasure-max-lag-ms
-    --journal-linger-ms
+    --users-file --topic --queue --host --port --metrics-port --auto-create --partitions
+    --retention-* --topic-defaults --compaction-interval-ms --offsets-* --hold-format-level
+    --super-users --erasure-max-lag-ms --journal-linger-ms
     --allow-everyone-if-no-acl-found --transaction* --producer-id-expiration-ms --*-timeout
     --connections-max --connections-per-ip-* --connection-creation-rate-max --stall-bytes-per-s
     --*-bytes-max --pipelined-requests-max --group-* --node-id --rack --console --schema-registry
@@ -199,6 +198,9 @@ REVIEWED = {
         --failure-headers --skip-refused --ignore-retention --allow-rounding --plain-json
         --any-origin
     """,
+    "queues alter": "--jobs-per-poll --partitions --config --default",
+    "queues create": "--jobs-per-poll --partitions --config",
+    "queues delete": "--if-exists",
     "resend": """
         --partition --from --until --count --key --grep --where --to --failure-headers
         --partitioner --group --in-doubt --dry-run

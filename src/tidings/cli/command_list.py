@@ -11,6 +11,7 @@ SECTIONS = {
     "Administer": (
         "topics",
         "groups",
+        "queues",
         "brokers",
         "schemas",
         "tables",
@@ -39,6 +40,7 @@ _SYNONYMS = {
     "consume TOPIC": ("read", "cat", "subscribe"),
     "consume TOPIC --last 10 --follow": ("tail",),
     "sql": ("query", "select"),
+    "queues": ("jobs",),
     "topics list": ("ls", "list"),
     "copy --keep-source": ("backup", "restore"),
 }

@@ -1,4 +1,4 @@
-"""Shell completion for topic and group names.
+"""Shell completion for topic, group and queue names.
 
 The shell runs the command with the options that were typed so far.
 """
@@ -38,6 +38,17 @@ def topics_argument[Command: Callable[..., object]](command: Command) -> Command
 def group_argument[Command: Callable[..., object]](command: Command) -> Command:
     """Add a GROUP argument with shell completion."""
     return _live_argument("group", admin.groups)(command)
+
+
+def queue_argument[Command: Callable[..., object]](command: Command) -> Command:
+    """Add a QUEUE argument with shell completion."""
+    return _live_argument("queue", _queues)(command)
+
+
+async def _queues(cluster: Cluster) -> list[str]:
+    from tidings.client.queues import queue_names  # noqa: PLC0415 -- other commands start faster
+
+    return (await queue_names(cluster)).queues
 
 
 def _live_argument[Command: Callable[..., object]](

@@ -38,6 +38,11 @@ EXAMPLES = {
         "echo hello | tidings produce news",
         "tidings produce orders --file orders.csv --key-field id",
     ],
+    "queues alter": ["tidings queues alter jobs --config share.redelivery.backoff.ms=1m"],
+    "queues create": ["tidings queues create jobs"],
+    "queues delete": ["tidings queues delete jobs"],
+    "queues describe": ["tidings queues describe jobs"],
+    "queues list": ["tidings queues list"],
     "resend": [
         "tidings resend dlq.jobs",
         """tidings resend orders-dlt --grep '"no stock"' --dry-run""",

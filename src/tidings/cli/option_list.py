@@ -10,7 +10,7 @@ _SECURITY = "tls ca-file certificate user mechanism token-file command-config"
 
 SECTIONS = {
     "serve": {
-        COMMON: "port host data memory store topic partitions retention-ms config help",
+        COMMON: "port host data memory store topic queue partitions retention-ms config help",
         "Listeners": "listen* advertise",
         "TLS": "ssl-*",
         "Authentication and ACLs": "sasl-* *-reauth-ms users-file super-users allow-everyone-*",
@@ -23,7 +23,7 @@ SECTIONS = {
         "Limits": "connection* idle-timeout stall-* *-max",
     },
     "run": {
-        COMMON: "topic port variable three-nodes compose help",
+        COMMON: "topic queue port variable three-nodes compose help",
         "The broker": "partitions config configure-group log-level",
         "The schema registry": "*registry-*",
         "Services": "procfile role no-build",

@@ -13,6 +13,7 @@ request over a `connection`.
   types of the fields in those conditions.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.
 - `share_offsets` reads and sets share group offsets, and `share_status` describes their jobs.
+- `queues` finds the job queues.
 - `group_reader` is a consumer group member for the REST proxy.
 - For the console, `topic_search` searches topics by time, `topics` describes topics in bulk,
   `record_counts` counts their records, and `group_details` describes a group's members and offsets.

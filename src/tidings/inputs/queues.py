@@ -8,7 +8,12 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from tidings.inputs.config_type import split_list
-from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE, RETENTION_GROUPS, UNLIMITED
+from tidings.inputs.topic_configs import (
+    DEAD_LETTERS_ENABLE,
+    RETENTION_GROUPS,
+    TOPIC_CONFIGS,
+    UNLIMITED,
+)
 
 OFFSET_RESET = "share.auto.offset.reset"
 ISOLATION = "share.isolation.level"
@@ -27,6 +32,14 @@ PARTITION_COUNT = 1
 
 LETTER_BYTES_MAX = 16 * 1024 * 1024
 """A letter is larger than its job, so its topic must take more than the topic of the jobs."""
+
+
+class OwnConfigs(NamedTuple):
+    """The configs that are set for the parts of a queue. None stands for a missing topic."""
+
+    topic: Mapping[str, str] | None
+    group: Mapping[str, str]
+    letters: Mapping[str, str] | None
 
 
 class Queue(NamedTuple):
@@ -68,6 +81,38 @@ class Queue(NamedTuple):
             "retention.bytes": str(UNLIMITED),
             "max.message.bytes": str(LETTER_BYTES_MAX),
         }
+
+    def has_own_letters(self, group_configs: Mapping[str, str]) -> bool:
+        """Whether the queue's letters go to `letter_topic`, and not to a topic of the user's."""
+        return group_configs.get(LETTER_TOPIC, self.letter_topic) == self.letter_topic
+
+    def missing_configs(self, found: OwnConfigs, chosen: Mapping[str, str]) -> OwnConfigs:
+        """Return the configs that a creation must set. None leaves a topic as it is, or missing.
+
+        A queue that exists keeps what its users have changed since. For a new queue, the `chosen`
+        configs come first, then those of an adopted topic or group, and then the defaults.
+        """
+        is_new = not is_queue(self.name, found.topic or {})
+        topic, group = split_configs(chosen if is_new else {})
+        if is_new or not found.group:
+            group = _without(self.group_configs, found.group) | group
+        letters = None
+        if self.has_own_letters({**found.group, **group}) and (is_new or found.letters is None):
+            letters = _without(self.letter_topic_configs, found.letters or {})
+            letters[DEAD_LETTERS_ENABLE] = "true"
+        holders = ({**(found.topic or {}), **topic}).get(RETENTION_GROUPS, "")
+        topic[RETENTION_GROUPS] = ",".join(split_list(f"{holders},{self.name}"))
+        return OwnConfigs(topic if is_new else None, group, letters)
+
+
+def _without(configs: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in configs.items() if name not in present}
+
+
+def split_configs[Value](configs: Mapping[str, Value]) -> tuple[dict[str, Value], dict[str, Value]]:
+    """Return the configs of a queue's topic, and those of its group."""
+    topic = {name: value for name, value in configs.items() if name in TOPIC_CONFIGS}
+    return topic, {name: value for name, value in configs.items() if name not in topic}
 
 
 def is_queue(topic: str, configs: Mapping[str, str]) -> bool:

@@ -3,7 +3,8 @@
 The modules, from the outermost layer to the innermost. Each imports only those below it:
 
 - `serve` assembles a broker and runs it. `table_retention` delays the deletion of records until
-  the table of their topic has them. `declared_topics` creates topics at startup.
+  the table of their topic has them. `declared_topics` creates topics at startup, and `queues`
+  creates a queue.
   `retention_defaults` applies the retention that is stored with the data.
 - `metrics` serves metrics and health checks.
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.

@@ -1,36 +1,54 @@
-"""Creates the topics that a broker's settings declare."""
+"""Creates the topics and queues that a broker's settings declare."""
 
 import logging
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from tidings.deployment.waiting import wait_for_stores
 from tidings.errors import Indeterminate, InvalidRequest, Unavailable
 from tidings.kafka.broker import Broker
+from tidings.kafka.queues import create_queue
 from tidings.kafka.settings import DeclaredTopic
 from tidings.topics.creation import create_topic
+from tidings.topics.names import InvalidTopicName
 
 logger = logging.getLogger(__name__)
 
 
 async def create_declared_topics(broker: Broker) -> None:
-    """Create the missing topics. Call this before clients can connect and auto-create them.
+    """Create the missing topics and queues. Call this before clients can connect and create topics.
 
-    A cluster's broker waits while the order store is down. Other failures are only logged: a broker
-    with a full disk must start, so that space can be freed.
+    A cluster's broker waits while the order store is down. Other failures of a store are only
+    logged: a broker with a full disk must start, so that space can be freed.
+
+    Raises:
+        InvalidRequest: A queue cannot be created. Its workers would read a plain topic instead.
     """
     for topic in broker.settings.declared_topics:
-        await broker.log.wait_until_recovered()
-        await wait_for_stores(partial(_create_or_log, broker, topic))
+        create = partial(_create, broker, topic)
+        await wait_for_stores(partial(_create_or_log, broker, f"topic {topic.name}", create))
+    for name, count in broker.settings.declared_queues:
+        create = partial(_create_queue, broker, name, count)
+        await wait_for_stores(partial(_create_or_log, broker, f"queue {name}", create))
 
 
-async def _create_or_log(broker: Broker, topic: DeclaredTopic) -> None:
+async def _create_or_log(broker: Broker, what: str, create: Callable[[], Awaitable[None]]) -> None:
+    await broker.log.wait_until_recovered()
     try:
-        await _create(broker, topic)
-    except (Indeterminate, InvalidRequest, Unavailable) as error:
+        await create()
+    except (Indeterminate, InvalidTopicName, Unavailable) as error:
         log = broker.log
-        if not (isinstance(error, InvalidRequest) or log.is_exclusive or log.is_short_of_space):
+        if not (isinstance(error, InvalidTopicName) or log.is_exclusive or log.is_short_of_space):
             raise
-        logger.error("cannot create the topic %s: %s", topic.name, error)  # noqa: TRY400
+        logger.error("cannot create the %s: %s", what, error)  # noqa: TRY400
+
+
+async def _create_queue(broker: Broker, name: str, partition_count: int | None) -> None:
+    try:
+        if await create_queue(broker, name, partition_count, {}):
+            logger.info("created the queue %s", name)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"cannot create the queue {name}: {error}") from error
 
 
 async def _create(broker: Broker, topic: DeclaredTopic) -> None:

@@ -692,6 +692,9 @@ class BrokerSettings:
     declared_topics: tuple[DeclaredTopic, ...] = assembled((), fast=True)
     """The topics to create at startup. They must be valid."""
 
+    declared_queues: tuple[tuple[str, int | None], ...] = assembled((), fast=True)
+    """The queues to create at startup, each with its partition count or None."""
+
     declared_group_configs: tuple[tuple[str, Mapping[str, str]], ...] = assembled((), fast=True)
     """The groups whose configs a temporary broker sets at startup. The configs must be valid."""
 

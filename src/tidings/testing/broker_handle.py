@@ -9,8 +9,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from tidings.embedded import EmbeddedLog, NewRecord, Record
+from tidings.embedded.arguments import text, whole
 from tidings.errors import InvalidRequest, UnknownTopicOrPartition
+from tidings.inputs.quantities import plain_configs
 from tidings.kafka.broker import Broker
+from tidings.kafka.queues import create_queue
+from tidings.kafka.settings import PARTITION_COUNT_MAX
 from tidings.protocol.security.acls import Permission
 from tidings.testing.broker_thread import BrokerThread
 from tidings.testing.faults import Fault, FaultKind, code_of_name
@@ -24,6 +28,10 @@ if TYPE_CHECKING:
 
 async def _set_password(broker: Broker, user: str, password: str) -> None:
     await broker.users.change(user, dict(broker.users.new_credentials(password)))
+
+
+def _plain(configs: Mapping[str, object]) -> dict[str, str]:
+    return plain_configs({name: str(value) for name, value in configs.items()})
 
 
 def _encoded(record: NewRecord | bytes | str | Mapping[str, Any]) -> NewRecord | bytes:
@@ -161,6 +169,25 @@ class BrokerHandle:
         """
         self._thread.with_log(lambda log: log.create_topic(topic, partitions, configs=configs))
 
+    def create_queue(
+        self, queue: str, partitions: int = 1, *, configs: Mapping[str, str] | None = None
+    ) -> None:
+        """Create a job queue as `tidings queues create` does, unless it exists.
+
+        `configs` are those of its group or its topic, such as `share.redelivery.backoff.ms`.
+
+        Raises:
+            InvalidRequest: The name or a config is invalid, or its topic already has records.
+        """
+        name, count, plain = (
+            text(queue, "a queue's name"),
+            whole(partitions, "partitions"),
+            _plain(configs or {}),
+        )
+        if not 1 <= count <= PARTITION_COUNT_MAX:
+            raise InvalidRequest(f"partitions must be from 1 to {PARTITION_COUNT_MAX:,}")
+        self._thread.with_broker(lambda broker: create_queue(broker, name, count, plain))
+
     def append(
         self,
         topic: str,
@@ -249,8 +276,8 @@ class BrokerHandle:
         Raises:
             InvalidRequest: A config is unknown or invalid.
         """
-        texts = {name: str(value) for name, value in configs.items()}
-        self._thread.with_broker(lambda broker: broker.group_configs.set(group, texts))
+        plain = _plain(configs)
+        self._thread.with_broker(lambda broker: broker.group_configs.set(group, plain))
 
     def transactions(self) -> dict[str, str]:
         """Return the state of each transactional id.

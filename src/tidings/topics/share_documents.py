@@ -103,6 +103,13 @@ def _at_first_record(state: State, key: ShareKey) -> bytes:
     return encode_share_partition(SharePartitionDocument(state.log_start_offset(name)))
 
 
+def check_share_group(state: State, group_id: str) -> None:
+    """Raise InvalidRequest if a group exists, and is not a share group."""
+    group = state.groups.get(group_id)
+    if group and not (group.document and type(decode_group(group.document)) is ShareGroupDocument):
+        raise InvalidRequest(f"group {group_id} exists, and is not a share group")
+
+
 async def begin_share_group(log: Log, group_id: str, topic: Topic) -> None:
     """Create a share group that reads a topic from its first record. Any broker may do this.
 
@@ -120,7 +127,5 @@ async def begin_share_group(log: Log, group_id: str, topic: Topic) -> None:
     if group_id not in log.state.groups:
         with suppress(Fenced):
             await log.save_group(group_id, 1, encode_group(ShareGroupDocument(0, 0, {}, [])))
-    group = log.state.groups.get(group_id)
-    if not (group and group.document and type(decode_group(group.document)) is ShareGroupDocument):
-        raise InvalidRequest(f"group {group_id} exists, and is not a share group")
+    check_share_group(log.state, group_id)
     await start_at_first_record(log, keys)

@@ -1,6 +1,7 @@
 """`tidings groups`: manages the consumer, streams and share groups of any Kafka cluster."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 
 import click
@@ -95,7 +96,8 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
     async def act(cluster: Cluster) -> None:
         info = await admin.describe_group(cluster, group)
         if info.is_missing:
-            raise click.ClickException(f"there is no group {group}")
+            await _describe_unused(cluster, info, as_json=as_json)
+            return
         is_share = info.type == admin.SHARE
         offsets = await group_offsets(cluster, group, whole_topics=True, is_share=is_share)
         if waiting := [offset.uncommitted for offset in offsets if offset.uncommitted]:
@@ -128,6 +130,22 @@ def describe(*, group: str, broker: Brokers, as_json: bool) -> None:
                 )
 
     run_with_cluster(broker, act)
+
+
+async def _describe_unused(cluster: Cluster, info: admin.GroupInfo, *, as_json: bool) -> None:
+    """Show a group that has only configs, or raise ClickException."""
+    configs = {}
+    with suppress(BrokerRefused):  # Kafka before 4.0 has no group configs.
+        described = await describe_configs(cluster, ConfigResourceType.GROUP, info.group)
+        configs = {config.name: config.value for config in described if config.is_set}
+    if not configs:
+        raise click.ClickException(f"there is no group {info.group}")
+    if as_json:
+        say_json({**info._asdict(), "type": None, "partitions": [], "configs": configs})
+        return
+    say(f"{info.group} has only configs. No consumer has joined it, and it has no offsets.")
+    for name, value in configs.items():
+        say(f"{name}={value}")
 
 
 def _row(offset: GroupOffset) -> dict[str, Json]:

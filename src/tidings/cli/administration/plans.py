@@ -12,8 +12,10 @@ type Planner = Callable[[Terms | None], Awaitable[Plan]]
 """Plans a change. After a confirmation, it gets the confirmed terms."""
 
 
-async def follow(plan: Plan, planner: Planner, question: str, *, yes: bool) -> None:
+async def follow(plan: Plan, planner: Planner, question: str, *, yes: bool) -> list[str]:
     """Follow a plan of `planner`. Unless `yes` is set, first ask if the plan destroys something.
+
+    Return the sentences that say what has happened.
 
     Raises:
         ClickException: The user does not agree, or the state has changed while they answered.
@@ -25,4 +27,4 @@ async def follow(plan: Plan, planner: Planner, question: str, *, yes: bool) -> N
         plan = await planner(terms)
         if plan.terms() != terms:
             raise click.ClickException(f"{plan.if_changed} Run the command again.")
-    await plan.follow()
+    return await plan.follow()

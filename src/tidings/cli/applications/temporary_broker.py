@@ -52,7 +52,7 @@ DEFAULTS = {
 
 STORAGE = ("data", "store", "order", "blobs")
 
-_SHOWN = ("topic", "config", "port", "schema_registry_port", "partitions", "log_level")
+_SHOWN = ("topic", "queue", "config", "port", "schema_registry_port", "partitions", "log_level")
 """The settings that the help lists."""
 
 

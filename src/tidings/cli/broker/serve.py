@@ -179,7 +179,11 @@ def validated_settings(
             is_alone=location is None or isinstance(location, Path),
         )
     topics = declared_topics(cast("TopicCounts", values["topic"]))
-    settings = replace(settings, declared_topics=(*topics, *settings.declared_topics))
+    settings = replace(
+        settings,
+        declared_topics=(*topics, *settings.declared_topics),
+        declared_queues=tuple(cast("TopicCounts", values["queue"]).items()),
+    )
     check_first_users(settings)
     check_super_users(settings)
     check_ignored_settings(context, values, settings)

@@ -19,7 +19,7 @@ from tidings.cli.settings.resolution import Setting
 from tidings.cli.settings.rest_proxy import REST_PROXY_SETTINGS
 from tidings.cli.settings.security import SECURITY_SETTINGS
 from tidings.cli.settings.tables import TABLES_SETTINGS
-from tidings.cli.settings.topics import TOPIC_SETTING
+from tidings.cli.settings.topics import QUEUE_SETTING, TOPIC_SETTING
 from tidings.cli.settings.values import (
     DATA_FOLDER,
     Duration,
@@ -32,7 +32,7 @@ from tidings.cli.settings.values import (
 )
 from tidings.errors import InvalidRequest
 from tidings.inputs.config_type import ConfigType, InvalidConfig
-from tidings.inputs.quantities import DAY, HOUR, MILLISECOND, MINUTE, SECOND, counted
+from tidings.inputs.quantities import DAY, HOUR, MILLISECOND, MINUTE, SECOND, counted, plain_config
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF
 from tidings.kafka.configs.broker_configs import (
     BROKER_CONFIGS,
@@ -132,7 +132,7 @@ def _read_topic_defaults(text: str) -> tuple[tuple[str, str], ...]:
         if field := broker_configs[name].field:
             raise InvalidRequest(f"Use --{field.replace('_', '-')} for the default of {name}.")
         try:
-            defaults[name] = broker_configs[name].parse(value)
+            defaults[name] = broker_configs[name].parse(plain_config(name, value))
         except InvalidConfig as error:
             raise InvalidRequest(f"{error}.") from error
     return tuple(defaults.items())
@@ -177,6 +177,7 @@ SERVE_SETTINGS = [
     ),
     *SECURITY_SETTINGS,
     TOPIC_SETTING,
+    QUEUE_SETTING,
     *(setting for _, setting in _FIELDS),
     *CONSOLE_SETTINGS,
     *REGISTRY_SETTINGS,

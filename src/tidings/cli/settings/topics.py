@@ -1,4 +1,4 @@
-"""The settings for topics: those that are created at startup, and the defaults of their configs."""
+"""The settings for the topics and queues that are created at startup."""
 
 from collections.abc import Mapping
 
@@ -6,6 +6,7 @@ import click
 
 from tidings.cli.settings.resolution import Setting
 from tidings.core.topics import SimilarNames
+from tidings.inputs.queues import Queue
 from tidings.kafka.settings import PARTITION_COUNT_MAX, DeclaredTopic
 from tidings.topics.names import CollidingName, InvalidTopicName, check_new_name
 
@@ -52,6 +53,24 @@ def declared_topics(topics: TopicCounts) -> tuple[DeclaredTopic, ...]:
     """Return the value of `--topic` in the form that the broker's settings have."""
     return tuple(DeclaredTopic(name, count, 1, ()) for name, count in topics.items())
 
+
+def _read_queues(
+    context: click.Context, parameter: click.Parameter, texts: tuple[str, ...]
+) -> TopicCounts:
+    queues = read_topics(context, parameter, texts)
+    read_topics(context, parameter, (*texts, *(Queue(name).letter_topic for name in queues)))
+    return queues
+
+
+QUEUE_SETTING = Setting(
+    ["--queue"],
+    multiple=True,
+    default=(),
+    show_default=False,
+    metavar=TOPIC_METAVAR,
+    callback=_read_queues,
+    help="Create this job queue at startup, unless it exists. Can be repeated.",
+)
 
 TOPIC_SETTING = Setting(
     ["--topic"],

@@ -9,5 +9,6 @@ the planner again, and follows the new plan only if its terms are the confirmed 
 - `alterations` changes configs, and `config_losses` finds what new configs would delete.
   `contents` reads a small topic for that.
 - `deletions` deletes topics, groups and committed offsets.
+- `queues` creates, alters and deletes queues.
 - `groups` has what the planners for groups share.
 """

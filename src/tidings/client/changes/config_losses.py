@@ -37,10 +37,15 @@ from tidings.inputs.deleting_configs import (
     retained_by,
 )
 from tidings.inputs.quantities import config_in_words, counted
-from tidings.inputs.topic_configs import TABLE_ENABLE, TOPIC_CONFIG_OF, TOPIC_CONFIGS
+from tidings.inputs.topic_configs import (
+    RETENTION_GROUPS,
+    TABLE_ENABLE,
+    TOPIC_CONFIG_OF,
+    TOPIC_CONFIGS,
+)
 from tidings.protocol.security.acls import ResourceType
 
-_NAMES = (*KEEPING_ALL, TABLE_ENABLE)
+_NAMES = (*KEEPING_ALL, RETENTION_GROUPS, TABLE_ENABLE)
 
 Changes = Mapping[str, str | None]
 """New values by config name. None restores the default."""
@@ -71,7 +76,7 @@ async def of_topic(cluster: Cluster, topic: str, changes: Changes, now_ms: int) 
     configs = await describe_configs(cluster, ConfigResourceType.TOPIC, topic)
     old = _values(configs)
     new = old | await _new_values(cluster, {c.name: c.default for c in configs}, changes)
-    if not _stricter(_limits(old), _limits(new)):
+    if not _stricter(*_both_limits(old, new)):
         return []
     if summary := (await summaries(cluster, [topic])).get(topic):
         return [await _loss(cluster, summary, old, new, now_ms)]
@@ -106,7 +111,7 @@ async def of_brokers(cluster: Cluster, name: str, changes: Changes, now_ms: int)
             continue
         old = _values(own)
         inherited = old | {c.name: new[c.name] for c in own if c.name in new and not c.is_set}
-        if _stricter(_limits(old), _limits(inherited)):
+        if _stricter(*_both_limits(old, inherited)):
             losses.append(await _loss(cluster, topics[topic], old, inherited, now_ms))
     if has_hidden or await missing_right(cluster, ResourceType.TOPIC):
         losses.append(Loss("", None, {}, "Topics that this user cannot see may lose records."))
@@ -148,6 +153,18 @@ async def _broker_configs(cluster: Cluster, name: str) -> list[Config]:
     node_id = int(name) if name else (await cluster.metadata([])).brokers[0].node_id
     connection = await cluster.broker(node_id)
     return await describe_configs(cluster, ConfigResourceType.BROKER, str(node_id), at=connection)
+
+
+def _both_limits(old: Mapping[str, str], new: Mapping[str, str]) -> tuple[_Limits, _Limits]:
+    """Return the limits before and after a change. The old ones spared the unfinished jobs."""
+    old_limits = _limits(old)
+    if _holders(old) - _holders(new):
+        old_limits = {Removal.TABLE: old_limits.get(Removal.TABLE, {})}
+    return old_limits, _limits(new)
+
+
+def _holders(configs: Mapping[str, str]) -> set[str]:
+    return set(split_list(configs.get(RETENTION_GROUPS, "")))
 
 
 def _limits(configs: Mapping[str, str]) -> _Limits:
@@ -215,13 +232,14 @@ async def _loss(
     new_configs: Mapping[str, str],
     now_ms: int,
 ) -> Loss:
-    old, new = _limits(old_configs), _limits(new_configs)
+    old, new = _both_limits(old_configs, new_configs)
     stricter = _stricter(old, new)
     starts = await offsets_of(cluster, [summary], admin.EARLIEST, is_complete=True)
     ends = await offsets_of(cluster, [summary], admin.LATEST, is_complete=True)
     topic, words = _Topic(cluster, summary, starts, ends, now_ms), []
     if Removal.RETENTION in stricter:
-        words += await _by_retention(topic, stricter[Removal.RETENTION])
+        limits, is_held = stricter[Removal.RETENTION], bool(_holders(new_configs))
+        words += await _by_retention(topic, limits, is_held=is_held)
     if Removal.COMPACTION in new and Removal.COMPACTION not in old:
         words += await _by_first_compaction(topic)
     elif Removal.COMPACTION in stricter or Removal.TOMBSTONES in stricter:
@@ -233,9 +251,9 @@ async def _loss(
     return Loss(summary.name, summary.topic_id, old_configs, " ".join(words))
 
 
-async def _by_retention(topic: _Topic, limits: Mapping[str, float]) -> list[str]:
+async def _by_retention(topic: _Topic, limits: Mapping[str, float], *, is_held: bool) -> list[str]:
     cluster, summary, starts, ends, _ = topic
-    firsts, is_estimate = dict(await topic.older_than(limits.get(TIME, inf))), False
+    firsts, is_estimate = dict(await topic.older_than(limits.get(TIME, inf))), is_held
     if SIZE in limits:
         sizes_bytes = await sizes(cluster, [summary]) or {}
         for key, start in starts.items():
@@ -245,7 +263,8 @@ async def _by_retention(topic: _Topic, limits: Mapping[str, float]) -> list[str]
                 firsts[key], is_estimate = first, True
     count = await records_below(cluster, summary, starts, ends, firsts)
     amount = "Up to " * is_estimate + counted(count, "record")
-    return [f"{amount} will be deleted from {summary.name}."] if count else []
+    exception = ", but no unfinished job" if is_held else ""
+    return [f"{amount} will be deleted from {summary.name}{exception}."] if count else []
 
 
 async def _by_first_compaction(topic: _Topic) -> list[str]:
