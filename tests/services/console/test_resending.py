@@ -74,7 +74,11 @@ def test_share_group_is_shown_and_reset_and_its_letter_is_completed(kafka, conso
     result = CliRunner().invoke(main, [*reset, "--yes", "--broker", kafka.bootstrap_servers])
     assert result.exit_code == 0, result.output
     group = console.get("group", id=jobs)
-    assert (group["is_share"], group["lag"], group["oldest_age_ms"] is None) == (True, 2, False)
+    assert (group["is_share"], group["lag"], group["jobs"]["oldest_age_ms"] is None) == (
+        True,
+        2,
+        False,
+    )
     console.send("POST", "group", {"to": "start"}, id=jobs)
     assert [row["lag"] for row in console.get(f"topics/{jobs}/groups")["groups"]] == [3]
     console.send("DELETE", "group", {"topic": jobs}, id=jobs)

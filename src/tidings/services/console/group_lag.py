@@ -28,10 +28,21 @@ async def all_offsets(cluster: Cluster, group: GroupDetails) -> list[GroupOffset
     )
 
 
-async def oldest_age_ms_of(cluster: Cluster, group: GroupDetails) -> int | None:
-    """Return how long a share group's oldest unfinished job has waited, if there is one."""
+async def jobs_of(cluster: Cluster, group: GroupDetails) -> dict[str, object] | None:
+    """Return a share group's jobs by state; None for other groups, and from other brokers."""
     status = await share_status(cluster, group.group) if group.is_share else None
-    return None if status is None else status.oldest_age_ms
+    if status is None:
+        return None
+    names = (
+        "waiting",
+        "running",
+        "retrying",
+        "dead",
+        "oldest_age_ms",
+        "is_complete",
+        "running_jobs",
+    )
+    return {name: getattr(status, name) for name in names}
 
 
 async def only_markers_left(cluster: Cluster, offsets: Sequence[GroupOffset]) -> set[PartitionKey]:

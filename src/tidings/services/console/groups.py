@@ -20,8 +20,8 @@ from tidings.services.console.cache import TimedCache
 from tidings.services.console.changes import Change, Planner, carry_out
 from tidings.services.console.group_lag import (
     all_offsets,
+    jobs_of,
     lag_totals,
-    oldest_age_ms_of,
     only_markers_left,
 )
 from tidings.services.console.lag_history import LagHistory, Pace
@@ -78,14 +78,14 @@ def routes(pool: ConnectionPool, history: LagHistory) -> list[Route]:
             details = await group_details.group_details(cluster, group)
             offsets = await all_offsets(cluster, details)
             marked = await only_markers_left(cluster, offsets)
-            oldest_age_ms = await oldest_age_ms_of(cluster, details)
+            jobs = await jobs_of(cluster, details)
         recording = history.look(group, offsets)
         return JsonResponse(
             {
                 "group": group,
                 "state": details.state,
                 "is_share": details.is_share,
-                "oldest_age_ms": oldest_age_ms,
+                "jobs": jobs,
                 "members": [member._asdict() for member in details.members],
                 "offsets": [
                     {**offset._asdict(), **lag_totals([offset], marked)} for offset in offsets

@@ -10,6 +10,7 @@ import { limitedNote, onGroup, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
 import { chart } from "./chart.js";
 import { lagOf, stateOf } from "./groups.js";
+import { jobsPart } from "./jobs.js";
 import { resetOffsets } from "./reset.js";
 
 const REFRESH_S = 5;
@@ -22,12 +23,14 @@ async function show(main, signal, name) {
   const line = h("div");
   const body = h("section");
   const note = h("p", { class: "dim" });
+  const jobs = jobsPart();
   const lists = new Map();
   let group;
 
   const load = async () => {
     group = await get("group", { id: name }, signal);
     figures.replaceChildren(stateOf(group.state), ...factsOf(group).map((fact) => ` · ${fact}`));
+    jobs.show(group.jobs);
     line.replaceChildren(chart(seriesOf(group.history), "Lag", { isLive: true }));
     const byTopic = grouped(group.offsets);
     for (const [topic, offsets] of byTopic) {
@@ -82,6 +85,7 @@ async function show(main, signal, name) {
     ),
     figures,
     limitedNote(["topic"], signal),
+    jobs.element,
     line,
     body,
     note,
@@ -96,10 +100,9 @@ function seriesOf(history) {
 }
 
 function factsOf(group) {
-  const { members, offsets, lag, markers, beyond_end, uncommitted, pace, oldest_age_ms } = group;
+  const { members, offsets, lag, markers, beyond_end, uncommitted, pace } = group;
   const behind = group.is_share ? plural(lag, "unfinished record") : `lag ${count(lag)}`;
   const facts = [plural(members.length, "member"), behind];
-  if (oldest_age_ms !== null) facts.push(`the oldest has waited ${duration(oldest_age_ms)}`);
   if (lag && lag === markers) facts.push("only transaction markers are unread");
   if (uncommitted) {
     const partitions = plural(offsets.filter((offset) => offset.uncommitted).length, "partition");
