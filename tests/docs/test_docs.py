@@ -134,6 +134,8 @@ def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each 
         case [assignment, "tidings", *arguments] if assignment.startswith("TIDINGS_"):
             check_variable(assignment.partition("=")[0])
             check_arguments(arguments)
+        case ["java", "-cp", _, file] | ["pytest", file] if file.startswith("examples/"):
+            assert (ROOT / file).exists()
         case ["npm", "install"]:
             pass  # `make recipes` runs it
         case ["uvx", "--from", _, "tidings", *arguments]:
