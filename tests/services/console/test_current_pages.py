@@ -5,6 +5,7 @@ from contextlib import ExitStack
 from urllib.parse import quote
 
 import pytest
+from confluent_kafka import AcknowledgeType, ShareConsumer
 
 from tests.support.dead_letters import HEADERS
 from tests.support.servers.console_setups import (
@@ -61,6 +62,24 @@ def test_page_keeps_up_with_the_focus_in_a_table_and_says_when_it_pauses(browser
     page.wait_for(
         "/lag 3/.test(document.body.innerText) && !/Paused/.test(document.body.innerText)"
     )
+
+
+def test_share_group_shows_who_runs_which_job_until_it_is_done(browser, console, kafka):
+    kafka.create_queue("mail")
+    kafka.append("mail", ["first", "second"])
+    page = visit(browser, console, "/groups/mail")
+    page.wait_for_text("2 waiting · 0 running · 0 waiting for a retry · 0 dead · the oldest")
+    settings = {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "mail"}
+    settings |= {"client.id": "<b>stuck</b>", "share.acknowledgement.mode": "explicit"}
+    with ShareConsumer(settings) as worker:
+        worker.subscribe(["mail"])
+        (job,) = next(filter(None, (worker.poll(1) for _ in range(60))))
+        page.wait_for_text("1 waiting · 1 running")
+        assert "mail, partition 0, offset 0\n\t<b>stuck</b> at 127.0.0.1\t1" in page.text()
+        assert "not reading" not in page.text()
+        worker.acknowledge(job, AcknowledgeType.REJECT)
+    page.wait_for_text("1 waiting · 0 running · 0 waiting for a retry · 1 dead")
+    assert "Running job" not in page.text()
 
 
 def test_count_of_a_search_says_whether_it_is_complete(browser, console, kafka):

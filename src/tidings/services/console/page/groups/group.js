@@ -110,6 +110,7 @@ function factsOf(group) {
   }
   if (beyond_end) facts.push(`${plural(beyond_end, "record")} beyond the end: reset its offsets`);
   if (!pace || !members.length || (lag === markers && pace.per_s === 0)) return facts;
+  if (pace.per_s === 0 && (group.jobs?.running || group.jobs?.retrying)) return facts;
   facts.push(pace.per_s > 0 ? `reads ${rate(pace.per_s)}` : "not reading");
   // Whether the group will read the records without a commit depends on its auto.offset.reset.
   if (lag === markers || uncommitted) return facts;

@@ -33,7 +33,7 @@ function factsOf({ waiting, running, retrying, dead, oldest_age_ms, is_complete 
     `${count(running)} running`,
     `${count(retrying)} waiting for a retry`,
     `${count(dead)} dead`,
-    oldest_age_ms !== null && `the oldest has waited ${duration(oldest_age_ms)}`,
+    oldest_age_ms !== null && `the oldest arrived ${duration(oldest_age_ms)} ago`,
     !is_complete && "a broker did not answer, so some running jobs count as waiting",
   ].filter(Boolean);
 }
