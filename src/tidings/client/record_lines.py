@@ -108,7 +108,9 @@ class RecordLine(msgspec.Struct, frozen=True):
     @property
     def has_decoded_key(self) -> bool:
         """Whether the key was read from a topic, and printed as JSON instead of its bytes."""
-        return self.has_key_schema or (self.offset is not None and _is_document(self.key))
+        if self.has_key_schema:
+            return True
+        return self.key[0] != _QUOTE and self.offset is not None and _is_document(self.key)
 
 
 def _is_document(part: bytes) -> bool:

@@ -15,7 +15,7 @@ from tidings.protocol.batches.columns import RecordColumns, cut, sizes_of
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
 from tidings.protocol.batches.records import columns_of, encode_columns
 from tidings.topics.append_rules import AppendRules, accept
-from tidings.topics.expiry import age_limit_ms, describe_expiry, has_expired
+from tidings.topics.expiry import age_limit_ms, describe_expiry, oldest_kept_ms
 from tidings.types import TopicPartition
 
 _PRODUCE_VERSION = 13
@@ -90,7 +90,7 @@ def check_retention(topic: str, config: TopicConfig, timestamp_ms: int, now_ms: 
     limit_ms = age_limit_ms(
         config.cleanup_policy, config.retention_ms, config.message_timestamp_type
     )
-    if has_expired(timestamp_ms, now_ms, limit_ms):
+    if timestamp_ms < oldest_kept_ms(now_ms, limit_ms):
         expiry = describe_expiry(timestamp_ms, f"retention.ms of {topic} is {limit_ms}")
         raise InvalidRequest(f"{expiry} To append it anyway, pass ignore_retention=True.")
 

@@ -18,9 +18,9 @@ def age_limit_ms(
     return retention_ms if expires and timestamp_type != "LogAppendTime" else None
 
 
-def has_expired(timestamp_ms: int, now_ms: int, limit_ms: int | None) -> bool:
-    """Return whether a timestamp is beyond an `age_limit_ms`."""
-    return limit_ms is not None and now_ms - timestamp_ms > limit_ms
+def oldest_kept_ms(now_ms: int, limit_ms: int | None) -> int:
+    """Return the lowest timestamp that is within an `age_limit_ms`."""
+    return -(2**63) if limit_ms is None else now_ms - limit_ms
 
 
 def describe_expiry(timestamp_ms: int, cause: str) -> str:

@@ -11,7 +11,7 @@ import pytest
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import LINE_BYTES_MAX, read_lines
-from tidings.inputs.rows.formats import ROW_FORMATS, detect_format, open_rows
+from tidings.inputs.rows.formats import detect_format, open_rows
 from tidings.inputs.rows.model import RowOptions, field_of
 
 CLEAN_CSV = """\
@@ -145,7 +145,7 @@ def test_id_rounded_by_spreadsheet_is_reported() -> None:
     assert "a spreadsheet has rounded it" in open_file("a,id\nx,1.23457E+18\n").notes[0]
 
 
-@pytest.mark.parametrize("row_format", ROW_FORMATS)
+@pytest.mark.parametrize("row_format", ["csv", "json", "jsonl"])
 @pytest.mark.parametrize("data", [b"", b"\r\n \n", "".encode("utf-8-sig"), "\n".encode("utf-16")])
 def test_empty_file_has_no_rows(data, row_format) -> None:
     assert documents(data, row_format) == []

@@ -299,7 +299,7 @@ class Input:
         )
 
     def _record_line(self, number: int, line: bytes) -> Outgoing | None:
-        if not line.strip():
+        if not line or line.isspace():
             return None
         parsed = read_record(number, line)
         if not parsed.is_committed:

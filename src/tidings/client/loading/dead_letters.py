@@ -111,6 +111,8 @@ class Failure(NamedTuple):
 
 def failure_of(headers: Headers) -> Failure:
     """Read the headers of a record. All parts of the result are empty for an ordinary record."""
+    if not headers:
+        return Failure([], [], {}, [])
     known = [(name, _BY_NAME[name], data) for name, data in headers if name in _BY_NAME]
     used = {each for name, each, data in known if data and each.meanings[name] == "topic"}
     indexes = [

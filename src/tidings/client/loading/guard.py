@@ -19,10 +19,10 @@ from tidings.client.loading.target import Target
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.inputs.quantities import counted
-from tidings.inputs.times import epoch_seconds_hint
+from tidings.inputs.times import EPOCH_MS_MIN, epoch_seconds_hint
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
-from tidings.topics.expiry import has_expired
+from tidings.topics.expiry import oldest_kept_ms
 
 if TYPE_CHECKING:
     from tidings.client.loading.plain_json import SchemaRule
@@ -89,6 +89,7 @@ class Guard:
         self._needs_schemas = not choices.allows_plain_json
         self._is_compacted: bool | None = None
         self._now_ms = SystemClock().now_ms()
+        self._oldest_ms = oldest_kept_ms(self._now_ms, None)
         self._is_time_stopped = False
         self._warned: set[str] = set()
 
@@ -127,6 +128,7 @@ class Guard:
             await self.retention()
         if not self._is_time_stopped:
             self._now_ms = SystemClock().now_ms()
+        self._oldest_ms = oldest_kept_ms(self._now_ms, self._retention.age_ms_max)
 
     async def check(self, records: Sequence[Outgoing]) -> None:
         """Raise InvalidRequest unless all of these records may be sent."""
@@ -141,7 +143,8 @@ class Guard:
         """Return the `objection` to a record. Without one, warn if the record is doubtful."""
         if objection := self.objection(record):
             return objection
-        if record.timestamp_ms is not None and (hint := epoch_seconds_hint(record.timestamp_ms)):
+        time_ms = record.timestamp_ms
+        if time_ms is not None and time_ms < EPOCH_MS_MIN and (hint := epoch_seconds_hint(time_ms)):
             self._warn_once("time", f"{name_of(record)} is dated 1970: {hint}")
         if self.partitioning and self.partitioning.doubt and record.is_placed_by_key:
             self._warn_once("keys", self.partitioning.doubt)
@@ -157,7 +160,7 @@ class Guard:
     def objection(self, record: Outgoing) -> str | None:
         """Return why a prepared record must not be sent, or None."""
         time_ms = record.timestamp_ms
-        if time_ms is not None and has_expired(time_ms, self._now_ms, self._retention.age_ms_max):
+        if time_ms is not None and time_ms < self._oldest_ms:
             expiry = self._retention.describe_expiry(time_ms)
             return f"{expiry} {self._to_retain('retention.ms')} {self._remedies.expiry}".rstrip()
         if self._schemas and (part := self._schemas.plain_part(record)):
@@ -170,6 +173,8 @@ class Guard:
             return None
         if record.partition is None:
             return self._against_partitioner(record)
+        if record.partition < self._count and record.partition_count in (None, self._count):
+            return None
         return self._against_partition(record.partition, record.partition_count)
 
     def check_fill(self, fill: Fill) -> None:
@@ -193,8 +198,7 @@ class Guard:
 
     def _against_partition(self, partition: int, source_count: int | None) -> str | None:
         count = self._count
-        is_kept = source_count in (None, count) or count == 1 or self._choices.keeps_partitions
-        if is_kept and partition < count:
+        if partition < count and (count == 1 or self._choices.keeps_partitions):
             return None
         topic = self.target.name
         if source_count is None or partition >= source_count:

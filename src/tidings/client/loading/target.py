@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
-from tidings.client.authorized_operations import may_read
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster, with_retries
 from tidings.client.loading.key_placement import Placement, placement_of
 from tidings.client.producer import Retries
@@ -17,6 +16,13 @@ from tidings.errors import Unavailable
 
 if TYPE_CHECKING:
     from tidings.data.schemas.catalog import Catalog
+
+_NO_REGISTRY = (
+    ErrorCode.unknown_topic_or_partition,
+    ErrorCode.topic_authorization_failed,
+    ErrorCode.invalid_topic_exception,
+)
+"""The cluster has no topic with schemas, hides it from this user, or forbids its name."""
 
 
 class Target:
@@ -66,13 +72,17 @@ class Target:
 
     async def catalog(self) -> Catalog | None:
         """Return at least the topic's schemas, or None if the user can read no registry."""
-        if self._catalog is None and await self._ask(partial(may_read, self._cluster, TOPIC)):
+        if self._catalog is None and await self._has_registry():
             from tidings.client.schema_topic import SchemaTopic  # noqa: PLC0415 -- slow to import
 
             schemas = SchemaTopic(f"{self.name}-")
             await self._read(partial(schemas.read_new, self._cluster))
             self._catalog = schemas.catalog
         return self._catalog
+
+    async def _has_registry(self) -> bool:
+        (described,) = (await self._ask(partial(self._cluster.metadata, [TOPIC]))).topics
+        return described.error_code not in _NO_REGISTRY
 
     async def _read[T](self, request: Callable[[], Awaitable[T]]) -> T:
         """Fetch records, and let no quota for consumers hold up the load's next request."""

@@ -5,7 +5,6 @@ from pathlib import PurePath
 from typing import BinaryIO
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.rows.delimited import open_delimited
 from tidings.inputs.rows.json_rows import open_json, open_json_lines, starts_with_json_lines
 from tidings.inputs.rows.model import RowFile, RowOptions
 from tidings.inputs.text import CHUNK_BYTES, utf8_chunks
@@ -64,10 +63,12 @@ def open_rows(file: BinaryIO, row_format: str, options: RowOptions) -> RowFile:
         raise InvalidRequest("--encoding does not apply to Parquet files.")
     if row_format != "csv":
         check_no_csv_options(options)
-    sends_blank_lines = options.columns and options.keeps_empty_rows
-    if not sends_blank_lines and _is_blank(file, options.encoding):
+    may_be_blank = row_format != "parquet" and not (options.columns and options.keeps_empty_rows)
+    if _is_blank(file, options.encoding) if may_be_blank else not file.seek(0, os.SEEK_END):
         return RowFile(lambda: iter(()))
     if row_format == "csv":
+        from tidings.inputs.rows.delimited import open_delimited  # noqa: PLC0415 -- a faster start
+
         return open_delimited(file, options)
     if row_format == "json":
         return open_json(file, options.encoding)

@@ -11,7 +11,6 @@ from contextlib import suppress
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.cells import Cells, Dialect, split_rows
-from tidings.inputs.rows.headers import data_cell
 
 DELIMITERS = ",;\t|"
 
@@ -88,9 +87,18 @@ def find_header(rows: Sequence[Cells]) -> Cells:
         header = rows[0]
         if header.has_data or (header.filled == 1 and _usual_width(rows) > 2):
             raise _not_a_header(header)
+    if all(map(_is_word, header.cells)):
+        return header
+    from tidings.inputs.rows.headers import data_cell  # noqa: PLC0415 -- slow to import
+
     if cell := data_cell(header, [row for row in rows if row.line > header.line]):
         raise _not_a_header(header, f", because {cell[:_SHOWN_CHARACTERS]!r} looks like a value")
     return header
+
+
+def _is_word(cell: str) -> bool:
+    """Return whether a cell has only letters, as most names and no addresses or codes do."""
+    return cell.replace("_", "").replace(" ", "").isalpha() and not cell.isupper()
 
 
 def _not_a_header(row: Cells, reason: str = "") -> MissingHeader:
