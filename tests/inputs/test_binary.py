@@ -40,7 +40,8 @@ TEXT = {
     "hive": "1\x01\x01Ö\x02b\x03c\n".encode() * 2,
     "hl7": b"\x0bMSH|^~\\&\rPID|1\r\x1c\r\n" * 2,
     "separators": b"a\x1fb\x1e\n" * 2,
-    "stray null": PROSE[:500] + b"\0" + PROSE,
+    "one null": "Grüße\0\naus Köln\n".encode(),
+    "stray nulls": (PROSE[:500] + b"\0") * 3,
     "late nulls": PROSE[:SAMPLE_BYTES] + bytes(5000) + PROSE,
 }
 

@@ -1,6 +1,7 @@
 """Tells binary data from text, which may be in any encoding that extends ASCII."""
 
 import re
+from collections.abc import Sequence
 
 from tidings.errors import InvalidRequest
 
@@ -9,7 +10,7 @@ SAMPLE_BYTES = 8 * 1024
 
 _HEAD_BYTES = 32
 _BYTES_PER_STRAY = 100
-"""A log may have a stray control character, but not many, and not where a file has its header."""
+"""Text has few stray control characters, and not several where a binary file has its header."""
 
 _CONTROL = re.compile(
     rb"[\0\x04-\x06\x10-\x19]|\A\x08|\A\n[\x80-\xff]?[\x01-\x08\x0b\x0e\x0f\x1a\x1c-\x1f]"
@@ -32,10 +33,18 @@ def check_text(start: bytes) -> None:
     # The sample may end inside a character.
     is_utf8 = "\ufffd" not in sample.decode(errors="replace")[:-1]
     found = [*(_CONTROL if is_utf8 else _CONTROL_OUTSIDE_UTF8).finditer(sample)]
-    # Most Protobuf messages begin with a line feed, and may continue with long text.
-    head_bytes = len(sample) if sample.startswith(b"\n") else _HEAD_BYTES
-    if found and (found[0].start() < head_bytes or len(found) * _BYTES_PER_STRAY > len(sample)):
+    if found and not _are_strays(found, sample, is_utf8=is_utf8):
         raise BinaryInput(
             f"the input is binary data (byte {found[0].end():,} is 0x{found[0][0][-1]:02x}), which "
             "would be cut at each line feed."
         )
+
+
+def _are_strays(found: Sequence[re.Match[bytes]], sample: bytes, *, is_utf8: bool) -> bool:
+    """Return whether control characters are accidents in text, as in a log or an export."""
+    # Most Protobuf messages begin with a line feed, and may continue with long text.
+    if sample.startswith(b"\n") or found[0].start() == 0:
+        return False
+    if is_utf8 and len(found) == 1:
+        return True
+    return found[0].start() >= _HEAD_BYTES and len(found) * _BYTES_PER_STRAY <= len(sample)
