@@ -338,6 +338,7 @@ PROMISE = ["--source", "order", "--sink", "invoices"]
             "line 1",
         ),
         ([*PROMISE, "--input", os.devnull, "true"], 2, "has no records"),
+        ([*PROMISE, "--input", sys.executable, "true"], 2, "add --input-json"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

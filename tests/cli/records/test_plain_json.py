@@ -146,6 +146,16 @@ def test_resend_refuses_before_it_sends_any_letter(run, kafka, register):
     assert len(values(kafka)) == 601
 
 
+def test_resend_checks_the_original_of_a_letter_without_a_copy(run, kafka, register):
+    register()
+    kafka.append("orders", [b'{"id": 7}'])
+    kafka.create_topic("dead")
+    place = {"topic": b"orders", "partition": b"0", "offset": b"0"}
+    kafka.append("dead", [NewRecord(None, None, {f"__dlq.errors.{n}": place[n] for n in place})])
+    assert "plain JSON" in run("resend", "dead", "--yes", status=1).stderr
+    assert len(values(kafka)) == 1
+
+
 def test_only_a_lack_of_rights_excuses_reading_the_schemas(run, kafka, register):
     register()
     with kafka.fail("Fetch", "KAFKA_STORAGE_ERROR", times=100):

@@ -20,7 +20,7 @@ from tests.support.dead_letters import HEADERS
 from tests.support.servers.dependencies import go_client
 from tests.support.servers.skipping import skip_if_missing
 from tidings.cli.records import produce_lines
-from tidings.client import producer
+from tidings.client import consumer, producer
 from tidings.client.connection import Connection, connect
 from tidings.client.loading import loader, outgoing, target
 from tidings.embedded import NewRecord
@@ -546,6 +546,21 @@ def update_keys(run, keys, *options, status=0):
 def test_sample_waits_for_a_slow_broker(run, kafka):
     write_with_librdkafka(kafka, "orders", KEYS, COMPACTED)
     kafka.delay("Fetch", 1.5, times=1)
+    update_keys(run, KEYS)
+    assert len(places(kafka, "orders")) == len(KEYS)
+
+
+def test_sample_waits_while_a_broker_loads_the_records(run, kafka, monkeypatch):
+    write_with_librdkafka(kafka, "orders", KEYS, COMPACTED)
+    fetched_of, seen = consumer.fetched_of, set()
+
+    def empty_at_first(response):
+        fetched, is_known = fetched_of(response), response.partition_index in seen
+        seen.add(response.partition_index)
+        return fetched if is_known else fetched._replace(data=b"")
+
+    monkeypatch.setattr(consumer, "fetched_of", empty_at_first)
+    monkeypatch.setattr(consumer, "RETRY_PAUSE_S", 0)
     update_keys(run, KEYS)
     assert len(places(kafka, "orders")) == len(KEYS)
 
