@@ -213,7 +213,7 @@ def test_encoding_matches_the_documented_layout() -> None:
                     [22, "t", 2**63, 2**15, True, [0, b"marker"], True, 2**63, False],
                     [23, [["t", 2**63, 2**15]]],
                     [0, a, 1, [0, b""], None, -1, b"", None, 2**63],
-                    [24, {"ä": b"x", "b": None}, {"ä": 2**63, "c": 0}],
+                    [24, {"ä": b"x", "b": None}, {"ä": 2**63, "c": 0}, 0],
                     [
                         25,
                         a,

@@ -1,5 +1,7 @@
 """Shared documents (users, ACLs and the like), and conditional appends."""
 
+import pytest
+
 from tests.support.core.builders import A, create, fold, state_of_newest_level
 from tidings.core.checkpoint import checkpoint_of, decode_checkpoint, restore_checkpoint
 from tidings.core.entry import Append, Entry, Inline, ProducerStamp, SaveDocuments
@@ -15,7 +17,7 @@ from tidings.core.shared_documents import (
     SharedDocuments,
 )
 from tidings.core.state import State
-from tidings.types import Offset, Slot
+from tidings.types import Offset, Slot, TopicPartition
 
 CHANGED = [Refused(Reason.CHANGED)]
 INVALID = [Refused(Reason.INVALID)]
@@ -152,3 +154,35 @@ def test_version_and_size_are_tracked_per_name_prefix() -> None:
         ) == (7, 17, 0)
     shared.save(SaveDocuments({"group/a": None}), Slot(2))
     assert shared.size_of("group/") == 7
+
+
+LETTER = Append(A, 1, Inline(b"letter"))
+
+
+def test_f8_documents_and_their_batches_are_stored_together() -> None:
+    state = state_of_newest_level()
+    fold(state, create("a"))
+    save = SaveDocuments({"a": b"1"}, {"a": ABSENT}, batch_count=2)
+    assert fold(state, save, LETTER, LETTER)[1:] == [Placed(Offset(0)), Placed(Offset(1))]
+    # The save has only two batches, so the third is stored alone.
+    assert fold(state, save, LETTER, LETTER, LETTER) == [*CHANGED * 3, Placed(Offset(2))]
+
+
+@pytest.mark.parametrize(
+    "second",
+    [
+        [],
+        [create("b")],
+        [Append(TopicPartition("missing", 0), 1, Inline(b"x"))],
+        [Append(A, 1, Inline(b"x"), topic_id=bytes(16))],
+        [Append(A, 1, Inline(b"x"), expected_offset=1)],
+        [Append(A, 1, Inline(b"x"), ProducerStamp(0, 0, 0))],
+        [Append(A, 0, Inline(b"x"))],
+    ],
+)
+def test_f8_batch_that_could_be_refused_stores_nothing(second: list) -> None:
+    state = state_of_newest_level()
+    fold(state, create("a"))
+    results = fold(state, SaveDocuments({"a": b"1"}, {}, batch_count=2), LETTER, *second)
+    assert [type(result) for result in results] == [Refused] * (2 + len(second))
+    assert (contents(state), state.end_offset(A), list(state.topics)) == ({}, 0, ["a"])

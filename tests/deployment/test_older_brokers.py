@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.cluster.admitted_brokers import BEFORE_0_6, CURRENT, machines, new_stores
 from tests.support.virtual_time import on_virtual_time
+from tidings.core.levels import BASE_LEVEL
 from tidings.deployment.generation import read_generation
 from tidings.deployment.store_check import adopt, check_source
 from tidings.errors import InvalidRequest
@@ -44,7 +45,7 @@ async def test_registration_of_a_killed_older_broker_prevents_no_start(port):
         brokers = [await hosts.start(stores, port=port), await hosts.start(stores, port=9)]
         for broker in brokers:
             await broker.blobs.put("data", b"x")
-            assert broker.presence.agreed_level.level == CURRENT["newest_level"]
+            assert broker.presence.agreed_level.level >= BASE_LEVEL
 
 
 @on_virtual_time

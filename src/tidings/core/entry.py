@@ -18,6 +18,7 @@ from tidings.core.levels import (
     AMENDED_LEVEL,
     EXACT_LEVEL,
     FIRST_LEVEL,
+    QUEUES_LEVEL,
     SHARED_LEVEL,
     STRICT_LEVEL,
     TRANSACTIONS_LEVEL,
@@ -434,6 +435,11 @@ class SaveDocuments(msgspec.Struct, frozen=True, array_like=True, tag=24):
     """The new content by document name. None removes the document."""
     versions: dict[str, int] = {}
     """The expected version by document name; 0 if the document must not exist."""
+    batch_count: Annotated[int, Since(QUEUES_LEVEL)] = 0
+    """How many appends follow that take effect if, and only if, this operation does.
+
+    They must have no producer, transaction or expected offset.
+    """
 
     @property
     def space(self) -> Space:

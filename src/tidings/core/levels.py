@@ -57,10 +57,16 @@ Idle producers expire by an operation, instead of after a fixed time.
 RETAINED_LEVEL = 10
 """A committed offset keeps the retention time that its client asked for."""
 
+QUEUES_LEVEL = 11
+"""Shared documents and batches can be stored in one atomic step.
+
+The state of a share partition can have several documents.
+"""
+
 BASE_LEVEL = RETAINED_LEVEL
 """The lowest level that this version writes, and that every node beside it supports."""
 
-NEWEST_LEVEL = RETAINED_LEVEL
+NEWEST_LEVEL = QUEUES_LEVEL
 """The highest level that this version of Tidings supports."""
 
 

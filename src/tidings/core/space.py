@@ -12,5 +12,8 @@ class Space(enum.Enum):
     PASSING = enum.auto()
     """The operation uses space until the journal is trimmed. Rejected on an almost full disk."""
 
+    DRAINING = enum.auto()
+    """Like PASSING, but a queue needs it to finish its jobs, so that they can be deleted."""
+
     FREES = enum.auto()
     """The operation frees space, directly or indirectly. Always accepted."""

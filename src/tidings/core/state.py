@@ -24,11 +24,14 @@ the same results. An invalid operation (`limits`) is refused; it never raises an
         slots of its applied submissions have passed, which eventually happens for every origin;
     F3  a committed offset moves backward only on request;
     F4  every index entry corresponds to one batch in the journal (index ⊆ journal);
-    F5  an operation that names a topic by its id changes no other topic of that name.
+    F5  an operation that names a topic by its id changes no other topic of that name;
+    F8  shared documents and the batches that they count are stored together, or not at all.
 
 The in-memory part of the index may differ between nodes: `prune` drops entries that are in pages,
 at any time, without changing any result.
 """
+
+from itertools import islice
 
 from tidings.core.blob_names import extend_history
 from tidings.core.blob_numbers import data_blob
@@ -64,7 +67,7 @@ from tidings.core.entry import (
     SaveGroup,
     Submission,
 )
-from tidings.core.fold.appends import append, expire_producers
+from tidings.core.fold.appends import append, expire_producers, refusal_of_batches
 from tidings.core.fold.contents import INVALID, UNKNOWN, Contents, JournalPosition
 from tidings.core.fold.garbage import compact, release, rewrite
 from tidings.core.fold.pages import is_page_full, mark_durable, seal
@@ -75,6 +78,7 @@ from tidings.core.levels import (
     AMENDED_LEVEL,
     EXACT_LEVEL,
     FENCED_LEVEL,
+    QUEUES_LEVEL,
     RETAINED_LEVEL,
     SHARED_LEVEL,
     STRICT_LEVEL,
@@ -122,14 +126,30 @@ class State(Contents):
     def _apply_submission(self, submission: Submission, slot: Slot, position: int) -> list[Result]:
         """Apply all operations of a submission; return the result of each."""
         results: list[Result] = []
-        for number, operation in enumerate(submission.operations):
+        operations = enumerate(submission.operations)
+        for number, operation in operations:
             # Nearly all operations are appends, and a `match` takes longer than this.
             if type(operation) is Append:
                 results.append(append(self, operation, slot, position, number))
+            elif (
+                type(operation) is SaveDocuments
+                and operation.batch_count
+                and self.level >= QUEUES_LEVEL
+            ):
+                batches = submission.operations[number + 1 :][: max(operation.batch_count, 0)]
+                results.append(result := self._save_with(operation, batches, slot))
+                if isinstance(result, Refused):
+                    results += [result for _ in islice(operations, len(batches))]
             else:
                 place = slot, position, number
                 results.append(self._apply_operation(operation, place, self.now_ms))
         return results
+
+    def _save_with(self, save: SaveDocuments, batches: list[Operation], slot: Slot) -> Result:
+        """Save documents, provided that none of their batches can be refused (F8)."""
+        if len(batches) != save.batch_count or not is_within_limits(save):
+            return INVALID
+        return refusal_of_batches(self, batches) or self.shared.save(save, slot)
 
     def _raise_level(self, level: int) -> None:
         if self.level < STRICT_LEVEL <= level:

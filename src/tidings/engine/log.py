@@ -3,13 +3,16 @@
 import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 from tidings.core.entry import SaveDocuments
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import IN_PLACE, IN_SEGMENTS, PageFormat, covers
 from tidings.core.results import DocumentsSaved
+from tidings.core.space import Space
 from tidings.core.topics import Topic
 from tidings.engine.calls.groups import GroupCalls
+from tidings.engine.calls.outcomes import taken
 from tidings.engine.calls.reads import ReadCalls
 from tidings.engine.calls.records import NewBatch, RecordCalls
 from tidings.engine.calls.topics import TopicCalls
@@ -20,6 +23,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep.compaction import BatchFormat
 from tidings.engine.upkeep.delete_delay import ConfirmingBlobStore
 from tidings.engine.upkeep.planner import Event
+from tidings.errors import Unavailable
 from tidings.inputs.topic_configs import TopicConfig
 from tidings.ports import BlobStore, Clock, OrderStore, Peers
 from tidings.types import Offset, TopicPartition
@@ -194,8 +198,22 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         """Whether the disk is so full that new records are rejected."""
         return self._parts.reserve.is_short
 
+    async def has_space_for(self, space: Space) -> bool:
+        """Whether the disk has room for a kind of operation. It is measured about once a second."""
+        reserve = self._parts.reserve
+        if reserve.has_room_for(0):
+            return True
+        with suppress(Unavailable):
+            await reserve.measure()
+        return reserve.refusal_of([space]) is None
+
     async def save_documents(
-        self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
+        self,
+        documents: Mapping[str, bytes | None],
+        *,
+        versions: Mapping[str, int] | None = None,
+        batches: Sequence[NewBatch] = (),
+        space: Space | None = None,
     ) -> int:
         """Atomically save shared documents, and return their new version.
 
@@ -204,12 +222,18 @@ class Log(TopicCalls, RecordCalls, GroupCalls, TransactionCalls, ReadCalls):
         `versions` maps document names to their expected versions, where 0 means that the document
         must not exist. Read documents from `state.shared`.
 
+        `batches` are appended in the same atomic step (F8), which needs format level 11. `space`
+        decides when a nearly full disk refuses the step.
+
         Raises:
             Conflict: One of `versions` is outdated.
-            InvalidRequest: A name or a document is too long, or there are too many.
+            InvalidRequest: A name or a document is too long, or there are too many. Or a batch has
+                a producer or an expected offset.
+            UnknownTopicOrPartition: The partition of a batch does not exist.
         """
-        operation = SaveDocuments(dict(documents), dict(versions or {}))
-        return (await self._do(operation, DocumentsSaved)).version
+        save = SaveDocuments(dict(documents), dict(versions or {}), len(batches))
+        results = await self._submitter.submit([save, *map(self._append_of, batches)], space)
+        return taken(results[0], DocumentsSaved).version
 
     async def wait_until_recovered(self) -> None:
         """Wait until this node has caught up with the journal after startup."""

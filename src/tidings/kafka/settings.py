@@ -210,8 +210,8 @@ class BrokerSettings:
 
     hold_format_level: int | None = setting(
         None,
-        "Keep the data at this format level, so that an upgrade can be undone. Versions 0.6.0 to "
-        "0.8.0 have level 10.",
+        "Keep the data at this format level, so that an upgrade can be undone. Versions 0.6.0 and "
+        "0.7.0 have level 10.",
         limits=(BASE_LEVEL, NEWEST_LEVEL),
         shown_default="off",
         fast=True,

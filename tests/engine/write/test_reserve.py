@@ -58,7 +58,7 @@ async def test_each_operation_is_rejected_at_its_free_space_threshold(operation:
         order.free_bytes = free_bytes
         await asyncio.sleep(1)
         await reserve.look()
-        return reserve.refusal_of([operation]) is not None
+        return reserve.refusal_of([operation.space]) is not None
 
     uses_permanent_space = isinstance(operation, USES_PERMANENT_SPACE)
     uses_space = uses_permanent_space or isinstance(operation, USES_TEMPORARY_SPACE)
@@ -141,7 +141,7 @@ async def test_nearly_full_disk_and_its_recovery_are_logged_once(
         order.free_bytes = 10_000_000
         await append_for(10)
         (line,) = take_log_lines()
-        assert "all writes but deletions are refused: 10000000 bytes are free" in line
+        assert "and the progress of share groups are refused: 10000000 bytes are free" in line
         order.free_bytes = 30_000_000
         await append_for(100)
         (line,) = take_log_lines()

@@ -36,9 +36,9 @@ class TopicRecreator:
             await self._recreate()
         await self._barrier()
 
-    async def submit(self, operations: Sequence[Operation]) -> list[Result]:
+    async def submit(self, operations: Sequence[Operation], *options: object) -> list[Result]:
         await self._recreate()
-        return await self._submit(operations)
+        return await self._submit(operations, *options)
 
     async def _recreate(self) -> None:
         log = self._log

@@ -63,8 +63,8 @@ DAMAGE_MUTANTS = [
     Mutant(
         "clients use the disk space that is reserved for deletions",
         "engine/write/reserve.py",
-        "        if not self.is_short or",
-        "        if True or",
+        "None if _REFUSED[self._shortage].isdisjoint(spaces) else",
+        "None if True else",
         UPKEEP,
     ),
 ]

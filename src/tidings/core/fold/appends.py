@@ -6,7 +6,17 @@ that it gave up on, although one of them may have been stored.
     T9  a batch is never reported as the duplicate of one from an earlier transaction.
 """
 
-from tidings.core.entry import ANY_OFFSET, Append, InBlob, Inline, InTransaction, ProducerStamp
+from collections.abc import Sequence
+
+from tidings.core.entry import (
+    ANY_OFFSET,
+    Append,
+    InBlob,
+    Inline,
+    InTransaction,
+    Operation,
+    ProducerStamp,
+)
 from tidings.core.fold.contents import INVALID, UNKNOWN, Contents
 from tidings.core.fold.transactions import join_transaction
 from tidings.core.levels import (
@@ -91,6 +101,32 @@ def append(
             partition.isolation.append(producer.producer_id, base)
     state.note_batch(name, where)
     return Placed(base)
+
+
+def refusal_of_batches(state: Contents, batches: Sequence[Operation]) -> Refused | None:
+    """Return why one of these operations could be refused; None if `append` takes all of them."""
+    record_count = size_bytes = 0
+    for batch in batches:
+        if type(batch) is not Append or not is_append_within_limits(batch):
+            return INVALID
+        name, payload = batch.partition, batch.payload
+        if not (state.has_partition(name) and state.is_meant(name.topic, batch.topic_id)):
+            return UNKNOWN
+        record_count += batch.record_count
+        size_bytes += len(payload.data) if isinstance(payload, Inline) else payload.size_bytes
+        partition = state.partitions.get(name) or Partition()
+        if (
+            (batch.producer, batch.transaction, batch.expected_offset) != (None, None, ANY_OFFSET)
+            or partition.end_offset + record_count > OFFSET_MAX
+            or partition.end_bytes + size_bytes > BYTES_MAX
+            or (
+                isinstance(payload, InBlob)
+                and state.page_format.has_segments
+                and payload.name != state.current_blob
+            )
+        ):
+            return INVALID
+    return None
 
 
 def reuses_sequence(state: Contents, batch: Append, partition: Partition) -> bool:

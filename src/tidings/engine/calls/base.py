@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from tidings.core.entry import ANY_TOPIC, AllocateProducerId, CreateTopic, Operation
 from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.core.results import ProducerIdAllocated, Result
+from tidings.core.space import Space
 from tidings.core.state import State
 from tidings.engine.calls.outcomes import taken
 from tidings.engine.parts import Parts
@@ -64,8 +65,10 @@ class Calls:
         operation = AllocateProducerId(follows_time=True)
         return (await self._do(operation, ProducerIdAllocated)).producer_id
 
-    async def _do[T: Result](self, operation: Operation, kind: type[T]) -> T:
-        (result,) = await self._submitter.submit([operation])
+    async def _do[T: Result](
+        self, operation: Operation, kind: type[T], space: Space | None = None
+    ) -> T:
+        (result,) = await self._submitter.submit([operation], space)
         return taken(result, kind)
 
 

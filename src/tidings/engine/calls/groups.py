@@ -12,6 +12,7 @@ from tidings.core.entry import (
 )
 from tidings.core.groups import NO_DETAIL
 from tidings.core.results import Done, GroupSaved
+from tidings.core.space import Space
 from tidings.engine.calls.base import Calls
 from tidings.engine.calls.outcomes import taken
 from tidings.types import Offset, TopicPartition
@@ -84,19 +85,21 @@ class GroupCalls(Calls):
         document: bytes,
         *,
         is_amendment: bool = False,
+        space: Space | None = None,
     ) -> int:
         """Save a group's document if `version` is the next version; return the stored version.
 
         The first version is 1. If a group of this name was deleted, the document gets a higher
         version than requested, because versions are not reused.
 
-        With `is_amendment`, `document` is appended to the stored document.
+        With `is_amendment`, `document` is appended to the stored document. `space` decides when a
+        nearly full disk refuses the save.
 
         Raises:
             Fenced: Another coordinator has replaced the document.
         """
         operation = SaveGroup(group, version, document, is_amendment)
-        return (await self._do(operation, GroupSaved)).version
+        return (await self._do(operation, GroupSaved, space)).version
 
     async def delete_offsets(
         self,

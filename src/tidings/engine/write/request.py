@@ -8,6 +8,7 @@ import msgspec
 
 from tidings.core.entry import Append, CommitOffsets, Operation
 from tidings.core.results import Result
+from tidings.core.space import Space
 from tidings.engine.write.sizes import InlineLimits, Sizes, sizes_of
 from tidings.errors import TidingsError
 from tidings.types import TopicPartition
@@ -69,6 +70,8 @@ class Request(msgspec.Struct, eq=False):
     """If the request lingers, the loop time at which its upload should begin (B8)."""
     has_waited: bool = False
     """Whether the request has waited for an upload or another request, or was submitted in vain."""
+    space: Space | None = None
+    """Replaces what the operations declare."""
     _whole: _Whole | None = None
     _order_keys: list[Hashable] | None = None
 

@@ -2,7 +2,8 @@
 
 Without a reserve, a full disk would stay full. When less than the reserve is free, operations that
 consume space permanently are refused. When less than half of it is free, only operations that free
-space are accepted. Each operation declares its kind (`core.space`).
+space or drain a queue are accepted, and below an eighth only the former. Each operation declares
+its kind (`core.space`), unless its request does.
 
 An order store with a quota is treated like a disk. It fills up while the blob store is down.
 """
@@ -15,7 +16,6 @@ from functools import cached_property
 
 import msgspec
 
-from tidings.core.entry import Operation
 from tidings.core.space import Space
 from tidings.errors import Unavailable
 from tidings.ports import OrderStore, Room, room_of
@@ -50,8 +50,19 @@ _REFUSED = (
     frozenset[Space](),
     frozenset({Space.LASTING}),
     frozenset({Space.LASTING, Space.PASSING}),
+    frozenset({Space.LASTING, Space.PASSING, Space.DRAINING}),
 )
 """The kinds of operations that are rejected at each degree of shortage."""
+
+_DIVISORS = (1, 2, 8)
+"""Each further degree of shortage begins when less than the reserve, divided by this, is free."""
+
+_CONSEQUENCES = (
+    "",
+    "new records and topics are refused",
+    "all writes but deletions and the progress of share groups are refused",
+    "all writes but deletions are refused, and share groups deliver nothing",
+)
 
 
 class _Shortfall(msgspec.Struct, frozen=True):
@@ -135,10 +146,7 @@ class Reserve:
             returned_bytes = min(room.free_bytes + self._lent_bytes, self._free_before_bytes)
             free_bytes = max(room.free_bytes, returned_bytes)
             was_short = self.is_short
-            if free_bytes < self.size_bytes // 2:
-                self._shortage = 2
-            else:
-                self._shortage = 1 if free_bytes < self.size_bytes else 0
+            self._shortage = sum(free_bytes < self.size_bytes // divisor for divisor in _DIVISORS)
             self._log_change(room, now)
             if self.is_short and not was_short:
                 self.on_shortage()
@@ -176,9 +184,7 @@ class Reserve:
                 "the %s is nearly full, so %s: %d bytes are free, and the last %d are reserved "
                 "for deletions; %s",
                 self._shortfall.place,
-                "new records and topics are refused"
-                if self._shortage == 1
-                else "all writes but deletions are refused",
+                _CONSEQUENCES[self._shortage],
                 room.free_bytes,
                 self.size_bytes,
                 self._shortfall.remedy,
@@ -189,12 +195,9 @@ class Reserve:
                 "the %s has space again, and all writes are accepted", self._shortfall.place
             )
 
-    def refusal_of(self, operations: Iterable[Operation]) -> Unavailable | None:
-        """Return an error if there is not enough disk space for these operations, else None."""
-        refused = _REFUSED[self._shortage]
-        if not self.is_short or not any(operation.space in refused for operation in operations):
-            return None
-        return self._refusal()
+    def refusal_of(self, spaces: Iterable[Space]) -> Unavailable | None:
+        """Return an error if there is not enough disk space for such operations, else None."""
+        return None if _REFUSED[self._shortage].isdisjoint(spaces) else self._refusal()
 
     def _refusal(self) -> Unavailable:
         return Unavailable(

@@ -21,6 +21,7 @@ from tidings.core.entry import Append, Inline, Operation, check_operation, opera
 from tidings.core.levels import BASE_LEVEL, NEWEST_LEVEL
 from tidings.core.needed_levels import needed_level
 from tidings.core.results import Result
+from tidings.core.space import Space
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup
@@ -91,10 +92,13 @@ class Submitter:
         )
         self.handovers = Handovers(peers, self._queue, self._uploader.notify)
 
-    async def submit(self, operations: Sequence[Operation]) -> list[Result]:
+    async def submit(
+        self, operations: Sequence[Operation], space: Space | None = None
+    ) -> list[Result]:
         """Apply operations atomically and in order, and return the result of each.
 
-        If the caller is cancelled, the operations may or may not take effect.
+        If the caller is cancelled, the operations may or may not take effect. `space` replaces
+        what they declare.
 
         Raises:
             InvalidRequest: The operations do not fit in one entry even without their records, are
@@ -106,6 +110,7 @@ class Submitter:
         for operation in operations:
             check_operation(operation)
         request = self._request_of(list(operations), (), math.inf, None)
+        request.space = space
         if request.sizes.total > self._settings.queued_bytes_max:
             self._refused_batches.note_request(request)
             raise InvalidRequest(
@@ -421,7 +426,8 @@ class Submitter:
             await self._reserve.look()
         admitted: list[Request] = []
         for request in requests:
-            refusal = self._reserve.refusal_of(request.operations)
+            spaces = (request.space or operation.space for operation in request.operations)
+            refusal = self._reserve.refusal_of(spaces)
             if refusal is None:
                 admitted.append(request)
             else:
