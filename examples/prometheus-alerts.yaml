@@ -107,11 +107,41 @@ groups:
         annotations:
           summary: "{{ $labels.group }} is {{ $value }} records behind."
 
+      # A running job counts too, so set this above the duration of your longest job.
       - alert: TidingsJobsWait
         expr: max by (job, group, topic) (tidings_share_oldest_unfinished_seconds) > 900
         labels: {severity: warning}
         annotations:
-          summary: "A job of {{ $labels.topic }} has waited 15 minutes for {{ $labels.group }}."
+          summary: "A job of {{ $labels.topic }} is unfinished in {{ $labels.group }} after 15 minutes."
+
+      - alert: TidingsJobsRepeat
+        expr: >-
+          sum by (job, group) (increase(tidings_share_expired_records_total[10m])) > 0
+          or sum by (job, group) (increase(tidings_share_abandoned_records_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} runs jobs again, because locks expire or workers die."
+
+      - alert: TidingsJobsFail
+        expr: >-
+          sum by (job, group) (increase(tidings_share_rejected_records_total[10m])) > 0
+          or sum by (job, group) (increase(tidings_share_exhausted_records_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.group }} has rejected jobs, or given them up at the delivery limit."
+
+      - alert: TidingsJobsDeleted
+        expr: sum by (job, group) (increase(tidings_share_deleted_records_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Unfinished jobs of {{ $labels.group }} were deleted. Set retention.share.groups."
+
+      - alert: TidingsLettersWait
+        expr: sum by (job, group) (tidings_share_failed_records) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The dead letters of {{ $labels.group }} cannot be written. The logs say why."
 
       # An empty partition has no series, so the first letter is compared with 0.
       - alert: TidingsDeadLetters

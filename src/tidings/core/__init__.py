@@ -12,7 +12,9 @@ forgotten.
 - `topics` and `groups` hold topics, committed offsets and the documents of consumer groups.
 - `shared_documents` holds users, ACLs, group configs and other cluster-wide state.
   `table_documents` defines the shared documents for Iceberg tables.
-- `membership` has the group state machines, and `sharing` has the share partition state machine.
+- `membership` has the group state machines.
+- `sharing` has the terms of share groups, and `share_partition` their state machine for one
+  partition. `share_runs` indexes its records, and `share_parts` cuts them into documents.
 - `name_pattern` matches names with regular expressions.
 - `pages` defines the stored index; `segments` moves a page's inline records to a blob.
   `blob_names` names both, and checkpoints. `encoded_list` decodes index entries on access.

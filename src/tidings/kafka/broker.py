@@ -331,10 +331,7 @@ class Broker:
             tasks.create_task(self.coordinator.run(), name="groups")
             tasks.create_task(retention.run(), name="offset retention")
             tasks.create_task(mirror.run(), name="offset mirror")
-            tasks.create_task(self.sharing.run(), name="share groups")
-            tasks.create_task(self.sharing.partitions.run(), name="share partitions")
-            tasks.create_task(self.sharing.sweep_failures(), name="failed records")
-            tasks.create_task(self.sharing.dead_letters.run(), name="dead letters")
+            tasks.create_task(self.sharing.run(), name="sharing")
             tasks.create_task(self.transactions.run(), name="transactions")
             tasks.create_task(self.configs.run(), name="configs")
 

@@ -111,7 +111,22 @@ EXPECTED: Final[dict[str, tuple[str, ...]]] = {
     FAILOVER: FAILOVER_EXPECTED,
     MISTAKES: MISTAKES_EXPECTED,
     CLONES: CLONES_EXPECTED,
-    GROUPS: ("accepted", "asked again", "commit NONE", "crash", "handed out"),
+    GROUPS: (
+        "accepted",
+        "asked again",
+        "commit NONE",
+        "crash",
+        "handed out",
+        "dead letter",
+        "member dies",
+        "member fetches ahead",
+        "member freezes",
+        "member hangs",
+        "member is slow",
+        "disk nearly full",
+        "acknowledgement not stored",
+        "share partition in parts",
+    ),
 }
 """The events that a batch of each design must contain."""
 

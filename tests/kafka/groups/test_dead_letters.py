@@ -1,6 +1,8 @@
 """The dead letters of share groups, and the delay before a redelivery."""
 
 import asyncio
+from contextlib import suppress
+from functools import partial
 from random import Random
 
 import msgspec
@@ -18,11 +20,14 @@ from tests.kafka.groups.test_sharing import (
     append,
     with_share_group,
 )
+from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import call
+from tests.support.stores.scripted import ScriptedOrder
 from tidings.core.sharing import decode_share_partition
-from tidings.errors import Indeterminate
+from tidings.errors import Conflict, Indeterminate
 from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
-from tidings.kafka.groups.sharing import FAILURE_SWEEP_INTERVAL_S
+from tidings.kafka.groups.share_upkeep import SWEEP_INTERVAL_S
+from tidings.protocol.batches.gaps import rebased
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.topics.share_documents import ShareKey
@@ -30,7 +35,7 @@ from tidings.types import TopicPartition
 
 NAME = "errors.deadletterqueue.topic.name"
 COPY = "errors.deadletterqueue.copy.record.enable"
-SWEEP_S = FAILURE_SWEEP_INTERVAL_S + 1
+SWEEP_S = SWEEP_INTERVAL_S + 1
 
 
 async def set_configs(broker, configs, kind=GROUP, name="q"):
@@ -164,58 +169,110 @@ async def test_cluster_can_create_a_topic_of_any_name(broker):
     assert await lettered(broker, "failed") == [0]
 
 
-@pytest.mark.parametrize("is_stored", [False, True])
+class Level:
+    """The format level that all brokers know. Level 10 writes letters under an intent."""
+
+    def __init__(self, number):
+        self.number = number
+
+    def options(self):
+        return {"known_level": lambda: self.number}
+
+
+def replace_letter_write(broker, monkeypatch, replacement):
+    """Pass the next write of letters to `replacement`, as a function that does the write."""
+    log = broker.log
+    append_all, save_documents = log.append_all, log.save_documents
+
+    async def replace(write):
+        monkeypatch.undo()
+        return await replacement(write)
+
+    async def save(documents, **options):
+        write = partial(save_documents, documents, **options)
+        return await (replace(write) if options.get("batches") else write())
+
+    monkeypatch.setattr(log, "save_documents", save)
+    monkeypatch.setattr(log, "append_all", lambda batches: replace(partial(append_all, batches)))
+
+
+@pytest.mark.parametrize("levels", [(10, 10), (10, 11), (11, 11)])
+@pytest.mark.parametrize("arrival", ["never", "at once", "after the next"])
 @pytest.mark.parametrize("restarts", [False, True])
-def test_append_with_an_unknown_outcome_gives_one_letter(is_stored, restarts, monkeypatch):
-    @with_share_group()
+def test_h6_write_with_an_unknown_outcome_gives_one_letter(levels, arrival, restarts, monkeypatch):
+    level, late = Level(levels[0]), []
+
+    async def time_out(write):
+        late.append(write)
+        if arrival == "at once":
+            await write()
+        raise Indeterminate("no response")
+
+    @with_share_group(level.options)
     async def test(broker):
         await enable(broker)
         await append(broker, b"bad", b"worse")
-        append_all = broker.log.append_all
-
-        async def fail_once(batches):
-            monkeypatch.undo()
-            if is_stored:
-                await append_all(batches)
-            raise Indeterminate("no response")
-
-        monkeypatch.setattr(broker.log, "append_all", fail_once)
+        replace_letter_write(broker, monkeypatch, time_out)
         await reject_all(broker)
         await asyncio.sleep(1)
-        assert start_offset(broker) == 0
-        # The letters stay in their first topic, whatever the config says later.
+        (write,) = late
+        level.number = levels[1]
         await broker.log.create_topic("dlq.b", configs={ENABLE: "true"})
         await set_configs(broker, {NAME: "dlq.b"})
         if restarts:
             forget_memory(broker)
         await asyncio.sleep(SWEEP_S)
-        assert (await lettered(broker), await lettered(broker, "dlq.b")) == ([0, 1], [])
-        assert start_offset(broker) == 2
+        if arrival == "after the next":
+            with suppress(Conflict):
+                await write()
+        assert await lettered(broker) + await lettered(broker, "dlq.b") == [0, 1]
+        assert (start_offset(broker), broker.log.state.level) == (2, levels[1])
 
     test()
 
 
-def test_late_append_of_a_former_leader_is_refused(monkeypatch):
-    @with_share_group()
+@pytest.mark.parametrize("first_level", [10, 11])
+def test_letters_do_not_wait_for_a_quiet_topic(first_level):
+    """At level 10 they do, and the intent that is left must not starve them after the upgrade."""
+    level, order = Level(first_level), ScriptedOrder()
+    order.delay("append", 0.01)
+
+    async def produce(broker, tasks):
+        while True:
+            tasks.create_task(broker.log.append(TopicPartition("dlq.a", 0), batch_of()))
+            await asyncio.sleep(0.003)
+
+    @with_share_group(lambda: level.options() | {"order": order})
     async def test(broker):
         await enable(broker)
-        await append(broker, b"bad")
-        append_all, late = broker.log.append_all, []
-
-        async def stall(batches):
-            monkeypatch.undo()
-            late.extend(batches)
-            forget_memory(broker)
-            raise Indeterminate("no response")
-
-        monkeypatch.setattr(broker.log, "append_all", stall)
-        await reject_all(broker)
-        await asyncio.sleep(SWEEP_S)
-        assert late
-        await append_all(late)
-        assert await lettered(broker) == [0]
+        await append(broker, b"bad", b"worse")
+        async with asyncio.TaskGroup() as tasks:
+            producer = tasks.create_task(produce(broker, tasks))
+            await reject_all(broker)
+            await asyncio.sleep(1)
+            if first_level == 10:
+                assert start_offset(broker) == 0
+                level.number = 11
+                await asyncio.sleep(SWEEP_INTERVAL_S)
+            assert start_offset(broker) == 2
+            producer.cancel()
+        assert len([one for one in await letters(broker) if one.headers]) == 2
 
     test()
+
+
+@with_share_group(delivery_count_limit="2")
+async def test_offsets_that_compaction_has_removed_get_no_letters(broker):
+    await enable(broker)
+    records = [RecordFields(0, None, b"job", [])] * 6
+    compacted = rebased(encode_batch(records, Compression.LZ4), 0, omitted_deltas=[0, 2, 3, 5])
+    await broker.log.append(A, compacted, record_count=6)
+    for name in ("m1", "m2"):
+        assert [run[:2] for run in await Member(broker, name).acquire()] == [(1, 1), (4, 4)]
+        await asyncio.sleep(LOCK_S)
+    await asyncio.sleep(SWEEP_S)
+    await Member(broker).acquire()
+    assert (await lettered(broker), start_offset(broker)) == ([1, 4], 6)
 
 
 @with_share_group(delivery_count_limit="2")

@@ -1,6 +1,7 @@
 """A share group and its topics with the configs of a queue."""
 
 import asyncio
+from itertools import product
 from random import Random
 
 import pytest
@@ -143,3 +144,16 @@ async def test_configs_of_a_queue_are_refused_beside_a_broker_that_would_ignore_
             *(await call(broker, "create_topics", 7, timeout=1000, **request)).topics,
         )
         assert ["upgrade all brokers" in one.error_message for one in outcomes] == [True] * 3
+
+
+@on_virtual_time
+async def test_each_worker_of_a_single_broker_gets_all_partitions():
+    async with working_broker(new_memory()) as broker:
+        await broker.log.create_topic("a", 4)
+        await create_queue(broker)
+        sizes = {}
+        for group_id, member_id in product(("a", "plain"), "12"):
+            await asyncio.sleep(2)
+            response = await heartbeat(broker, group_id=group_id, member_id=member_id)
+            sizes[group_id] = len(response.assignment.topic_partitions[0].partitions)
+        assert sizes == {"a": 4, "plain": 2}

@@ -9,7 +9,7 @@ from tests.kafka.groups.test_sharing import Member, with_share_group
 from tests.support.batch_builders import batch_of
 from tidings.core.sharing import AcknowledgeType
 from tidings.engine.log import NewBatch
-from tidings.kafka.groups.sharing import FEW_PARTITIONS
+from tidings.kafka.groups.share_delivery import FEW_PARTITIONS
 from tidings.kafka.handlers import share_fetch
 from tidings.types import TopicPartition
 

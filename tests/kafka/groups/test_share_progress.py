@@ -1,4 +1,4 @@
-"""The stored progress of share groups: added partitions, delivery counts and the delivery limit."""
+"""The stored progress of share groups: added partitions, delivery counts and incidents."""
 
 import asyncio
 import uuid
@@ -9,7 +9,9 @@ from kio.schema.errors import ErrorCode
 
 from tests.kafka.groups.test_sharing import (
     LOCK_S,
+    REJECT,
     RELEASE,
+    A,
     Member,
     append,
     configure,
@@ -19,11 +21,12 @@ from tests.support.batch_builders import batch_of
 from tests.support.kafka.broker_in_memory import PEER, call
 from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
-from tidings.core.sharing import decode_share_partition
+from tidings.core.sharing import Incident, decode_share_partition
 from tidings.deployment.standalone import new_memory
 from tidings.embedded.opening import running
-from tidings.kafka.groups import exhausted_records, share_partitions
+from tidings.kafka.groups import share_incidents, share_partitions
 from tidings.kafka.groups.share_partitions import SAVE_DELAY_S
+from tidings.kafka.groups.share_upkeep import SWEEP_INTERVAL_S
 from tidings.kafka.serve import serving
 from tidings.kafka.settings import BrokerSettings
 from tidings.topics import share_documents
@@ -118,13 +121,13 @@ def test_delivery_counts_survive_crashes(disconnects):
             if count == 1:
                 await asyncio.sleep(2 * SAVE_DELAY_S)
             if disconnects:
-                broker.sharing.note_departure(PEER.client)
+                broker.sharing.keeper.note_departure(PEER.client)
             crash(broker)
         for name in ("m6", "m7"):
             assert await Member(broker, name).acquire() == []
             await asyncio.sleep(2 * SAVE_DELAY_S)
             crash(broker)
-        assert broker.sharing.exhausted.counts == {"q": 1}
+        assert broker.sharing.incidents.counts[Incident.EXHAUSTED] == {"q": 1}
 
     test()
 
@@ -137,35 +140,67 @@ def test_records_at_the_delivery_limit_are_counted_and_logged(cause, caplog):
         for count in (1, 2):
             member = Member(broker, f"m{count}")
             assert await member.acquire() == [(0, 1, count)]
-            assert not broker.sharing.exhausted.counts
+            assert not broker.sharing.incidents.counts[Incident.EXHAUSTED]
             if cause == "release":
                 await member.acknowledge((0, 1, RELEASE))
             elif cause == "disconnect":
-                broker.sharing.note_departure(PEER.client)
+                broker.sharing.keeper.note_departure(PEER.client)
             await asyncio.sleep(LOCK_S + 1)
         if cause == "lock expiry":
             await Member(broker).acquire()
-        assert broker.sharing.exhausted.counts == {"q": 2}
+            await asyncio.sleep(2 * SAVE_DELAY_S)
+        assert broker.sharing.incidents.counts[Incident.EXHAUSTED] == {"q": 2}
 
     test()
-    assert caplog.messages == [
+    assert [message for message in caplog.messages if "limit" in message] == [
         "share group 'q' skips offsets 0 to 1 of topic a, partition 0, at the delivery limit"
     ]
 
 
+def test_expired_rejected_and_deleted_records_are_counted_and_logged_once(caplog):
+    @with_share_group()
+    async def test(broker):
+        await append(broker, b"slow", b"bad")
+        member = Member(broker)
+        await member.acquire()
+        await member.acknowledge((1, 1, REJECT))
+        await append(broker, b"2", b"3", b"4")
+        await asyncio.sleep(LOCK_S + SWEEP_INTERVAL_S + 1)
+        # No member fetches, and the partition is not in memory.
+        crash(broker)
+        await broker.log.delete_records(A, 4)
+        for _ in range(2):
+            await asyncio.sleep(SWEEP_INTERVAL_S + 1)
+            crash(broker)
+        counts = broker.sharing.incidents.counts
+        assert {kind: groups["q"] for kind, groups in counts.items() if groups} == {
+            Incident.EXPIRED: 1,
+            Incident.REJECTED: 1,
+            Incident.DELETED: 3,
+        }
+
+    test()
+    assert [message.split(" of topic a")[0] for message in caplog.messages] == [
+        "share group 'q' has rejected offset 1",
+        "share group 'q' did not acknowledge offset 0",
+        "share group 'q' cannot finish offset 0",
+        "share group 'q' cannot finish offsets 2 to 3",
+    ]
+
+
 def test_warnings_and_counted_groups_are_bounded(monkeypatch, caplog):
-    monkeypatch.setattr(exhausted_records, "GROUPS_MAX", 1)
+    monkeypatch.setattr(share_incidents, "GROUPS_MAX", 1)
 
     @with_share_group()
     async def test(broker):
-        exhausted, topic_id = broker.sharing.exhausted, broker.log.state.topics["a"].topic_id
-        for offset in range(exhausted_records.WARNINGS_MAX + 7):
-            exhausted.add(ShareKey("q", topic_id, 0), range(offset, offset + 1))
-        assert len(caplog.messages) == exhausted_records.WARNINGS_MAX
+        incidents, topic_id = broker.sharing.incidents, broker.log.state.topics["a"].topic_id
+        for offset in range(share_incidents.WARNINGS_MAX + 7):
+            incidents.add(ShareKey("q", topic_id, 0), Incident.EXPIRED, range(offset, offset + 1))
+        assert len(caplog.messages) == share_incidents.WARNINGS_MAX
         await asyncio.sleep(61)
-        exhausted.add(ShareKey("other", topic_id, 0), range(1))
+        incidents.add(ShareKey("other", topic_id, 0), Incident.EXPIRED, range(1))
         assert caplog.messages[-1].endswith("; 7 earlier records were not logged")
-        assert exhausted.counts == {"q": exhausted_records.WARNINGS_MAX + 7, "": 1}
+        assert incidents.counts[Incident.EXPIRED] == {"q": share_incidents.WARNINGS_MAX + 7, "": 1}
 
     test()
 

@@ -1,12 +1,15 @@
-"""Members that take one record at a time."""
+"""Members that take one record at a time, and get no others."""
 
 import asyncio
 import copy
+from random import Random
 from unittest import mock
+
+import pytest
 
 from tests.kafka.groups.test_sharing import ACCEPT, RELEASE, A, Member, append, with_share_group
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.topics.compaction_keys import KeyedBatches
 
 ONE = {"max_records": 1, "share_acquire_mode": 1}
@@ -74,3 +77,34 @@ async def test_record_that_compaction_has_removed_is_not_delivered(broker):
     await asyncio.sleep(600)
     assert broker.log.state.partitions[A].compacted_offset == 3
     assert b"erased" not in (await Member(broker, "other").fetch(**ONE)).records
+
+
+@pytest.mark.parametrize("compression", Compression)
+def test_delivery_carries_only_its_own_record(compression):
+    @with_share_group()
+    async def test(broker):
+        rng = Random(1)
+        records = [
+            RecordFields(n, b"%d" % n, rng.randbytes(900), (("h", b"v"),)) for n in range(1000)
+        ]
+        await append(broker, b"first")
+        await broker.log.append(A, encode_batch(records, compression), len(records))
+        member = Member(broker)
+        await member.acquire(**ONE)
+        for number in range(3):
+            response = await member.fetch((number, number, ACCEPT), **ONE)
+            assert [tuple(one) for one in decode_batch(response.records)] == [
+                (number, records[number])
+            ]
+            assert len(response.records) < 1000
+
+    test()
+
+
+@with_share_group()
+async def test_delivery_of_a_compressed_record_stays_compressed_if_that_is_smaller(broker):
+    records = [RecordFields(0, None, bytes(1_000_000), ())] * 2
+    await broker.log.append(A, encode_batch(records, Compression.ZSTD), 2)
+    response = await Member(broker).fetch(**ONE)
+    assert [one.fields for one in decode_batch(response.records)] == records[:1]
+    assert len(response.records) < 10_000

@@ -14,15 +14,16 @@ from tests.support.kafka.single_broker import single_broker
 from tidings.core.sharing import AcknowledgeType
 from tidings.errors import Conflict
 from tidings.kafka.broker import Broker
-from tidings.kafka.groups import share_partitions
+from tidings.kafka.groups.session_keeper import CHECK_INTERVAL_S
 from tidings.kafka.groups.share_partitions import SharePartitions
-from tidings.kafka.groups.sharing import CLEANUP_INTERVAL_S, SESSION_SWEEP_INTERVAL_MS
+from tidings.kafka.groups.share_upkeep import CLEANUP_INTERVAL_S
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.gaps import rebased
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.protocol.security.principal import Client
 from tidings.testing.loop import run
+from tidings.topics import share_documents
 from tidings.topics.compaction_keys import KeyedBatches
 from tidings.topics.share_documents import DOCUMENTS, ShareKey
 from tidings.types import TopicPartition
@@ -357,7 +358,7 @@ def test_share_state_limit_rejects_only_new_groups(
         await append(broker, b"0", b"1")
         member = Member(broker)
         assert await member.acquire(max_records=1, share_acquire_mode=1) == [(0, 0, 1)]
-        monkeypatch.setattr(share_partitions, "STORED_BYTES_MAX", 1)
+        monkeypatch.setattr(share_documents, "STORED_BYTES_MAX", 1)
         assert await member.acquire((0, 0, ACCEPT)) == [(1, 1, 1)]
         new_member = Member(broker)
         new_member.group_id = "another"
@@ -413,7 +414,7 @@ async def test_closed_or_expired_session_releases_its_records(broker: Broker) ->
     await first.fetch()
     assert await second.acquire() == [(0, 0, 2)]
     # The second client disappears without closing its session.
-    await asyncio.sleep(SESSION_SWEEP_INTERVAL_MS / 1000 + 45)
+    await asyncio.sleep(2 * CHECK_INTERVAL_S + 45)
     assert await Member(broker, "m3").acquire() == [(0, 0, 3)]
     assert await acknowledge_error(second) is ErrorCode.share_session_not_found
 
@@ -427,9 +428,9 @@ async def test_disconnect_releases_acquired_records_immediately(broker: Broker) 
     async with asyncio.TaskGroup() as tasks:
         waiting = tasks.create_task(second.acquire(max_wait=60_000))
         await asyncio.sleep(1)
-        broker.sharing.note_departure(Client("127.0.0.1"))  # another client on the same host
+        broker.sharing.keeper.note_departure(Client("127.0.0.1"))  # another client on the same host
         await asyncio.sleep(1)
-        broker.sharing.note_departure(PEER.client)
+        broker.sharing.keeper.note_departure(PEER.client)
     assert waiting.result() == []
     assert loop.time() < LOCK_S
     assert await Member(broker, "m3").acquire() == [(0, 0, 2)]
@@ -473,7 +474,24 @@ async def test_invalid_acknowledgements_leave_records_acquired(broker: Broker) -
         [(1, 1, ACCEPT), (0, 0, ACCEPT)],
     ):
         assert await member.acknowledge(*acks) is ErrorCode.invalid_request
+    assert await member.acknowledge((2, 3, ACCEPT)) is ErrorCode.invalid_request
     assert await member.acknowledge((0, 0, ACCEPT)) is ErrorCode.none
+
+
+@with_share_group(renew_acknowledge_enable="false")
+async def test_renewal_is_refused_if_the_group_forbids_it(broker: Broker) -> None:
+    await append(broker, b"0")
+    member = Member(broker)
+    await member.acquire()
+    code = await member.acknowledge((0, 0, RENEW), is_renew_ack=True)
+    assert code is ErrorCode.invalid_record_state
+
+
+@with_share_group()
+async def test_member_id_has_at_most_the_length_of_a_uuid(broker: Broker) -> None:
+    for length, code in ((36, ErrorCode.none), (37, ErrorCode.invalid_request)):
+        assert (await heartbeat(broker, member_id="m" * length)).error_code is code
+        assert (await Member(broker, "m" * length).request("share_fetch")).error_code is code
 
 
 @with_share_group()

@@ -24,7 +24,6 @@ from tidings.engine.settings import Settings
 from tidings.errors import Conflict, TidingsError
 from tidings.kafka.broker import Broker
 from tidings.kafka.groups.share_partitions import SharePartitions
-from tidings.kafka.groups.share_sessions import SessionKey
 from tidings.topics.share_documents import ShareKey
 
 READ_S = 0.02
@@ -69,7 +68,7 @@ def test_records_released_during_a_slow_read_are_redelivered(cause: str) -> None
             if cause == "release":
                 assert await first.acknowledge((0, 1, RELEASE)) is ErrorCode.none
             elif cause == "session close":
-                broker.sharing.end_session(SessionKey("q", "m1"))
+                await first.fetch(share_session_epoch=-1)
             else:
                 # Any fetch releases expired locks.
                 redelivered += await third.acquire(max_records=1)
@@ -155,11 +154,9 @@ class SlowShareLog:
     async def barrier(self) -> None:
         await self.log.barrier()
 
-    async def save_documents(
-        self, documents: Mapping[str, bytes | None], *, versions: Mapping[str, int] | None = None
-    ) -> int:
+    async def save_documents(self, documents: Mapping[str, bytes | None], **options: Any) -> int:
         await self.gate.wait()
-        return await self.log.save_documents(documents, versions=versions)
+        return await self.log.save_documents(documents, **options)
 
 
 @with_share_group()
@@ -219,6 +216,8 @@ async def test_acknowledgement_after_lock_expiry_is_rejected(broker: Broker) -> 
     """The lock has expired, although no fetch has made the broker release the record yet."""
     await append(broker, b"0")
     member = Member(broker)
+    # The lock must not end together with a sweep.
+    await asyncio.sleep(1)
     await member.acquire()
     await asyncio.sleep(LOCK_S)
     assert await member.acknowledge((0, 0, ACCEPT)) is ErrorCode.invalid_record_state

@@ -20,11 +20,15 @@ from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests import ROOT
+from tests.kafka.groups.test_queues import create_queue
+from tests.support.kafka.single_broker import working_broker
 from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.registrations import CELL, Registration, encode_brokers
+from tidings.deployment.standalone import new_memory
 from tidings.kafka.cluster.metrics import families
 from tidings.kafka.cluster.presence import Presence
 from tidings.kafka.cluster.settings import PresenceSettings
+from tidings.kafka.metrics.groups import GroupMetrics
 from tidings.stores.memory import MemoryOrderStore
 from tidings.testing.loop import run
 from tidings.web.prometheus import render
@@ -112,7 +116,7 @@ def exported(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Metric]:
 
 @pytest.fixture(scope="module")
 def exported_in_a_cluster(exported: dict[str, Metric]) -> dict[str, Metric]:
-    """Return `exported` plus the metrics that only a broker in a cluster has."""
+    """Return `exported` plus the metrics that only a broker in a cluster, or with a queue, has."""
     brokers = [
         Registration(number, f"life {number}", "h", 1, "h", 2, None, 0, is_serving=True)
         for number in (1, 2)
@@ -128,7 +132,10 @@ def exported_in_a_cluster(exported: dict[str, Metric]) -> dict[str, Metric]:
         )
         await order.swap_cell(CELL, None, encode_brokers(brokers))
         await presence.look()
-        return render(families(presence, [2]))
+        async with working_broker(new_memory()) as broker:
+            await create_queue(broker)
+            shares = [one for one in await GroupMetrics(broker).families() if "_share_" in one.name]
+        return render([*families(presence, [2]), *shares])
 
     text = run(main()).decode()
     return exported | {family.name: family for family in text_string_to_metric_families(text)}

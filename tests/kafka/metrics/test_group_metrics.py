@@ -74,3 +74,19 @@ async def test_jobs_are_counted_by_state_from_the_creation_of_their_queue():
         await member.acknowledge((4, 4, REJECT))
     async with working_broker(stores) as broker:
         assert await counts(GroupMetrics(broker)) == [5, 0, 2, 1]
+
+
+@on_virtual_time
+async def test_counter_of_incidents_begins_at_0_so_that_the_first_one_raises_an_alert():
+    async def rejected():
+        families = {family.name: family.samples for family in await GroupMetrics(broker).families()}
+        return [(one.labels, one.value) for one in families["tidings_share_rejected_records_total"]]
+
+    async with working_broker(new_memory()) as broker:
+        await create_queue(broker)
+        assert await rejected() == [({"group": "a"}, 0)]
+        await append(broker, b"job")
+        member = worker(broker)
+        await member.acquire()
+        await member.acknowledge((0, 0, REJECT))
+        assert await rejected() == [({"group": "a"}, 1)]

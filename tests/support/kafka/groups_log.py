@@ -64,7 +64,7 @@ class GroupsLog(ConfiguredLog):
         """Return immediately."""
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False, **_: object
     ) -> int:
         await asyncio.sleep(self.save_s)
         await self.may_save.wait()

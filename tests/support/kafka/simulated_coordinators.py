@@ -54,7 +54,7 @@ class Fold:
         self.catch_up()
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False, **_: object
     ) -> int:
         saved_version = await self._shared.save_group(
             group, version, document, is_amendment=is_amendment

@@ -47,7 +47,7 @@ class UnsettledLog(GroupsLog):
         self.failures_percent = 0
 
     async def save_group(
-        self, group: str, version: int, document: bytes, *, is_amendment: bool = False
+        self, group: str, version: int, document: bytes, *, is_amendment: bool = False, **_: object
     ) -> int:
         roll = self._rng.randrange(100)
         if roll < self.failures_percent // 2:

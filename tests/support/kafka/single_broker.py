@@ -2,11 +2,12 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
 from tests.support.kafka.broker_in_memory import CLUSTER_ID
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.standalone import NoPeers, Storage
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
@@ -29,6 +30,7 @@ async def single_broker(
     log_settings: Settings | None = None,
     batch_format: BatchFormat | None = None,
     seed: str = "broker/n0",
+    known_level: Callable[[], int] = lambda: NEWEST_LEVEL,
     **settings: Any,
 ) -> AsyncIterator[Broker]:
     """Run a broker on in-memory stores.
@@ -44,6 +46,7 @@ async def single_broker(
         rng=random.Random(seed),
         settings=log_settings,
         batch_format=batch_format,
+        known_level=known_level,
     )
     async with asyncio.TaskGroup() as tasks:
         node = tasks.create_task(log.run())

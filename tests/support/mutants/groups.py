@@ -8,9 +8,12 @@ HEARTBEAT_GROUP = "core/membership/heartbeat_group.py"
 ASSIGNED_MEMBERS = "core/membership/assigned_members.py"
 STREAMS_MEMBERS = "core/membership/streams_members.py"
 LIVE_GROUPS = "kafka/groups/live_groups.py"
-DEAD_LETTERS = "kafka/groups/dead_letters.py"
-SHARING = "core/sharing.py"
-SHARE_PARTITIONS = "kafka/groups/share_partitions.py"
+LETTER_INTENTS = "kafka/groups/letter_intents.py"
+SHARE_PARTITION = "core/share_partition.py"
+SHARE_PARTS = "core/share_parts.py"
+LIVE_SHARE_PARTITION = "kafka/groups/live_share_partition.py"
+SESSION_KEEPER = "kafka/groups/session_keeper.py"
+SHARE_DELIVERY = "kafka/groups/share_delivery.py"
 
 GROUP_MUTANTS = [
     Mutant(
@@ -47,58 +50,132 @@ GROUP_MUTANTS = [
     ),
     Mutant(
         "a share group confirms an acknowledgement before it is stored",
-        SHARE_PARTITIONS,
+        LIVE_SHARE_PARTITION,
         "        while self._saved_count < needed_count:\n",
-        "        while False:\n",
+        "        while self._saved_count < needed_count - 3:\n",
         GROUPS,
     ),
     Mutant(
         "a record that is released during another member's read is skipped",
-        SHARING,
-        "        expected, is_over = looked_from, False\n",
-        "        expected, is_over = self.first_available(rules) or 0, False\n",
-        test="tests/core/test_sharing.py::test_record_released_during_a_fetch_stays_available",
+        SHARE_PARTITION,
+        "        expected = looked_from\n",
+        "        expected = self.first_available(rules) or 0\n",
+        test="tests/core/test_share_partition.py::test_record_released_during_a_fetch_stays_available",
     ),
     Mutant(
         "an acknowledgement that arrives during a save counts as saved",
-        SHARE_PARTITIONS,
-        "            self._saved_count = count\n",
-        "            self._saved_count = self._latest_count\n",
+        LIVE_SHARE_PARTITION,
+        "self._sent = count, []\n",
+        "self._sent = runs.change_count, []\n",
         GROUPS,
     ),
     Mutant(
         "a retried acknowledgement does not wait for the first to be stored",
-        SHARE_PARTITIONS,
-        "            self._latest_count += 1\n",
-        "            self._latest_count += 1\n        else:\n            return\n",
+        LIVE_SHARE_PARTITION,
+        "        needed_count = runs.change_count\n",
+        "        needed_count = runs.change_count if runs.changed else 0\n",
         GROUPS,
     ),
     Mutant(
         "an acknowledgement is accepted after its lock has expired",
-        SHARING,
-        "run.owner == member and run.until_ms > now_ms\n",
-        "run.owner == member\n",
-        GROUPS,
+        SHARE_PARTITION,
+        "run.owner == member and run.until_ms > now_ms)",
+        "run.owner == member)",
+        test="tests/kafka/groups/test_sharing_races.py::"
+        "test_acknowledgement_after_lock_expiry_is_rejected",
     ),
     Mutant(
         "the locks of a slow member never expire",
-        SHARING,
-        "if run.until_ms and run.until_ms <= now_ms]",
-        "if run.until_ms and run.until_ms < 0]",
+        SHARE_PARTITION,
+        "self.runs, now_ms + rules.lock_ms\n",
+        "self.runs, now_ms + rules.lock_ms * 1000\n",
+        GROUPS,
+    ),
+    Mutant(
+        "a lock ends after a tenth of its duration",
+        SHARE_PARTITION,
+        "self.runs, now_ms + rules.lock_ms\n",
+        "self.runs, now_ms + rules.lock_ms // 10\n",
+        GROUPS,
+    ),
+    Mutant(
+        "the session of a member ends while it works on a long job",
+        SESSION_KEEPER,
+        "        if member_id in members:\n",
+        "        if member_id in members and loop_now_ms() < session.used_ms + 45_000:\n",
+        GROUPS,
+    ),
+    Mutant(
+        "a frozen member keeps its jobs",
+        SESSION_KEEPER,
+        "            session.is_missed = True\n",
+        "            pass\n",
+        GROUPS,
+    ),
+    Mutant(
+        "a worker that fetches ahead gets a second job",
+        SHARE_DELIVERY,
+        "locks_max - session.held_count())",
+        "locks_max)",
+        GROUPS,
+    ),
+    Mutant(
+        "a redelivery is not stored before its response",
+        SHARE_DELIVERY,
+        "run.delivery_count > 1 for",
+        "run.delivery_count > 99 for",
+        GROUPS,
+    ),
+    Mutant(
+        "jobs are delivered although their outcomes cannot be stored",
+        LIVE_SHARE_PARTITION,
+        "                    self.has_failed = True\n",
+        "",
+        GROUPS,
+    ),
+    Mutant(
+        "a failed save forgets the progress in memory",
+        LIVE_SHARE_PARTITION,
+        "(isinstance(error, Conflict) or self.is_outdated)",
+        "isinstance(error, TidingsError)",
+        GROUPS,
+    ),
+    Mutant(
+        "a changed part of a share partition is not saved",
+        SHARE_PARTS,
+        "dict.fromkeys(_changed_cuts(new_cuts, runs.changed))",
+        "{}",
+        test="tests/core/test_share_parts.py::"
+        "test_stored_documents_restore_the_partition_after_every_save",
+    ),
+    Mutant(
+        "retention does not wait for unfinished jobs",
+        "topics/share_retention.py",
+        "    return min(starts, default=None)\n",
+        "    return None\n",
         GROUPS,
     ),
     Mutant(
         "a dead letter is written again after a restart",
-        DEAD_LETTERS,
+        LETTER_INTENTS,
         "if one.offset in written]:",
         "if one.offset < 0]:",
         GROUPS,
     ),
     Mutant(
+        "a record is finished after its letter, in a second write",
+        LIVE_SHARE_PARTITION,
+        "        self.partition.begin_letters(offsets)\n",
+        "        await self._save([letters], Space.PASSING)\n"
+        "        self.partition.archive(offsets, rules)\n"
+        "        return self.note_change()\n",
+        GROUPS,
+    ),
+    Mutant(
         "a restart forgets that a record was rejected",
-        SHARING,
-        "RecordState.ARCHIVING, failed[index]",
-        "RecordState.ARCHIVED, None",
+        SHARE_PARTITION,
+        "                    state = _ARCHIVING\n",
+        "                    state = _ARCHIVED\n",
         GROUPS,
     ),
     Mutant(

@@ -171,6 +171,11 @@ def simple(subscribers: Sequence[Subscriber]) -> list[Assignment]:
     return assignments
 
 
+def everything(subscribers: Sequence[Subscriber]) -> list[Assignment]:
+    """Give each member all partitions of its topics, so that any idle member gets the next job."""
+    return [dict.fromkeys(_partitions([subscriber])) for subscriber in subscribers]
+
+
 def _by_subscription(subscribers: Sequence[Subscriber]) -> list[list[int]]:
     """Group the indexes of members by their subscription."""
     alike: dict[tuple[bytes, ...], list[int]] = {}

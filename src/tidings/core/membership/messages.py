@@ -165,6 +165,8 @@ class ConsumerHeartbeat(Heartbeat, kw_only=True):
     """The minimum time between two assignments."""
     sees: Callable[[str], bool] | None = None
     """Whether the member may describe a topic; None without ACLs."""
+    shares_all: bool = False
+    """Whether each member of a share group should get all partitions of its topics."""
 
     @property
     def is_full(self) -> bool:

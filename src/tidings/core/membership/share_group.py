@@ -1,28 +1,39 @@
 """One share group (KIP-932): its members read the same partitions. No I/O and no clock.
 
 It differs from a consumer group in that members get their targets at once, because a partition may
-have several members. `tidings.core.sharing` decides which records each member gets.
+have several members. `tidings.core.share_partition` decides which records each member gets.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from tidings.core.membership.assignors import Assignment, Subscriber, TopicIdPartition, simple
+from tidings.core.membership.assignors import (
+    Assignment,
+    Subscriber,
+    TopicIdPartition,
+    everything,
+    simple,
+)
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.consumer_group import ConsumerGroup
 from tidings.core.membership.consumer_members import ConsumerMember
 from tidings.core.membership.document import ShareGroupDocument
 from tidings.core.membership.messages import (
     Claim,
+    ConsumerHeartbeat,
     GroupError,
 )
 from tidings.core.membership.no_classic_members import NoClassicMembers
 from tidings.types import TopicPartition
+
+SHARED_PARTITIONS_MAX = 5000
+"""Members get all their partitions only while that makes at most this many pairs of the two."""
 
 
 class ShareGroup(NoClassicMembers, ConsumerGroup):
     """A share group."""
 
     _layout = ShareGroupDocument
+    _shares_all = False
 
     @property
     def state(self) -> GroupState:
@@ -48,7 +59,13 @@ class ShareGroup(NoClassicMembers, ConsumerGroup):
         return has_moved
 
     def _assign(self, subscribers: Sequence[Subscriber]) -> list[Assignment]:
-        return simple(subscribers)
+        count = sum(sum(subscriber.topics.values()) for subscriber in subscribers)
+        is_shared = self._shares_all and count <= SHARED_PARTITIONS_MAX
+        return (everything if is_shared else simple)(subscribers)
+
+    def _update(self, member: ConsumerMember, request: ConsumerHeartbeat) -> None:
+        self._shares_all = request.shares_all
+        super()._update(member, request)
 
     def check_commit(
         self,

@@ -223,8 +223,6 @@ class GroupSettings(msgspec.Struct, frozen=True):
     streams_standby_count: int
     streams_initial_delay_ms: int
     sharing: SharingRules
-    share_member_locks_max: int
-    """How many records a member may hold; 0 for no limit."""
     share_looks_back_ms: int | None
     """How far back a new share group starts reading; None for the earliest offset."""
     share_reads_committed: bool
@@ -359,8 +357,8 @@ def _settings_of(configs: Mapping[str, str]) -> GroupSettings:
             records_max=int(configs[_LOCKS]),
             backoff_ms=int(configs[BACKOFF]),
             has_dead_letters=bool(configs[LETTER_TOPIC]),
+            member_locks_max=int(configs[MEMBER_LOCKS]),
         ),
-        share_member_locks_max=int(configs[MEMBER_LOCKS]),
         share_looks_back_ms=_looks_back_ms(configs[OFFSET_RESET]),
         share_reads_committed=configs[ISOLATION] == READ_COMMITTED,
         share_may_renew=configs[_RENEWAL] == "true",

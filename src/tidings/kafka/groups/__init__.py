@@ -5,17 +5,25 @@ group. `live_groups` loads the group if it is not in memory. `live_group` passes
 state machine in `tidings.core.membership` and executes the effects: it saves the group through
 `group_log`, then responds to the members.
 
-Members of a share group fetch from partition leaders: `sharing` delivers records and accepts
-acknowledgements, `share_partitions` tracks a group's state of each partition, and `share_sessions`
-tracks the partitions that each member fetches. `share_clients` recognizes members on any broker.
-`share_reads` reads as many records as a member can acquire.
+Members of a share group fetch from partition leaders. `sharing` puts these parts together, and
+accepts acknowledgements:
+
+- `session_keeper` opens and ends the `share_sessions`, and so decides when locks end early.
+- `share_delivery` serves fetches. `share_reads` reads as many records as a member can acquire.
+- `led_partitions` finds the partitions that a request names, `share_partitions` loads them, and
+  each `live_share_partition` saves itself.
+- `share_upkeep` does what no request comes across, such as locks that expire without a fetch.
+- `dead_letters` writes the records that a group gives up on to its dead-letter topic, with the help
+  of `letter_intents` during an upgrade.
+- `share_incidents` counts and logs the records that a group repeats, gives up on, or loses.
+- `job_ages` finds how long a group's oldest job has waited.
+- `share_clients` recognizes members on any broker.
+
+Other modules:
 
 - `entry_parts` splits commits that cover many partitions.
 - `turnstile` limits group requests per event loop iteration, so that other clients are served.
 - `limit_warnings` logs that a group limit was reached.
-- `exhausted_records` counts and logs the records that reach a share group's delivery limit.
-- `job_ages` finds how long a share group's oldest job has waited.
-- `dead_letters` writes the records that a share group gives up on to its dead-letter topic.
 - `group_errors` maps group errors to Kafka error codes.
 - `offset_mirror` copies offsets and groups to `__consumer_offsets`, as `offset_records`.
 - `offset_retention` deletes the committed offsets of empty groups.

@@ -1,30 +1,28 @@
 """Writes a dead letter for each record that a share group gives up on (KIP-1191).
 
-    H6  a failed record gets exactly one letter, and is archived only after that letter is stored.
+    H6  a failed record gets exactly one letter, and is archived only with that letter.
 
-The log cannot append a letter and save the share partition in one atomic step. So the leader first
-saves an *intent*: the partition that will get the letters, and its current end offset. Before each
-append, a leader reads that partition from there on, and leaves out the letters that it finds. The
-append names the offset that it expects, so it fails if a letter has arrived since.
+One atomic write appends the letters and saves the share partition, whose version fences former
+leaders. So other producers of the dead-letter topic do not matter.
 """
 
 import asyncio
 import logging
-from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
 from itertools import islice
 
-from tidings.core.sharing import Failure, LetterIntent
+from tidings.core.sharing import Failure
 from tidings.core.topics import Topic
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.batches import RecordBatch
-from tidings.errors import Conflict, InvalidRequest, TidingsError
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
 from tidings.kafka.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX
 from tidings.kafka.configs.cluster_configs import ClusterConfigs
 from tidings.kafka.configs.group_configs import GroupConfigs
-from tidings.kafka.groups.share_partitions import LiveSharePartition
+from tidings.kafka.groups.letter_intents import LetterIntents
+from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.ports import Clock
 from tidings.protocol.batches.record_batch import Refusal
 from tidings.system.log_throttle import LogThrottle
@@ -43,16 +41,10 @@ PARTITIONS_AT_ONCE = 16
 
 READ_BYTES = 1024 * 1024
 
-ATTEMPTS_MAX = 20
-"""How often an append may lose to other writers, before it waits for `DeadLetters.resume`."""
-
 WARNINGS_MAX = 100
 """The maximum number of warnings per minute."""
 
 logger = logging.getLogger(__name__)
-
-_Turns = defaultdict[TopicPartition, asyncio.Lock]
-"""Lets one share partition at a time append to a partition, so that they cause no conflicts."""
 
 
 class DeadLetters:
@@ -71,6 +63,7 @@ class DeadLetters:
         self._cluster = cluster
         self._clock = clock
         self._workers = workers
+        self._intents = LetterIntents(log, workers)
         self._throttle = LogThrottle()
         # Both are bounded by the number of share partitions in memory.
         self._waiting: dict[ShareKey, LiveSharePartition] = {}
@@ -96,14 +89,13 @@ class DeadLetters:
             await self._has_waiting.wait()
             self._has_waiting.clear()
             while keys := list(islice(self._waiting, PARTITIONS_AT_ONCE)):
-                turns: _Turns = defaultdict(asyncio.Lock)
                 async with asyncio.TaskGroup() as tasks:
                     for key in keys:
-                        tasks.create_task(self._write_or_pause(self._waiting.pop(key), turns))
+                        tasks.create_task(self._write_or_pause(self._waiting.pop(key)))
 
-    async def _write_or_pause(self, live: LiveSharePartition, turns: _Turns) -> None:
+    async def _write_or_pause(self, live: LiveSharePartition) -> None:
         try:
-            await self._write(live, turns)
+            await self._write(live)
         except TidingsError as error:
             # The partition's next leader writes the letters of a partition that was dropped.
             if not live.is_given_up:
@@ -124,7 +116,7 @@ class DeadLetters:
                 error,
             )
 
-    async def _write(self, live: LiveSharePartition, turns: _Turns) -> None:
+    async def _write(self, live: LiveSharePartition) -> None:
         """Write one batch of letters, and archive their records. That save schedules the next."""
         key, partition = live.key, live.partition
         settings = self._groups.of(key.group_id)
@@ -132,70 +124,42 @@ class DeadLetters:
         source = self._log.state.topic_ids.get(key.topic_id)
         if not failures or source is None or live.is_given_up:
             return
+        offsets = [failure.offset for failure in failures]
         if settings.dead_letter_topic:
-            failures = await self._store_letters(
-                live, TopicPartition(source, key.partition), failures, turns
-            )
-        partition.archive([failure.offset for failure in failures], settings.sharing)
+            name = TopicPartition(source, key.partition)
+            letters = ShareLetters(key.group_id, name)
+            batch = await self._next_batch(live, letters, name, failures)
+            del offsets[batch.record_count :]
+            if not self._intents.are_needed_for(live):
+                await live.save_with_letters(batch, offsets, settings.sharing)
+                return
+            offsets = await self._intents.store(live, letters, batch, offsets)
+        partition.archive(offsets, settings.sharing)
         live.wake()
         await live.save()
 
-    async def _store_letters(
+    async def _next_batch(
         self,
         live: LiveSharePartition,
+        letters: ShareLetters,
         source: TopicPartition,
         failures: list[Failure],
-        turns: _Turns,
-    ) -> list[Failure]:
-        """Make sure that some failed records have a letter, and return those records."""
+    ) -> NewBatch:
+        """Return the letters for the first of these failures, and at least one."""
         settings = self._groups.of(live.key.group_id)
         topic, name = await self._destination(live, settings.dead_letter_topic)
-        letters = ShareLetters(live.key.group_id, source)
         originals = await self._originals(source, failures) if settings.copies_to_letters else []
         if originals:
-            failures = [one for one in failures if one.offset <= originals[-1].last_offset]
+            last = max(originals[-1].last_offset, failures[0].offset)
+            failures = [one for one in failures if one.offset <= last]
         batch = await self._batch(letters, failures, originals, topic, name)
-        intent = live.partition.intent
-        if intent is None or intent.topic_id != topic.topic_id:
-            end = self._log.state.end_offset(name)
-            intent = live.partition.intent = LetterIntent(topic.topic_id, name.partition, end)
-        await live.save()
-        offset = Offset(intent.from_offset)
-        async with turns[name]:
-            for _ in range(ATTEMPTS_MAX):
-                offset, written = await self._search(letters, name, offset)
-                if found := [one for one in live.partition.failures() if one.offset in written]:
-                    return found
-                if live.is_outdated:
-                    live.give_up()
-                    raise Conflict("another broker has become the leader of the partition")
-                count = batch.header.record_count
-                new = NewBatch(
-                    name,
-                    batch.data,
-                    count,
-                    max_timestamp_ms=batch.max_timestamp_ms,
-                    expected_offset=offset,
-                    topic_id=topic.topic_id,
-                )
-                (outcome,) = await self._log.append_all([new])
-                if not isinstance(outcome, TidingsError):
-                    return failures[:count]
-                if not isinstance(outcome, Conflict):
-                    raise outcome
-        raise Conflict(f"other producers keep writing to {name.topic}")
-
-    async def _search(
-        self, letters: ShareLetters, name: TopicPartition, offset: Offset
-    ) -> tuple[Offset, set[int]]:
-        """Read a partition from an offset on. Return its end, and the offsets that have letters."""
-        written: set[int] = set()
-        end = self._log.state.end_offset(name)
-        offset = max(offset, self._log.state.log_start_offset(name))
-        while offset < end and (batches := await self._log.fetch(name, offset, READ_BYTES)):
-            written |= await self._workers.run(partial(letters.offsets_in, batches))
-            offset = Offset(batches[-1].last_offset + 1)
-        return max(offset, end), written
+        return NewBatch(
+            name,
+            batch.data,
+            batch.header.record_count,
+            max_timestamp_ms=batch.max_timestamp_ms,
+            topic_id=topic.topic_id,
+        )
 
     async def _originals(
         self, source: TopicPartition, failures: Sequence[Failure]

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
 from tidings.core.entry import InTransaction
+from tidings.core.space import Space
 from tidings.core.topics import Topic
 from tidings.types import Offset, TopicPartition
 
@@ -91,6 +92,7 @@ class GroupLog(Protocol):
         document: bytes,
         *,
         is_amendment: bool = ...,
+        space: Space | None = ...,
     ) -> int:
         """Replace a group's document, or append to it, and return its new version.
 

@@ -18,7 +18,7 @@ class LimitWarnings:
         # Bounded by the number of limits.
         self._throttle = LogThrottle(INTERVAL_S)
 
-    def warn(self, reason: str) -> None:
+    def warn(self, reason: str, detail: str = "") -> None:
         """Log why clients are rejected, unless the same reason was logged recently."""
         if self._throttle.suffix(reason, asyncio.get_running_loop().time()) is not None:
-            logger.warning("rejecting clients: %s", reason)
+            logger.warning("rejecting clients: %s", f"{reason}: {detail}" if detail else reason)

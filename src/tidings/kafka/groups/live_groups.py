@@ -40,6 +40,7 @@ from tidings.core.membership.messages import (
 from tidings.core.membership.mixed_group import MixedGroup, mixed_from
 from tidings.core.membership.share_group import ShareGroup
 from tidings.core.membership.streams_group import FIRST_EPOCH, StreamsGroup, new_document
+from tidings.core.space import Space
 from tidings.errors import Corrupt, TidingsError, Unavailable
 from tidings.kafka.groups.group_log import GroupLog, StoredGroup
 from tidings.kafka.groups.limit_warnings import LimitWarnings
@@ -486,7 +487,9 @@ class LiveGroups:
 
     async def _store(self, live: LiveGroup, document: AnyGroupDocument) -> int:
         """Save a document, as an amendment if possible, and return its version."""
-        save = partial(self._log.save_group, live.group_id, live.version + 1)
+        # Workers must be able to join a queue whose backlog has filled the disk.
+        space = Space.DRAINING if isinstance(document, ShareGroupDocument) else None
+        save = partial(self._log.save_group, live.group_id, live.version + 1, space=space)
         if (amendment := live.encoder.amendment(document)) is not None:
             return await save(amendment, is_amendment=True)
         data = live.encoder.layout(document)

@@ -10,7 +10,12 @@ import math
 from contextlib import suppress
 from functools import partial
 
-from tidings.core.membership.document import ShareGroupDocument, decode_group, is_packed
+from tidings.core.membership.document import (
+    ConsumerMemberDocument,
+    ShareGroupDocument,
+    decode_group,
+    is_packed,
+)
 from tidings.engine.log import Log
 from tidings.errors import Corrupt
 from tidings.pacing import Pace, slices
@@ -55,7 +60,8 @@ class ShareClients:
                     continue
                 versions[name] = group.version
                 if group.version != self._versions.get(name):
-                    self._client_ids[name] = await self._members_of(group.document)
+                    members = await stored_members(group.document, self._workers)
+                    self._client_ids[name] = frozenset(member.client_id for member in members)
                     await pace.step()
         self._versions = versions
         self._client_ids = {
@@ -64,16 +70,18 @@ class ShareClients:
             if client_ids and name in versions
         }
 
-    async def _members_of(self, document: bytes) -> frozenset[str]:
-        if len(document) > DECODED_BYTES_MAX or is_packed(document):
-            return await self._workers.run(partial(_client_ids, document))
-        return _client_ids(document)
+
+async def stored_members(document: bytes, workers: Workers) -> list[ConsumerMemberDocument]:
+    """Return the members in the document of a share group; none for any other document."""
+    if len(document) > DECODED_BYTES_MAX or (document and is_packed(document)):
+        return await workers.run(partial(_members, document))
+    return _members(document)
 
 
-def _client_ids(document: bytes) -> frozenset[str]:
-    # The coordinator reports a damaged group. It must not fail the Metadata of other clients.
+def _members(document: bytes) -> list[ConsumerMemberDocument]:
+    # The coordinator reports a damaged group. It must not fail the requests of other clients.
     with suppress(Corrupt):
         group = decode_group(document)
         if isinstance(group, ShareGroupDocument):
-            return frozenset(member.client_id for member in group.members)
-    return frozenset()
+            return group.members
+    return []

@@ -1,19 +1,25 @@
 """Share sessions: the partitions that members of share groups fetch from this broker (KIP-932).
 
 With a session, a client need not name all partitions in each request. The epoch increases with each
-request, so that lost requests are detected.
+request, so that lost requests are detected. A member's locks end with its session.
 """
 
-from collections.abc import Collection
+import asyncio
+from collections.abc import Collection, Iterator
 from typing import NamedTuple
 
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.assignors import TopicIdPartition
+from tidings.engine.read.watch import Watch
+from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.protocol.security.principal import Client
 
 BEGINS, ENDS = 0, -1
 """Epochs that open and close a session."""
+
+MEMBER_ID_LENGTH_MAX = 36
+"""As in Kafka, the length of a UUID."""
 
 _EPOCH_MAX = 2**31 - 1
 
@@ -28,15 +34,27 @@ class SessionKey(NamedTuple):
 class ShareSession:
     """One session."""
 
-    def __init__(self, client: Client, client_id: str) -> None:
+    def __init__(self, key: SessionKey, client: Client, client_id: str, now_ms: int) -> None:
         """`client` is an object whose identity distinguishes the connection."""
+        self.key = key
         self.client = client
         self.client_id = client_id
         # The epoch that the next request must have.
         self.next_epoch = 1
         # In the order in which the next fetch reads them.
         self.partitions: dict[TopicIdPartition, None] = {}
-        self.used_ms = 0
+        self.used_ms = now_ms
+        self.is_open = True
+        """False once the session has ended, or its client has disconnected."""
+        self.watch: Watch | None = None
+        """What the current fetch waits on."""
+        self.was_member = False
+        """Whether the group has been seen with this member."""
+        self.is_missed = False
+        """Whether the group lacked this member at the last look."""
+        self._holding: dict[LiveSharePartition, None] = {}
+        # When the member first acquired records of a partition since it added the partition.
+        self._since_ms: dict[TopicIdPartition, int] = {}
 
     def requeue(self, served: Collection[TopicIdPartition]) -> None:
         """Let the next fetch begin after the partitions that were served, so that none starves."""
@@ -51,6 +69,50 @@ class ShareSession:
         """Increment the expected epoch."""
         self.next_epoch = 1 if self.next_epoch == _EPOCH_MAX else self.next_epoch + 1
 
+    def forget(self, name: TopicIdPartition) -> None:
+        """Stop fetching a partition. Its locks stay."""
+        self.partitions.pop(name, None)
+        self._since_ms.pop(name, None)
+
+    def restart(self, now_ms: int) -> None:
+        """Begin again without partitions. The locks stay."""
+        self.next_epoch, self.partitions, self._since_ms, self.used_ms = 1, {}, {}, now_ms
+
+    def close(self) -> None:
+        """Deliver nothing more, and end the wait of a fetch."""
+        self.is_open = False
+        if self.watch is not None:
+            self.watch.stir()
+
+    def note_acquired(self, name: TopicIdPartition, live: LiveSharePartition, now_ms: int) -> None:
+        """Record that the member holds records of a partition."""
+        self._holding[live] = None
+        self._since_ms.setdefault(name, now_ms)
+
+    def holding(self) -> list[LiveSharePartition]:
+        """Return the partitions in which the member has locks."""
+        member_id = self.key.member_id
+        self._holding = {
+            live: None
+            for live in self._holding
+            if not live.is_given_up and live.partition.locks_of(member_id)
+        }
+        return list(self._holding)
+
+    def held_count(self) -> int:
+        """Return the number of records that the member holds, and still knows of.
+
+        A client that has dropped a partition, or begun its session again, acknowledges none of its
+        earlier records. They must not keep it from getting others.
+        """
+        count = 0
+        for live in self.holding():
+            since_ms = self._since_ms.get(live.key[1:])
+            if since_ms is not None and not live.is_outdated:
+                locks = live.partition.locks_of(self.key.member_id)
+                count += sum(run.last - run.first + 1 for run in locks if run.since_ms >= since_ms)
+        return count
+
 
 class ShareSessions:
     """All sessions of a broker."""
@@ -58,29 +120,36 @@ class ShareSessions:
     def __init__(self, count_max: int) -> None:
         self._count_max = count_max
         self._sessions: dict[SessionKey, ShareSession] = {}
+        # By the identity of their client.
+        self._of_client: dict[int, dict[SessionKey, ShareSession]] = {}
+        self._has_any = asyncio.Event()
 
-    def __contains__(self, key: SessionKey) -> bool:
-        return key in self._sessions
+    def __iter__(self) -> Iterator[ShareSession]:
+        """Iterate over a snapshot of the sessions."""
+        return iter(list(self._sessions.values()))
+
+    async def until_any(self) -> None:
+        """Wait until there is a session. That may be now."""
+        if not self._sessions:
+            self._has_any.clear()
+            await self._has_any.wait()
 
     def get(self, key: SessionKey) -> ShareSession | None:
-        """Return a member's session, if it is open."""
+        """Return a member's session, if it has one."""
         return self._sessions.get(key)
 
-    def is_of(self, key: SessionKey, client: Client) -> bool:
-        """Whether a member has a session on this connection."""
-        session = self._sessions.get(key)
-        return session is not None and session.client is client
+    def of(self, client: Client) -> list[ShareSession]:
+        """Return the sessions of a connection."""
+        return list(self._of_client.get(id(client), {}).values())
 
-    def begin(
-        self, key: SessionKey, client: Client, now_ms: int, client_id: str = ""
-    ) -> ShareSession | ErrorCode:
-        """Open a session, replacing the member's previous session if there is one."""
-        self._sessions.pop(key, None)
+    def add(self, session: ShareSession) -> bool:
+        """Add the session of a member that has none. Return False if there are too many."""
         if len(self._sessions) >= self._count_max:
-            return ErrorCode.share_session_limit_reached
-        session = self._sessions[key] = ShareSession(client, client_id)
-        session.used_ms = now_ms
-        return session
+            return False
+        self._sessions[session.key] = session
+        self._of_client.setdefault(id(session.client), {})[session.key] = session
+        self._has_any.set()
+        return True
 
     def find(self, key: SessionKey, epoch: int, now_ms: int) -> ShareSession | ErrorCode:
         """Return a request's session, or an error code.
@@ -96,14 +165,13 @@ class ShareSessions:
         session.advance()
         return session
 
-    def end(self, key: SessionKey) -> None:
-        """Close a session, if it is open."""
-        self._sessions.pop(key, None)
-
-    def of(self, client: Client) -> list[SessionKey]:
-        """Return the sessions of a connection."""
-        return [key for key, session in self._sessions.items() if session.client is client]
-
-    def last_uses(self) -> list[tuple[SessionKey, int]]:
-        """Return each session's key, with the time of its last request in ms."""
-        return [(key, session.used_ms) for key, session in self._sessions.items()]
+    def remove(self, session: ShareSession) -> bool:
+        """Close a session, and return whether it was still there."""
+        if self._sessions.get(session.key) is not session:
+            return False
+        session.close()
+        of_client = self._of_client[id(session.client)]
+        del self._sessions[session.key], of_client[session.key]
+        if not of_client:
+            del self._of_client[id(session.client)]
+        return True

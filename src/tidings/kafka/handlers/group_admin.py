@@ -52,6 +52,7 @@ from tidings.pacing import Pace
 from tidings.protocol.security.acls import ResourceType
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
+from tidings.topics.share_documents import forget_partitions
 
 _TYPES = {
     GroupDocument: "classic",
@@ -271,7 +272,7 @@ async def delete_groups(broker: Broker, context: Context, request: Entity) -> di
             deleted.add(group_id)
     try:
         if deleted:
-            await broker.sharing.forget(lambda key: key.group_id in deleted)
+            await forget_partitions(broker.log, lambda key: key.group_id in deleted)
     except TidingsError as error:
         codes |= {name: code_of_failure(error) for name in codes if name in deleted}
     return {

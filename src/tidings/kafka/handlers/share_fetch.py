@@ -2,9 +2,11 @@
 
 v2  a member may request an exact number of records, and renew its locks
 
-`tidings.kafka.groups.sharing` does the work. This module handles sessions and wire fields.
+`tidings.kafka.groups.sharing` has the parts that do the work. This module handles sessions and wire
+fields.
 """
 
+import asyncio
 import sys
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -18,8 +20,14 @@ from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
-from tidings.kafka.groups.share_sessions import BEGINS, ENDS, SessionKey, ShareSession
-from tidings.kafka.groups.sharing import FetchedShare, FetchLimits
+from tidings.kafka.groups.share_delivery import FetchedShare, FetchLimits
+from tidings.kafka.groups.share_sessions import (
+    BEGINS,
+    ENDS,
+    MEMBER_ID_LENGTH_MAX,
+    SessionKey,
+    ShareSession,
+)
 from tidings.kafka.handlers.fetch_planning import READING_S_MAX
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
@@ -28,6 +36,9 @@ from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.batches.stamping import stamp_batches
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
+
+REFUSAL_DELAY_S_MAX = 5.0
+"""How long a fetch that gets no session waits for that answer."""
 
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
@@ -46,8 +57,11 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     )
     if (acknowledgements and request.share_session_epoch == BEGINS) or _renews_and_fetches(request):
         return await _answer(broker, context, request, error=ErrorCode.invalid_request)
-    session = _session(broker, context, request, session_key)
+    session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
+        if session is ErrorCode.share_session_limit_reached:
+            # Clients try again at once.
+            await asyncio.sleep(min(request.max_wait.total_seconds(), REFUSAL_DELAY_S_MAX))
         return await _answer(broker, context, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
     added: dict[TopicIdPartition, FetchedShare] = {}
@@ -57,12 +71,12 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     # Remove them last, because a forgotten partition may also carry its final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
-            session.partitions.pop(name, None)
+            session.forget(name)
             added.pop(name, None)
     outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
     shares: Mapping[TopicIdPartition, FetchedShare] = {}
     if request.share_session_epoch == ENDS:
-        broker.sharing.end_session(session_key)
+        broker.sharing.keeper.end(session, is_lost=False)
     elif not field(request, "is_renew_ack", default=False):
         limits = FetchLimits(
             records_max=request.max_records,
@@ -72,13 +86,11 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
             reading_s_max=READING_S_MAX,
         )
-        if locks_max := broker.group_configs.of(session_key.group_id).share_member_locks_max:
-            limits = limits._replace(records_max=min(limits.records_max, locks_max), is_strict=True)
         names = [*session.partitions]
         if not added:
             may_read = partial(_may_read, broker, context)
-            shares = await broker.sharing.fetch_backlog(session_key, names, limits, may_read)
-        shares = shares or await _fetch_all(broker, context, session_key, names, limits)
+            shares = await broker.sharing.delivery.fetch_backlog(session, names, limits, may_read)
+        shares = shares or await _fetch_all(broker, context, session, names, limits)
         session.requeue([name for name, share in shares.items() if share.acquired])
         shares = {**added, **shares}
     return await _answer(broker, context, request, outcomes=outcomes, handed=shares)
@@ -87,7 +99,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
 async def _fetch_all(
     broker: Broker,
     context: Context,
-    session_key: SessionKey,
+    session: ShareSession,
     names: Sequence[TopicIdPartition],
     limits: FetchLimits,
 ) -> dict[TopicIdPartition, FetchedShare]:
@@ -100,7 +112,7 @@ async def _fetch_all(
                 allowed.append(name)
             else:
                 refused[name] = FetchedShare(ErrorCode.topic_authorization_failed)
-    return refused | await broker.sharing.fetch(session_key, allowed, limits)
+    return refused | await broker.sharing.delivery.fetch(session, allowed, limits)
 
 
 async def share_acknowledge(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
@@ -109,12 +121,12 @@ async def share_acknowledge(broker: Broker, context: Context, request: Entity) -
         SessionKey(request.group_id or "", request.member_id or ""),
         await _acknowledgements(request),
     )
-    session = _session(broker, context, request, session_key)
+    session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         return await _answer(broker, context, request, error=session)
     outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
     if request.share_session_epoch == ENDS:
-        broker.sharing.end_session(session_key)
+        broker.sharing.keeper.end(session, is_lost=False)
     return await _answer(broker, context, request, outcomes=outcomes)
 
 
@@ -125,23 +137,22 @@ def _renews_and_fetches(request: Entity) -> bool:
     )
 
 
-def _session(
+async def _session(
     broker: Broker, context: Context, request: Entity, session_key: SessionKey
 ) -> ShareSession | ErrorCode:
     """Return the session of a request, or the error code."""
-    epoch, sessions = request.share_session_epoch, broker.sharing.sessions
-    if not session_key.group_id or not session_key.member_id:
+    epoch, keeper = request.share_session_epoch, broker.sharing.keeper
+    if not session_key.group_id:
         return ErrorCode.invalid_request
     if not context.allows(READ_GROUP, session_key.group_id):
         return ErrorCode.group_authorization_failed
-    broker.sharing.end_idle_sessions()
+    if not 0 < len(session_key.member_id) <= MEMBER_ID_LENGTH_MAX:
+        return ErrorCode.invalid_request
     if epoch != BEGINS:
-        return sessions.find(session_key, epoch, loop_now_ms())
+        return keeper.sessions.find(session_key, epoch, loop_now_ms())
     if not hasattr(request, "max_records"):
         return ErrorCode.invalid_share_session_epoch
-    if not sessions.is_of(session_key, context.client):
-        broker.sharing.end_session(session_key)
-    return sessions.begin(session_key, context.client, loop_now_ms(), context.client_id or "")
+    return await keeper.begin(session_key, context.client, context.client_id or "")
 
 
 def _names(topic: Entity, partitions: Iterable[int]) -> list[TopicIdPartition]:
@@ -199,10 +210,7 @@ async def _acknowledge(
     session_key: SessionKey,
     acknowledgements: Acknowledgements,
 ) -> dict[TopicIdPartition, ErrorCode]:
-    may_renew = (
-        field(request, "is_renew_ack", default=False)
-        and broker.group_configs.of(session_key.group_id).share_may_renew
-    )
+    may_renew = field(request, "is_renew_ack", default=False)
     outcomes: dict[TopicIdPartition, ErrorCode] = {}
     allowed: dict[TopicIdPartition, list[Acknowledgement]] = {}
     async for name, batches in Pace().over(acknowledgements.items()):

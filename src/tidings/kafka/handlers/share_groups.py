@@ -14,13 +14,10 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.document import ShareGroupDocument
 from tidings.core.membership.messages import JOINS, LEAVES, ConsumerHeartbeat, GroupError
-from tidings.core.sharing import (
-    SharePartitionDocument,
-    encode_share_partition,
-)
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
+from tidings.kafka.groups.share_sessions import MEMBER_ID_LENGTH_MAX
 from tidings.kafka.handlers.consumer_groups import describe, heartbeat_response
 from tidings.kafka.handlers.group_admin import not_found_text, with_operations
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, error_fields, lacking
@@ -35,7 +32,14 @@ from tidings.kafka.security.rights import (
 from tidings.pacing import Pace, slices
 from tidings.protocol.wire.schema import Entity
 from tidings.topics.progress import progress_in
-from tidings.topics.share_documents import STORAGE_FULL, ShareKey, stored_keys
+from tidings.topics.share_documents import (
+    STORAGE_FULL,
+    ShareKey,
+    forget_partitions,
+    is_storage_full,
+    set_start_offsets,
+    stored_keys,
+)
 from tidings.types import TopicPartition
 
 _NO_OFFSET = -1
@@ -50,7 +54,7 @@ async def share_group_heartbeat(
     except ItemError as refusal:
         return error_fields(refusal)
     is_new = request.member_epoch == JOINS and request.group_id not in broker.log.state.groups
-    if is_new and broker.sharing.partitions.is_storage_full:
+    if is_new and is_storage_full(broker.log.state.shared):
         # Otherwise the group's members would silently wait for records forever.
         return error_fields(ItemError(ErrorCode.group_max_size_reached, STORAGE_FULL))
     settings = broker.group_configs.of(request.group_id)
@@ -63,6 +67,8 @@ async def share_group_heartbeat(
         session_timeout_ms=settings.share_session_timeout_ms,
         assignment_interval_ms=settings.share_assignment_interval_ms,
         topics=request.subscribed_topic_names,
+        # With several leaders, a member would get a job from each, and all but one would wait.
+        shares_all=bool(settings.sharing.member_locks_max) and len(broker.brokers.node_ids) == 1,
     )
     try:
         result = await broker.coordinator.share_heartbeat(request.group_id, heartbeat)
@@ -80,6 +86,7 @@ def _check_heartbeat(context: Context, request: Entity) -> None:
     wrong = {
         "GroupId is empty": not request.group_id,
         "MemberId is empty": not request.member_id,
+        "MemberId is too long": len(request.member_id) > MEMBER_ID_LENGTH_MAX,
         "MemberEpoch is below -1": request.member_epoch < LEAVES,
         "RackId is empty": request.rack_id == "",
         "SubscribedTopicNames is required when joining": joins
@@ -207,10 +214,10 @@ async def alter_share_group_offsets(
     try:
         _check_right(context, READ_GROUP, request.group_id)
         await _check_group(broker, request.group_id, may_be_new=True)
-        codes, documents = await _altered(broker, context, request)
-        if documents:
+        codes, offsets = await _altered(broker, context, request)
+        if offsets:
             await _begin_group(broker, request.group_id)
-            await broker.sharing.replace(documents)
+            await set_start_offsets(broker.log, offsets)
     except REFUSALS as refusal:
         return {**error_fields(refusal), "responses": []}
     return {
@@ -244,10 +251,10 @@ async def _begin_group(broker: Broker, group_id: str) -> None:
 
 async def _altered(
     broker: Broker, context: Context, request: Entity
-) -> tuple[dict[tuple[str, int], ErrorCode], dict[str, bytes | None]]:
-    """Return an error code for each partition, and the documents to store for the valid ones."""
+) -> tuple[dict[tuple[str, int], ErrorCode], dict[ShareKey, int]]:
+    """Return an error code for each partition, and the start offsets of the valid ones."""
     codes: dict[tuple[str, int], ErrorCode] = {}
-    documents: dict[str, bytes | None] = {}
+    offsets: dict[ShareKey, int] = {}
     state = broker.log.state
     requested = (
         (topic.topic_name, partition) for topic in request.topics for partition in topic.partitions
@@ -264,9 +271,9 @@ async def _altered(
                 codes[name] = ErrorCode.invalid_request
             else:
                 key = ShareKey(request.group_id, state.topics[name.topic].topic_id, name.partition)
-                document = SharePartitionDocument(partition.start_offset)
-                documents[key.document] = encode_share_partition(document)
-    return codes, documents
+                # Otherwise the group would report the earlier records as lost.
+                offsets[key] = max(partition.start_offset, state.log_start_offset(name))
+    return codes, offsets
 
 
 async def delete_share_group_offsets(
@@ -287,8 +294,8 @@ async def delete_share_group_offsets(
                 codes[topic.topic_name] = ErrorCode.unknown_topic_or_partition
             else:
                 topic_ids.add(topic_state.topic_id)
-        await broker.sharing.forget(
-            lambda key: key.group_id == request.group_id and key.topic_id in topic_ids
+        await forget_partitions(
+            broker.log, lambda key: key.group_id == request.group_id and key.topic_id in topic_ids
         )
     except REFUSALS as refusal:
         return {**error_fields(refusal), "responses": []}

@@ -2,8 +2,11 @@
 
 from collections.abc import Iterable, Sequence
 from functools import cache, partial
+from itertools import islice
 
+from tidings.core.sharing import Incident
 from tidings.kafka.broker import Broker
+from tidings.kafka.groups.share_incidents import GROUPS_MAX
 from tidings.kafka.job_counts import letter_count, partition_statuses
 from tidings.kafka.metrics.state import SERIES_MAX, partition_labels
 from tidings.pacing import Pace
@@ -19,6 +22,14 @@ _COUNTS = {
 }
 """For a part of a metric's name: the field of `PartitionStatus`, and its meaning."""
 
+_INCIDENTS = {
+    Incident.EXPIRED: "Records whose locks expired before a share group acknowledged them.",
+    Incident.ABANDONED: "Records whose holder disconnected, or was no longer a member.",
+    Incident.REJECTED: "Records that the members of a share group rejected.",
+    Incident.EXHAUSTED: "Records that a share group skipped at its delivery limit.",
+    Incident.DELETED: "Records that were deleted before a share group had finished them.",
+}
+
 
 class GroupMetrics:
     """Computes the metrics."""
@@ -33,7 +44,6 @@ class GroupMetrics:
         shares = await self._share_families([each for each in progress if each.is_share])
         state = broker.log.state
         ends = ((each, state.end_offset(each.partition)) for each in progress)
-        exhausted = broker.sharing.exhausted.counts
         return [
             _gauge(
                 "tidings_groups",
@@ -56,12 +66,6 @@ class GroupMetrics:
                 ),
             ),
             *shares,
-            Family(
-                "tidings_share_exhausted_records_total",
-                "counter",
-                "Records that a share group skipped because they reached its delivery limit.",
-                [Sample(count, {"group": group}) for group, count in exhausted.items()],
-            ),
         ]
 
     async def _share_families(self, progress: Sequence[Progress]) -> list[Family]:
@@ -85,12 +89,27 @@ class GroupMetrics:
             if status.oldest_age_ms is not None or not each.lag
         )
         letters, count_of = [], cache(partial(letter_count, broker))
-        async for group_id in Pace().over(dict.fromkeys(each.group_id for each in progress)):
+        groups = dict.fromkeys((each.group_id for each in progress), 0)
+        async for group_id in Pace().over(groups):
             topic = broker.group_configs.of(group_id).dead_letter_topic
             if (count := count_of(topic)) is not None:
                 letters.append(Sample(count, {"group": group_id, "topic": topic}))
+        # A counter that first appears with its first incident would not seem to increase.
+        incidents = (
+            Family(
+                f"tidings_share_{incident.name.lower()}_records_total",
+                "counter",
+                _INCIDENTS[incident],
+                [
+                    Sample(count, {"group": group_id})
+                    for group_id, count in (dict(islice(groups.items(), GROUPS_MAX)) | own).items()
+                ],
+            )
+            for incident, own in broker.sharing.incidents.counts.items()
+        )
         return [
             *counts,
+            *incidents,
             _gauge(
                 "tidings_share_oldest_unfinished_seconds",
                 "The time since a share group's oldest unfinished batch was appended, or 0.",

@@ -213,6 +213,7 @@ class Connection(asyncio.Protocol):
                 self.data_received(data)
         hang_up(self._transport)
         self._note_closed()
+        self._broker.sharing.keeper.note_disconnect(self._peer.client)
         if self._silence is not None:
             self._silence.cancel()
         self._state = _LOST
@@ -344,6 +345,10 @@ class Connection(asyncio.Protocol):
         else:
             timeout_s = settings.idle_patience_s
         if now_s - self._last_s > timeout_s:
+            is_stalled = self._unsent_bytes or self.has_partial_request()
+            if not is_stalled and self._broker.sharing.keeper.holds_records(self._peer.client):
+                # A worker sends nothing here until its job is done, and its locks would end (H8).
+                return
             logger.info("closed the connection of %s, which was idle", self._host)
             self.abort()
 
@@ -634,7 +639,7 @@ class Connection(asyncio.Protocol):
         if self._state is _LOST:
             left_bytes, self._received_bytes = self._received_bytes, 0
             self._connections.remove(self, left_bytes)
-            self._broker.sharing.note_departure(self._peer.client)
+            self._broker.sharing.keeper.note_departure(self._peer.client)
         else:
             self._transport.close()
 

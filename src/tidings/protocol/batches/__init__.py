@@ -8,6 +8,7 @@
 - `stamping` joins batches into the records field of a Fetch response.
 - `fetched` splits that field into batches.
 - `gaps` builds batches that cover offsets without records.
+- `slices` builds a batch with only some records of another.
 - `record_times` finds records by timestamp.
 - `compression` compresses and decompresses, with a size limit.
 - `partitioning` chooses the partition of a key, as Kafka's producers do.

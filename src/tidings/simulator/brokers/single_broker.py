@@ -5,8 +5,10 @@ This is much cheaper than `cluster_world`, so a run can have many more requests.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from random import Random
 
+from tidings.core.levels import NEWEST_LEVEL
 from tidings.core.pages import IN_SEGMENTS, PageFormat
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log
@@ -19,6 +21,7 @@ from tidings.simulator.nodes.storage import MemoryStorage
 from tidings.simulator.plan import Plan
 from tidings.simulator.trace import Trace
 from tidings.simulator.world import Links, SimNode, World
+from tidings.topics.share_retention import first_unfinished
 
 
 class NoResponse(Exception):
@@ -48,6 +51,8 @@ class SingleBrokerWorld(World[SingleBroker]):
         super().__init__(plan, tasks, trace, FaultModel(plan, trace), [SingleBroker("n0")])
         self.network = Links()
         self.storage: MemoryStorage = MemoryStorage(plan)
+        self.known_level = NEWEST_LEVEL
+        """The highest format level that the broker may use."""
         self._settings = settings
 
     @property
@@ -70,7 +75,9 @@ class SingleBrokerWorld(World[SingleBroker]):
             rng=Random(f"{self.plan.seed}/life {life.number}"),
             settings=self.plan.settings,
             page_format=self.page_format,
+            known_level=lambda: self.known_level,
         )
+        log.hold_records(partial(first_unfinished, log))
         node.broker = Broker(log, node.clock, self._settings, cluster_id="simulated")
         node.begun_s = asyncio.get_running_loop().time()
         life.task = self._tasks.create_task(self._live(node))

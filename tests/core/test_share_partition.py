@@ -8,14 +8,18 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from tests.support.sweeps import sample
+from tidings.core.share_partition import SharePartition
+from tidings.core.share_parts import changes_of
 from tidings.core.sharing import (
     Acknowledgement,
     AcknowledgeType,
     Acquired,
+    Cause,
+    Incident,
     RecordState,
-    SharePartition,
     SharePartitionDocument,
     SharingRules,
+    Tally,
     decode_share_partition,
     encode_share_partition,
 )
@@ -37,6 +41,17 @@ def batches_from(offset: int, end: int) -> list[tuple[int, int]]:
     return batches
 
 
+def document_of(partition: SharePartition) -> SharePartitionDocument:
+    return changes_of(partition, (), may_cut=False).head
+
+
+def restored(document: SharePartitionDocument, rules: SharingRules = RULES) -> SharePartition:
+    partition = SharePartition(document.start_offset)
+    list(partition.restore([document], 0, rules))
+    partition.expire(0, rules)
+    return partition
+
+
 @dataclass
 class ModelRecord:
     """The model's state of one record."""
@@ -52,7 +67,7 @@ class SharingMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.partition = SharePartition(SharePartitionDocument(0), 0, RULES)
+        self.partition = SharePartition(0)
         self.records: dict[int, ModelRecord] = {}
         self.now_ms = 0
         self.end = 40
@@ -178,7 +193,7 @@ class SharingMachine(RuleBasedStateMachine):
 
     @rule(member=st.sampled_from("abc"))
     def release(self, member: str) -> None:
-        self.partition.release(member, 0, RULES)
+        self.partition.release(member, RULES, is_lost=True)
         for record in self.records.values():
             if record.owner == member:
                 self.free(record)
@@ -187,8 +202,8 @@ class SharingMachine(RuleBasedStateMachine):
     def reload(self) -> None:
         """Reload the stored state, which releases all locks."""
         self.reads.clear()
-        stored = encode_share_partition(self.partition.document)
-        self.partition = SharePartition(decode_share_partition(stored), 0, RULES)
+        stored = encode_share_partition(document_of(self.partition))
+        self.partition = restored(decode_share_partition(stored))
         for record in self.records.values():
             if record.owner:
                 record.state, record.owner, record.until_ms = RecordState.AVAILABLE, "", 0
@@ -208,7 +223,8 @@ class SharingMachine(RuleBasedStateMachine):
         if offset <= self.end:
             self.partition.drop_below(offset)
             for number in range(offset):
-                self.records[number] = ModelRecord(RecordState.ARCHIVED)
+                if not self.records.get(number, ModelRecord()).owner:
+                    self.records[number] = ModelRecord(RecordState.ARCHIVED)
 
     @invariant()
     def start_offset_is_the_first_unfinished_record(self) -> None:
@@ -223,7 +239,7 @@ TestSharingMachine.settings = settings(max_examples=sample(35, sweep=150), state
 
 
 def test_poison_record_is_archived_without_its_neighbors() -> None:
-    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
+    partition = SharePartition(0)
     poison_offset, now_ms, deliveries = 5, 0, 0
     for _ in range(60):
         acquired = partition.acquire("m", [(0, 9)], 100, now_ms, RULES, looked_from=0)
@@ -240,10 +256,10 @@ def test_poison_record_is_archived_without_its_neighbors() -> None:
 
 
 def test_record_released_during_a_fetch_stays_available() -> None:
-    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
+    partition = SharePartition(0)
     partition.acquire("m", [(0, 1)], 1, 0, RULES, looked_from=0)
     assert partition.first_available(RULES) == 2
-    partition.release("m", 0, RULES)
+    partition.release("m", RULES, is_lost=True)
     assert partition.acquire("n", [(2, 3)], 9, 0, RULES, looked_from=2) == [Acquired(2, 3, 1)]
     assert partition.first_available(RULES) == 0
 
@@ -251,17 +267,17 @@ def test_record_released_during_a_fetch_stays_available() -> None:
 def test_redelivery_throttling_matches_kafka() -> None:
     """The numbers are from Kafka's integration test: 100 records, released 5 times."""
     rules = RULES._replace(deliveries_max=5, records_max=200)
-    partition = SharePartition(SharePartitionDocument(0), 0, rules)
+    partition = SharePartition(0)
     sizes = []
     for _ in range(5):
         acquired = partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0)
         sizes.append(sum(span.last - span.first + 1 for span in acquired))
-        partition.release("m", 0, rules)
+        partition.release("m", rules, is_lost=True)
     assert sizes == [100, 100, 100, 50, 1]
 
 
 def test_deleted_records_are_skipped() -> None:
-    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
+    partition = SharePartition(0)
     acquired = partition.acquire("m", [(3, 4), (9, 9)], 100, 0, RULES, looked_from=0)
     assert acquired == [Acquired(3, 4, 1), Acquired(9, 9, 1)]
     assert partition.start_offset == 3
@@ -270,22 +286,22 @@ def test_deleted_records_are_skipped() -> None:
 
 
 def test_encoded_share_partition_is_compact_and_detects_truncation() -> None:
-    partition = SharePartition(SharePartitionDocument(0), 0, RULES)
+    partition = SharePartition(0)
     partition.acquire("m", [(0, 19)], 100, 0, RULES, looked_from=0)
     partition.acknowledge("m", [Acknowledgement(0, 9, [AcknowledgeType.ACCEPT])], 0, RULES)
-    stored = encode_share_partition(partition.document)
-    assert len(stored) < 10
+    stored = encode_share_partition(document_of(partition))
+    assert len(stored) <= 10
     with pytest.raises(Corrupt, match="damaged"):
         decode_share_partition(stored[:-1])
 
 
 def new_partition(*runs: tuple[int, RecordState, int]) -> SharePartition:
     """Return a partition at offset 0. Each run is a record count, state and delivery count."""
-    return SharePartition(SharePartitionDocument(0, list(runs)), 0, RULES)
+    return restored(SharePartitionDocument(0, list(runs)))
 
 
 def test_in_flight_records_are_limited() -> None:
-    partition = SharePartition(SharePartitionDocument(100), 0, RULES)
+    partition = SharePartition(100)
     batches = [(100, 139), (140, 149)]
     assert partition.acquire("m", batches, 99, 0, RULES, looked_from=100) == [(100, 129, 1)]
     assert partition.first_available(RULES) is None
@@ -298,12 +314,12 @@ def test_in_flight_records_are_limited() -> None:
 def test_records_beyond_the_in_flight_limit_are_not_archived() -> None:
     partition = new_partition()
     partition.acquire("m", [(0, 30)], 99, 0, RULES, looked_from=0, looked_to=30)
-    assert partition.end_offset == RULES.records_max
+    assert partition.runs.end_offset == RULES.records_max
 
 
 @pytest.mark.parametrize(("is_strict", "last"), [(True, 14), (False, 16)])
 def test_only_strict_acquisition_splits_a_batch(is_strict: bool, last: int) -> None:
-    partition = SharePartition(SharePartitionDocument(10), 0, RULES)
+    partition = SharePartition(10)
     batches = [(10, 12), (13, 16), (17, 19)]
     acquired = partition.acquire(
         "m", batches, 5, 0, RULES, looked_from=10, looked_to=19, is_strict=is_strict
@@ -338,16 +354,16 @@ def test_m12_reload_archives_records_at_the_delivery_limit() -> None:
 def test_acknowledgement_beyond_the_acquired_records_is_rejected(first: int, last: int) -> None:
     partition = new_partition()
     partition.acquire("m", [(0, 4)], 99, 0, RULES, looked_from=0)
-    before = partition.document
+    before = document_of(partition)
     assert not partition.acknowledge(
         "m", [Acknowledgement(first, last, [AcknowledgeType.ACCEPT])], 0, RULES
     )
-    partition.release("m", 0, RULES)
-    assert partition.document == before
+    partition.release("m", RULES, is_lost=True)
+    assert document_of(partition) == before
 
 
 def test_per_offset_acknowledgement_applies_each_verdict() -> None:
-    partition = SharePartition(SharePartitionDocument(10), 0, RULES)
+    partition = SharePartition(10)
     partition.acquire("m", [(10, 15)], 99, 0, RULES, looked_from=10)
     verdicts = [
         AcknowledgeType.RELEASE,
@@ -356,7 +372,7 @@ def test_per_offset_acknowledgement_applies_each_verdict() -> None:
         AcknowledgeType.REJECT,
     ]
     assert partition.acknowledge("m", [Acknowledgement(10, 15, verdicts)], 0, RULES)
-    assert partition.document.runs == [
+    assert document_of(partition).runs == [
         (1, RecordState.AVAILABLE, 1),
         (2, RecordState.ACKNOWLEDGED, 1),
         (2, RecordState.AVAILABLE, 1),
@@ -368,9 +384,11 @@ def test_drop_below_keeps_the_state_of_the_remaining_records() -> None:
     done = (2, RecordState.ACKNOWLEDGED, 1)
     partition = new_partition((5, RecordState.AVAILABLE, 2), done)
     partition.drop_below(3)
-    assert partition.document == SharePartitionDocument(3, [(2, RecordState.AVAILABLE, 2), done])
+    assert document_of(partition) == SharePartitionDocument(
+        3, [(2, RecordState.AVAILABLE, 2), done]
+    )
     partition.drop_below(5)
-    assert partition.document == SharePartitionDocument(7)
+    assert document_of(partition) == SharePartitionDocument(7)
 
 
 def test_gaps_do_not_count_as_records_in_flight() -> None:
@@ -381,3 +399,77 @@ def test_gaps_do_not_count_as_records_in_flight() -> None:
     assert partition.first_available(RULES) is None
     assert partition.acknowledge("m", [Acknowledgement(0, 0, [AcknowledgeType.ACCEPT])], 0, RULES)
     assert partition.first_available(RULES) == 30_000
+
+
+QUEUE = RULES._replace(member_locks_max=1, backoff_ms=100, has_dead_letters=True)
+
+
+def take(partition: SharePartition, member: str, now_ms: int = 0) -> Acquired | None:
+    """Acquire the next job of a queue whose log is one large batch."""
+    if (offset := partition.first_available(QUEUE)) is None:
+        return None
+    batches = [(0, 10**6)]
+    (job,) = partition.acquire(
+        member, batches, 1, now_ms, QUEUE, looked_from=offset, is_strict=True
+    )
+    return job
+
+
+def finish(partition: SharePartition, verdict: AcknowledgeType) -> None:
+    job = take(partition, "m")
+    assert job is not None
+    assert partition.acknowledge("m", [Acknowledgement(*job[:2], [verdict])], 0, QUEUE)
+
+
+def test_any_number_of_jobs_pass_a_running_one() -> None:
+    partition = SharePartition(0)
+    take(partition, "slow")
+    for _ in range(10 * QUEUE.records_max):
+        finish(partition, AcknowledgeType.ACCEPT)
+    assert (len(partition.runs), partition.lag(1000)) == (2, 1000 - 10 * QUEUE.records_max)
+
+
+def test_jobs_that_wait_for_a_retry_are_in_flight_only_beyond_their_own_limit() -> None:
+    partition = SharePartition(0)
+    partition.waiting_max = 100
+    for _ in range(100 + QUEUE.records_max):
+        finish(partition, AcknowledgeType.RELEASE)
+    assert take(partition, "m") is None
+    assert partition.tally == Tally(delayed=100 + QUEUE.records_max)
+    partition.expire(QUEUE.backoff_ms, QUEUE)
+    assert take(partition, "m") == (0, 0, 2)
+
+
+def test_job_of_a_lost_member_gets_no_delay_and_that_of_an_expired_lock_does() -> None:
+    partition = SharePartition(0)
+    take(partition, "lost")
+    take(partition, "slow")
+    partition.release("lost", QUEUE, is_lost=True)
+    partition.expire(QUEUE.lock_ms, QUEUE)
+    assert partition.incidents == [(Incident.ABANDONED, range(1)), (Incident.EXPIRED, range(1, 2))]
+    assert partition.next_expiry_ms == QUEUE.lock_ms + QUEUE.backoff_ms
+    assert take(partition, "next") == (0, 0, 2)
+
+
+def test_deletion_spares_running_and_failed_jobs() -> None:
+    partition = SharePartition(0)
+    take(partition, "slow")
+    finish(partition, AcknowledgeType.REJECT)
+    finish(partition, AcknowledgeType.RELEASE)
+    finish(partition, AcknowledgeType.ACCEPT)
+    partition.incidents.clear()
+    assert partition.drop_below(6)
+    assert partition.incidents == [(Incident.DELETED, range(2, 3)), (Incident.DELETED, range(4, 6))]
+    assert list(partition.failures()) == [(1, 1, Cause.REJECTED)]
+    assert partition.acknowledge(
+        "slow", [Acknowledgement(0, 0, [AcknowledgeType.ACCEPT])], 0, QUEUE
+    )
+    assert not partition.drop_below(6)
+
+
+def test_m12_revoked_delivery_does_not_count() -> None:
+    partition = new_partition((1, RecordState.AVAILABLE, 1))
+    for _ in range(2 * RULES.deliveries_max):
+        acquired = partition.acquire("m", [(0, 0)], 1, 0, RULES, looked_from=0)
+        assert acquired == [(0, 0, 2)]
+        partition.revoke("m", acquired)

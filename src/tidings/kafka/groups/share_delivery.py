@@ -1,0 +1,363 @@
+"""Delivers records to the members of share groups, from the partitions that this broker leads."""
+
+import asyncio
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+from typing import NamedTuple
+
+import msgspec
+from kio.schema.errors import ErrorCode
+
+from tidings.core.isolation import AbortedTransaction
+from tidings.core.membership.assignors import TopicIdPartition
+from tidings.core.sharing import Acquired
+from tidings.core.space import Space
+from tidings.engine.calls.base import reader_of
+from tidings.engine.log import Log
+from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.shared_walks import PARTY_MAX, Upcoming
+from tidings.errors import Conflict, TidingsError
+from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
+from tidings.kafka.groups.led_partitions import LedPartitions, error_code, for_each
+from tidings.kafka.groups.live_group import loop_now_ms
+from tidings.kafka.groups.live_share_partition import LiveSharePartition
+from tidings.kafka.groups.share_reads import ShareReader, containing
+from tidings.kafka.groups.share_sessions import ShareSession
+from tidings.pacing import ITEMS_PER_SLICE, slices
+from tidings.protocol.batches.record_batch import read_header
+from tidings.topics.aborted import is_aborted
+from tidings.topics.share_documents import ShareKey
+from tidings.types import Offset, TopicPartition
+
+FEW_PARTITIONS = 32
+"""Every fetch checks all partitions of a member that has at most this many."""
+
+
+class FetchLimits(NamedTuple):
+    """The limits of a ShareFetch request."""
+
+    records_max: int
+    bytes_max: int
+    wait_ms: int
+    is_strict: bool
+    """Whether `records_max` is a strict limit; otherwise batches are delivered whole."""
+    min_bytes: int = 1
+    reading_s_max: float = math.inf
+    """After this time, a response that has a result leaves out the remaining partitions."""
+
+
+class FetchedShare(msgspec.Struct, frozen=True):
+    """The result of a ShareFetch for one partition."""
+
+    error: ErrorCode = ErrorCode.none
+    acquired: Sequence[Acquired] = ()
+    batches: Sequence[RecordBatch] = ()
+
+    @property
+    def record_count(self) -> int:
+        """The number of records that are locked for the member."""
+        return sum(run.last - run.first + 1 for run in self.acquired)
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of the batches."""
+        return sum(len(batch.data) for batch in self.batches)
+
+
+_NOTHING = FetchedShare()
+
+
+class _NeedsAll(Exception):
+    """A partition must be loaded, or has an error."""
+
+
+class _Queued(NamedTuple):
+    name: TopicIdPartition
+    live: LiveSharePartition
+    topic_partition: TopicPartition
+
+
+class ShareDelivery:
+    """Serves the fetches of all share groups."""
+
+    def __init__(
+        self, log: Log, configs: GroupConfigs, partitions: LedPartitions, reader: ShareReader
+    ) -> None:
+        self._log = log
+        self._configs = configs
+        self._partitions = partitions
+        self._reader = reader
+
+    async def fetch(
+        self, session: ShareSession, names: Sequence[TopicIdPartition], limits: FetchLimits
+    ) -> dict[TopicIdPartition, FetchedShare]:
+        """Acquire records for a member, waiting while fewer than `min_bytes` are available.
+
+        Partitions without records or errors are left out.
+        """
+        settings = self._configs.of(session.key.group_id)
+        if limits.records_max <= 0 or limits.bytes_max <= 0:
+            return {}
+        queue, fetched = await self._find_all(session.key.group_id, names, settings)
+        end_ms = loop_now_ms() + limits.wait_ms
+        watched = queue if limits.wait_ms > 0 else []
+        with self._log.watch([queued.topic_partition for queued in watched]) as watch:
+            session.watch = watch
+            for _, live, topic_partition in watched:
+                live.watches[watch] = topic_partition
+            try:
+                while session.is_open:
+                    now_ms = loop_now_ms()
+                    if now_ms >= end_ms or self._has_enough(queue, limits, settings):
+                        fetched |= await self._acquire_all(
+                            session, len(queue), queue.__getitem__, limits, settings
+                        )
+                    if fetched or now_ms >= end_ms:
+                        break
+                    now_ms, due_ms = loop_now_ms(), end_ms
+                    for _, live, _ in queue:
+                        live.expire(now_ms, settings.sharing)
+                        due_ms = min(due_ms, live.partition.next_expiry_ms or due_ms)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout((due_ms - now_ms) / 1000):
+                            await watch.wait()
+                    if due_ms <= now_ms:
+                        # More delays have ended than one step may handle.
+                        await asyncio.sleep(0)
+                return fetched
+            finally:
+                session.watch, session.used_ms = None, loop_now_ms()
+                for _, live, _ in watched:
+                    del live.watches[watch]
+
+    async def fetch_backlog(
+        self,
+        session: ShareSession,
+        names: Sequence[TopicIdPartition],
+        limits: FetchLimits,
+        may_read: Callable[[TopicIdPartition], bool],
+    ) -> dict[TopicIdPartition, FetchedShare]:
+        """Like `fetch`, but check only the partitions up to those that fill the response.
+
+        The result is empty if the member needs `fetch`, which waits, and reports all errors.
+        """
+        if len(names) <= FEW_PARTITIONS or limits.min_bytes > 1:
+            return {}
+        group_id, partitions = session.key.group_id, self._partitions
+
+        def queued_at(place: int) -> _Queued | None:
+            name = names[place]
+            live = partitions.in_memory.loaded(ShareKey(group_id, *name))
+            if live is None or (topic_partition := partitions.name_of(name)) is None:
+                raise _NeedsAll
+            if live.partition.start_offset >= self._log.state.end_offset(topic_partition):
+                return None
+            if live.is_outdated or not (partitions.leads(topic_partition) and may_read(name)):
+                raise _NeedsAll
+            return _Queued(name, live, topic_partition)
+
+        settings = self._configs.of(group_id)
+        return await self._acquire_all(session, len(names), queued_at, limits, settings)
+
+    def _has_enough(
+        self, queue: Sequence[_Queued], limits: FetchLimits, settings: GroupSettings
+    ) -> bool:
+        """Whether a fetch should acquire records now, instead of waiting for more.
+
+        As in Kafka, all bytes after the first available record count, even those of locked records.
+        """
+        missing_bytes: float = min(limits.min_bytes, limits.bytes_max)
+        if missing_bytes <= 1:
+            return True
+        for _, live, topic_partition in queue:
+            if not self._partitions.is_usable(live, topic_partition):
+                return True
+            offset = live.partition.first_available(settings.sharing)
+            if offset is not None:
+                missing_bytes -= self._log.backlog_bytes(
+                    topic_partition, Offset(offset), is_committed=settings.share_reads_committed
+                )
+        return missing_bytes <= 0
+
+    async def _find_all(
+        self, group_id: str, names: Sequence[TopicIdPartition], settings: GroupSettings
+    ) -> tuple[list[_Queued], dict[TopicIdPartition, FetchedShare]]:
+        partitions = self._partitions
+        queue: list[_Queued] = []
+        refused: dict[TopicIdPartition, FetchedShare] = {}
+        async for chunk in slices(names):
+            missing = [name for name in chunk if not self._is_loaded(group_id, name)]
+            found = await for_each(missing, lambda name: partitions.find(group_id, name, settings))
+            for name in chunk:
+                outcome = found.get(name) or await partitions.find(group_id, name, settings)
+                if isinstance(outcome, ErrorCode):
+                    refused[name] = FetchedShare(outcome)
+                elif (topic_partition := partitions.name_of(name)) is not None:
+                    queue.append(_Queued(name, outcome, topic_partition))
+        return queue, refused
+
+    def _is_loaded(self, group_id: str, name: TopicIdPartition) -> bool:
+        live = self._partitions.in_memory.loaded(ShareKey(group_id, *name))
+        return live is not None and not live.is_outdated
+
+    async def _acquire_all(
+        self,
+        session: ShareSession,
+        count: int,
+        queued_at: Callable[[int], _Queued | None],
+        limits: FetchLimits,
+        settings: GroupSettings,
+    ) -> dict[TopicIdPartition, FetchedShare]:
+        """Acquire records from a queue of `count` partitions, until the limits are reached."""
+        results: dict[TopicIdPartition, FetchedShare] = {}
+        remaining = limits
+        if locks_max := settings.sharing.member_locks_max:
+            # A client may fetch while its application is busy. That job would wait for an hour.
+            room = min(limits.records_max, locks_max - session.held_count())
+            remaining = limits._replace(records_max=room, is_strict=True)
+        deadline_ms = loop_now_ms() + 1000 * limits.reading_s_max
+
+        def upcoming(first: int) -> Iterator[Upcoming]:
+            with suppress(_NeedsAll):
+                for place in islice(chain(range(first, count), range(first)), PARTY_MAX):
+                    if queued := queued_at(place):
+                        offset = queued.live.partition.first_available(settings.sharing)
+                        if offset is not None:
+                            yield Upcoming(queued.topic_partition, Offset(offset), 0)
+
+        for place in range(count):
+            if not (place + 1) % ITEMS_PER_SLICE:
+                await asyncio.sleep(0)
+            try:
+                if (queued := queued_at(place)) is None:
+                    continue
+            except _NeedsAll:
+                break
+            is_overdue = bool(results) and loop_now_ms() > deadline_ms
+            if is_overdue or remaining.records_max <= 0 or remaining.bytes_max <= 0:
+                break
+            name, live, topic_partition = queued
+            offset = live.partition.first_available(settings.sharing)
+            reader = reader_of(self._log)
+            if offset is not None and reader.needs_party(topic_partition, Offset(offset)):
+                reader.form_party(upcoming(place))
+            try:
+                fetched = await self._deliver(session, queued, remaining, settings)
+            except TidingsError as error:
+                fetched = FetchedShare(error_code(error))
+            if fetched is not _NOTHING:
+                results[name] = fetched
+                remaining = remaining._replace(
+                    records_max=remaining.records_max - fetched.record_count,
+                    bytes_max=remaining.bytes_max - fetched.size_bytes,
+                )
+        return results
+
+    async def _deliver(
+        self, session: ShareSession, queued: _Queued, limits: FetchLimits, settings: GroupSettings
+    ) -> FetchedShare:
+        """Acquire records from one partition, if the outcome of their delivery can be stored."""
+        live = queued.live
+        live.expire(loop_now_ms(), settings.sharing)
+        if self._readable(queued, settings) is None or live.has_failed:
+            return _NOTHING
+        if not await self._log.has_space_for(Space.DRAINING):
+            return _NOTHING
+        async with live.reading:
+            fetched = await self._acquire(session, queued, limits, settings)
+        if any(run.delivery_count > 1 for run in fetched.acquired):
+            try:
+                # A restart must not give a poison record more attempts (M12).
+                await live.save()
+            except BaseException:
+                live.partition.revoke(session.key.member_id, fetched.acquired)
+                live.note_change()
+                raise
+        elif not live.is_saved:
+            self._partitions.in_memory.save_soon(live)
+        return fetched
+
+    def _readable(self, queued: _Queued, settings: GroupSettings) -> tuple[int, int] | None:
+        """Return the first available offset and the end of the readable ones, if there are any.
+
+        Raises:
+            Conflict: Another broker has taken the partition over, or its topic was deleted.
+        """
+        _, live, topic_partition = queued
+        if not self._partitions.is_usable(live, topic_partition):
+            raise Conflict("another broker has become the leader of the partition")
+        state, partition = self._log.state, live.partition
+        log_start = state.log_start_offset(topic_partition)
+        if partition.start_offset < log_start and partition.drop_below(log_start):
+            live.note_change()
+        end = (
+            state.stable_offset(topic_partition)
+            if settings.share_reads_committed
+            else state.end_offset(topic_partition)
+        )
+        offset = partition.first_available(settings.sharing)
+        return (offset, end) if offset is not None and log_start <= offset < end else None
+
+    async def _acquire(
+        self, session: ShareSession, queued: _Queued, limits: FetchLimits, settings: GroupSettings
+    ) -> FetchedShare:
+        """Lock the next records, skipping transaction markers and aborted records."""
+        name, live, topic_partition = queued
+        rules, partition, tried_offset = settings.sharing, live.partition, None
+        while (span := self._readable(queued, settings)) and span[0] != tried_offset:
+            tried_offset, end = offset, _ = span
+            last = partition.last_needed(min(limits.records_max, rules.records_max), rules)
+            stored = await self._reader.read(
+                live.key, topic_partition, range(offset, last + 1), limits.bytes_max
+            )
+            batches = [batch for batch in stored if batch.base_offset < end]
+            readable, ranges = await self._deliverable(queued, batches, offset, settings)
+            if not session.is_open or live.has_failed:
+                break
+            if not batches or not self._partitions.is_usable(live, topic_partition):
+                continue
+            now_ms = loop_now_ms()
+            acquired = partition.acquire(
+                session.key.member_id,
+                chain.from_iterable(ranges),
+                limits.records_max,
+                now_ms,
+                rules,
+                looked_from=offset,
+                looked_to=batches[-1].last_offset,
+                is_strict=limits.is_strict,
+            )
+            if acquired:
+                session.note_acquired(name, live, now_ms)
+                if limits.is_strict:
+                    own = await self._reader.only(live.key, readable, acquired)
+                else:
+                    own = containing(readable, acquired)
+                return FetchedShare(ErrorCode.none, acquired, own)
+            # Reads from memory never wait, and there may be any number of aborted records.
+            await asyncio.sleep(0)
+        return _NOTHING
+
+    async def _deliverable(
+        self, queued: _Queued, batches: list[RecordBatch], offset: int, settings: GroupSettings
+    ) -> tuple[list[RecordBatch], list[Iterable[tuple[int, int]]]]:
+        """Leave out markers, empty and aborted batches. Also return the offsets with records."""
+        aborted: Sequence[AbortedTransaction] = ()
+        if settings.share_reads_committed and batches:
+            end = Offset(batches[-1].base_offset + 1)
+            aborted = self._log.state.aborted_between(queued.topic_partition, Offset(offset), end)
+        readable: list[RecordBatch] = []
+        ranges: list[Iterable[tuple[int, int]]] = []
+        for batch in batches:
+            header = read_header(batch.data)
+            if header.is_control or not header.record_count or is_aborted(batch, aborted):
+                continue
+            readable.append(batch)
+            if header.record_count > batch.last_offset - batch.base_offset:
+                ranges.append(((batch.base_offset, batch.last_offset),))
+            else:
+                ranges.append(await self._reader.record_ranges(queued.live.key, batch, offset))
+                await asyncio.sleep(0)
+        return readable, ranges

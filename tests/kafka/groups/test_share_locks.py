@@ -1,0 +1,123 @@
+"""How long a member keeps its locks (H8), if another broker coordinates its group."""
+
+import asyncio
+
+import pytest
+
+from tests.support.kafka.queue_cluster import Worker, queue_cluster, run_as_client
+from tidings.core.sharing import Incident
+
+SESSION_TIMEOUT_S = 45
+LOCK_S = 3600
+
+
+def with_running_job(test, monkeypatch, **settings):
+    """Run a test with a worker that holds job 0, the task of its heartbeats, and an idle worker."""
+
+    async def main():
+        async with queue_cluster(monkeypatch, **settings) as queue, asyncio.TaskGroup() as tasks:
+            busy, idle = Worker(queue, "busy"), Worker(queue, "idle")
+            beats = [tasks.create_task(worker.keep_beating()) for worker in (busy, idle)]
+            await queue.send(1)
+            assert await busy.poll() == [(0, 1)]
+            await test(busy, beats[0], idle)
+            for task in beats:
+                task.cancel()
+
+    run_as_client(main())
+
+
+async def seconds_until_redelivery(worker):
+    loop = asyncio.get_running_loop()
+    start_s = loop.time()
+    while not (jobs := await worker.poll(wait_ms=20_000)):
+        assert loop.time() < start_s + 2 * LOCK_S
+    assert jobs == [(0, 2)]
+    return loop.time() - start_s
+
+
+def incidents(worker):
+    counts = worker.queue.leader.sharing.incidents.counts
+    return {kind: groups.total() for kind, groups in counts.items() if groups}
+
+
+def test_job_outlasts_the_timeouts_of_sessions_and_connections(monkeypatch):
+    async def test(busy, _beats, idle):
+        for _ in range(10):
+            assert await idle.poll(wait_ms=20_000) == []
+        assert await busy.poll(accepts=[0]) == []
+        assert incidents(busy) == {}
+        # A connection without locks is closed as before.
+        await asyncio.sleep(200)
+        assert not list(busy.queue.leader.sharing.keeper.sessions)
+
+    with_running_job(test, monkeypatch, idle_patience_s=60)
+
+
+@pytest.mark.extended
+def test_lock_of_a_member_ends_after_an_hour(monkeypatch):
+    async def test(_busy, _beats, idle):
+        first_delay_s = 10
+        assert round(await seconds_until_redelivery(idle)) == LOCK_S + first_delay_s
+        assert incidents(idle) == {Incident.EXPIRED: 1}
+
+    with_running_job(test, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("end", "earliest_s", "latest_s"),
+    [
+        ("dies", 0, 1),
+        ("dies during a fetch", 0, 1),
+        ("leaves", 0, 4),
+        ("freezes", SESSION_TIMEOUT_S - 5, SESSION_TIMEOUT_S + 4),
+    ],
+)
+def test_job_of_a_worker_that_has_gone_is_delivered_again(end, earliest_s, latest_s, monkeypatch):
+    async def test(busy, beats, idle):
+        await asyncio.sleep(7)
+        beats.cancel()
+        if end == "dies during a fetch":
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(1):
+                    await busy.poll(wait_ms=30_000)
+        if end.startswith("dies"):
+            busy.fetches.close()
+        elif end == "leaves":
+            await busy.beat(epoch=-1)
+        assert earliest_s <= await seconds_until_redelivery(idle) <= latest_s
+        assert incidents(idle) == {Incident.ABANDONED: 1}
+
+    with_running_job(test, monkeypatch)
+
+
+def test_last_acknowledgement_may_arrive_just_after_the_member_has_left(monkeypatch):
+    async def test(busy, beats, _idle):
+        beats.cancel()
+        await busy.beat(epoch=-1)
+        await asyncio.sleep(0.9)
+        await busy.poll(accepts=[0])
+        await asyncio.sleep(5)
+        assert incidents(busy) == {}
+
+    with_running_job(test, monkeypatch)
+
+
+def test_client_that_fetches_ahead_leaves_the_next_job_to_an_idle_worker(monkeypatch):
+    async def test(busy, _beats, idle):
+        await busy.queue.send(2)
+        assert await busy.poll() == []
+        assert await idle.poll() == [(1, 1)]
+        assert await busy.poll(accepts=[0]) == [(2, 1)]
+
+    with_running_job(test, monkeypatch)
+
+
+def test_member_that_begins_its_session_again_is_not_held_up_by_its_former_job(monkeypatch):
+    async def test(busy, _beats, _idle):
+        await busy.queue.send(2)
+        busy.session_epoch = 0
+        assert await busy.poll() == [(1, 1)]
+        assert await busy.poll() == []
+
+    with_running_job(test, monkeypatch)
