@@ -196,7 +196,7 @@ REVIEWED = {
         --decimal --skip-lines --skip-footer --columns --type --no-quoting --keep-empty-rows
         --compression --retry-timeout --resume-at --empty-as-null --resend --partitioner
         --failure-headers --skip-refused --ignore-retention --allow-rounding --plain-json
-        --any-origin
+        --any-origin --keep-partitions
     """,
     "queues alter": "--jobs-per-poll --partitions --config --default",
     "queues create": "--jobs-per-poll --partitions --config",
@@ -204,6 +204,7 @@ REVIEWED = {
     "resend": """
         --partition --from --until --count --key --grep --where --to --failure-headers
         --partitioner --group --in-doubt --dry-run
+        --plain-json
     """,
     "run": " ".join(
         [

@@ -67,7 +67,7 @@ class Destination:
         if partition is not None and self.partitioner:
             self.warn_once(
                 "kept partition",
-                f"{self.unit} {record.number} keeps its partition. Add --any-partition to apply "
+                f"{self.unit} {record.number} keeps its partition. Use --any-partition to apply "
                 "--partitioner to such records too.",
             )
         # The modulo keeps the records of a source partition together, but not where a key belongs.

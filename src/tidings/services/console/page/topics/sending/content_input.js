@@ -70,6 +70,8 @@ export function contentInput(label, old, stored, known) {
       select.value = format;
     },
     isOld: () => Boolean(old) && input.value === first.text && format === first.format,
+    /** Whether the user has replaced the schema of a record by plain text. */
+    dropsSchema: () => first.format === "schema" && ["text", "escaped"].includes(format),
     fields() {
       if (format === "base64") return { base64: input.value.trim() };
       if (format === "escaped") return { text: unquoted(label, input.value) };

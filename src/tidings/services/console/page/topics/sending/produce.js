@@ -80,6 +80,7 @@ export async function sendRecord(topic, record, isCopy) {
     async start(given) {
       const to = destination.value();
       const choices = { ...given, ...(await inputs.partitioner.query(to)) };
+      if (inputs.dropsSchema()) choices.plain_json = 1;
       await offerSchemas(to);
       const repeats = { again: repetition.again(), isCopy: isOwnCopy() };
       return begin(topic, [step], { to, choices, ...repeats, ...changes() });
@@ -120,6 +121,7 @@ function recordInputs(known, record, stored) {
     headers: parts.headers,
     partitioner,
     copies,
+    dropsSchema: () => parts.key.dropsSchema() || parts.value.dropsSchema(),
     offer(to, schemas) {
       for (const name of ["key", "value"]) parts[name].offer(to, schemas[name]);
     },
