@@ -99,6 +99,20 @@ def test_policy_that_allows_a_purge(run, kafka):
     run(*purge)
 
 
+@pytest.mark.parametrize(
+    "record",
+    [{"timestamp": 1_000_000_000_000}, {"key": "k", "partition": 2, "partition_count": 3}],
+    ids=["expired", "from more partitions"],
+)
+def test_topic_that_takes_a_refused_record(run, kafka, record):
+    topic = f"-load-{len(record)}"
+    kafka.create_topic(topic, 2, configs={"retention.ms": "1d"})
+    line = json.dumps({"value": "v", **record})
+    paste(run("produce", "--json", "--", topic, stdin=line, status=1))
+    run("produce", "--json", "--", topic, stdin=line)
+    assert [stored.value for stored in kafka.records(topic)] == [b"v"]
+
+
 def test_table_that_is_not_enabled(run, kafka):
     kafka.create_topic("rows")
     paste(run("tables", "rebuild", "rows", status=1))

@@ -29,3 +29,8 @@ class PrintedCommands(NamedTuple):
     @property
     def _servers(self) -> str:
         return ",".join(write_address(*address) for address in self.addresses)
+
+
+def line_for_other_cluster(command: str, *arguments: object) -> str:
+    """Return a command for a cluster whose address only the user knows, and must fill in."""
+    return shell_line(["tidings", *command.split(), *map(str, arguments), "-b", "BROKER"])

@@ -202,7 +202,9 @@ def test_pipe_with_a_group_fails_until_the_unsent_records_are_read_again(
     assert f"lacks partition 0, offset {refused}," in error
     assert "with the same position" in error
     for command in re.findall(r"tidings (groups reset .*)", error):
-        run(*command.replace("GROUP", "replay").replace("TOPIC", "dead").split(), "--yes")
+        filled = {"GROUP": "replay", "TOPIC": "dead", "BROKER": kafka.bootstrap_servers}
+        assert command.endswith("-b BROKER")
+        run(*(filled.get(word, word) for word in command.split()), "--yes")
     resend(*options, select=group)
     assert stored(kafka) == [n for n in range(-1, 110 + late) if n != refused]
 

@@ -309,7 +309,7 @@ def produce(  # noqa: PLR0913 -- one for each option
     if extra := click.get_current_context().args:
         raise click.UsageError(
             f"Unexpected argument {extra[0]!r}. To send a file, use --file {extra[0]}. To send "
-            f"text, pipe it: echo TEXT | tidings produce {topic}"
+            "text, put `echo TEXT |` before the command."
         )
     key_options = {
         "--key-field": key_field,

@@ -1,10 +1,10 @@
 """Tells the user how to continue if the input does not fit the position of `--resume-at`."""
 
-import shlex
 from collections.abc import Iterator
 
 from tidings.client.loading.account import Account
 from tidings.client.loading.source_offsets import SENT
+from tidings.client.printed_commands import line_for_other_cluster
 
 
 def for_missing_records(account: Account) -> Iterator[str]:
@@ -12,11 +12,11 @@ def for_missing_records(account: Account) -> Iterator[str]:
     position = account.offsets(SENT)
     yield (
         "`consume --group --commit` commits the records that enter a pipe, even if they are never "
-        "sent. To get them again, move the group back:"
+        "sent. To get them again, move the group back on the broker that it has read:"
     )
     for (topic, number), offset in sorted(position.required.items()):
-        name = shlex.quote(topic or "TOPIC")
-        yield f"  tidings groups reset GROUP --topic {name} --partition {number} --to {offset}"
+        options = "--topic", topic or "TOPIC", "--partition", number, "--to", offset
+        yield f"  {line_for_other_cluster('groups reset', 'GROUP', *options)}"
     yield "Or read without --group, which also sends the records before the group's last run."
     is_same = position == account.start
     yield f"Then continue {'with the same position' if is_same else _with(position.text())}."

@@ -6,7 +6,6 @@ stop the consumers that expect a schema.
 All commands and the console share these rules. They differ only in their `Choices` and `Remedies`.
 """
 
-import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
@@ -22,6 +21,7 @@ from tidings.inputs.quantities import counted
 from tidings.inputs.times import EPOCH_MS_MIN, epoch_seconds_hint
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
+from tidings.system.shell import shell_line
 from tidings.topics.expiry import oldest_kept_ms
 
 if TYPE_CHECKING:
@@ -208,7 +208,7 @@ class Guard:
             )
         to_keep = "To keep their partitions anyway, add --keep-partitions."
         if source_count > count:
-            command = f"tidings topics alter {topic} --partitions {source_count}"
+            command = self._alteration("--partitions", source_count)
             to_keep = f"To keep their partitions, first run `{command}`."
         return (
             f"The record comes from a topic with {counted(source_count, 'partition')}, but {topic} "
@@ -217,14 +217,15 @@ class Guard:
         )
 
     def _to_retain(self, config: str) -> str:
-        return (
-            f"To keep the records, run `tidings topics alter {self.target.name} --config "
-            f"{config}=-1`. To send them anyway, add --ignore-retention."
-        )
+        command = self._alteration("--config", f"{config}=-1")
+        return f"To keep the records, run `{command}`. To send them anyway, add --ignore-retention."
+
+    def _alteration(self, *options: object) -> str:
+        return self.target.commands.line("topics alter", *options, name=self.target.name)
 
     def _to_serialize(self, part: str, subject: str) -> str:
         remedy = self._remedies.schemas.get(part)
-        return f"{remedy.format(subject=shlex.quote(subject))} " if remedy else ""
+        return f"{remedy.format(subject=shell_line([subject]))} " if remedy else ""
 
     async def _find_schemas(self) -> None:
         topic = self.target.name

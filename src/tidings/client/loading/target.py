@@ -42,6 +42,7 @@ class Target:
         """
         self.name = name
         self.partition_count = len(leaders)
+        self.commands = cluster.commands
         self._cluster = cluster
         self._leaders = leaders
         self._retries = retries
