@@ -39,6 +39,8 @@ ON_A_BROKER = [
     "groups list",
     "groups reset {topic} --to earliest --all-topics --dry-run",
     "health",
+    "queues describe {topic}",
+    "queues list",
     "resend {topic} --to {topic} --dry-run",
     "schemas check {topic} schema.avsc",
     "schemas compatibility {topic}",
@@ -59,7 +61,7 @@ WRITING = {
     *("adopt", "console", "erase", "produce", "run", "serve", "tables rebuild", "trouble"),
     *("acls add", "acls remove", "groups delete", "schemas delete", "schemas register"),
     *("topics alter", "topics create", "topics delete", "topics purge", "transactions abort"),
-    *("brokers alter", "groups alter"),
+    *("brokers alter", "groups alter", "queues alter", "queues create", "queues delete"),
     *("users add", "users delete", "users password"),
 }
 
@@ -149,12 +151,14 @@ def used_broker():
     with testing.broker() as broker:
         broker.create_topic("orders")
         broker.append("orders", [b"first", b"second"])
+        broker.create_queue("jobs")
+        broker.append("jobs", [b"waits"])
         options = ["--broker", broker.bootstrap_servers]
         assert invoke("consume orders --group orders --count 1 --commit", *options).exit_code == 0
         yield broker
 
 
-@pytest.mark.parametrize("topic", ["orders", "missing"])
+@pytest.mark.parametrize("topic", ["orders", "jobs", "missing"])
 @pytest.mark.parametrize("line", ON_A_BROKER)
 def test_reading_from_a_broker_adds_no_entry(line, topic, used_broker, tmp_path, monkeypatch):
     async def next_slot(broker):

@@ -23,4 +23,4 @@ async def test_missing_topics_are_created_and_conflicts_are_logged(caplog):
         topics = broker.log.state.topics
     assert {name: topics[name].partition_count for name in topics} == existing | {"new": 4}
     warnings = [record for record in caplog.records if record.levelname != "INFO"]
-    assert [record.args[0] for record in warnings] == ["smaller", "uncompacted", "a_b"]
+    assert [record.args[0] for record in warnings] == ["smaller", "uncompacted", "topic a_b"]

@@ -78,6 +78,8 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
     del fields["container_network"], fields["declared_topics"]
     # Only `tidings run` sets this.
     del fields["declared_group_configs"]
+    # The queues have their own tests.
+    del fields["declared_queues"]
     # This is derived from the memory limit.
     del fields["memory_scale"]
     for name, default in fields.items():

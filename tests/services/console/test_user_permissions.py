@@ -98,6 +98,10 @@ TASKS = [
         is_reader_allowed=True,
     ),
     Task("delete a group", ["groups", "delete", "{group}"]),
+    Task("manage a queue", ["queues", "create", "{topic}", "--yes"]),
+    Task("manage a queue", ["queues", "describe", "{topic}"]),
+    Task("manage a queue", ["queues", "alter", "{topic}", "--jobs-per-poll", "2"]),
+    Task("manage a queue", ["queues", "delete", "{topic}", "--yes"]),
     Task("see or change ACLs and users", ["acls", "list"]),
     Task(
         "see or change ACLs and users",
@@ -114,7 +118,10 @@ TASKS = [
     Task("produce in transactions", ["transactions", "abort", "{id}"]),
 ]
 
-LIST_COMMANDS = [["topics", "list"], ["groups", "list"], ["transactions", "list"], ["health"]]
+LIST_COMMANDS = [
+    *([kind, "list"] for kind in ("topics", "groups", "queues", "transactions")),
+    ["health"],
+]
 """Commands that any authenticated user may run, with filtered results."""
 
 ACL = {"principal": "reader", "resource": "topic", "name": "news"}
@@ -310,6 +317,26 @@ def admin_view(server: Server) -> list[str]:
         ["users", "list"],
     ]
     return [run(server, "admin", *command).output for command in commands]
+
+
+def test_documented_rights_suffice_for_a_queue(server: Server) -> None:
+    resources = ["--topic", "mail", "--topic", "dlq.mail", "--group", "mail"]
+    rights = {"stranger": "all", "reader": "describe,describe-configs"}
+    for user, allowed in rights.items():
+        run(server, "admin", "acls", "add", "--principal", user, "--allow", allowed, *resources)
+    try:
+        for user, line in [
+            ("stranger", "create mail"),
+            ("stranger", "alter mail --jobs-per-poll 2 --partitions 2"),
+            ("reader", "describe mail"),
+            ("reader", "list"),
+            ("stranger", "delete mail --yes"),
+        ]:
+            result = run(server, user, "queues", *line.split())
+            assert (result.exit_code, "mail" in result.stdout) == (0, True), result.output
+    finally:
+        for user in rights:
+            run(server, "admin", "acls", "remove", "--principal", user, *resources)
 
 
 def test_every_documented_permission_and_command_is_covered() -> None:
