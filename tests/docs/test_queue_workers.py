@@ -22,6 +22,7 @@ from tests.support.servers import databases, dependencies
 from tests.support.servers.members import cluster_member
 from tests.support.servers.skipping import skip_if_missing, start_or_skip
 from tidings.client.cluster import join
+from tidings.client.connection import VERSIONS
 from tidings.inputs.addresses import read_addresses
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
@@ -170,7 +171,8 @@ async def separate_roles(address):
 @pytest.mark.sweep
 @pytest.mark.timeout(1500)
 @pytest.mark.parametrize("site", ["postgres"], indirect=True)
-def test_job_outlasts_the_idle_timeouts_with_coordinator_and_leader_apart(site):
+def test_job_outlasts_the_idle_timeouts_with_coordinator_and_leader_apart(site, monkeypatch):
+    monkeypatch.setitem(VERSIONS, "alter_partition_reassignments", (0, 0))
     asyncio.run(separate_roles(site.address))
     wait_until(lambda: len({*asyncio.run(roles(site.address))}) == 2, 60)
     site.send([f"{language} 660" for language in LANGUAGES])
