@@ -7,6 +7,7 @@ import subprocess
 import click
 import pytest
 from click.testing import CliRunner
+from pyarrow.parquet import read_table
 
 from tests import ROOT
 from tests.support.cli.commands import all_commands
@@ -117,3 +118,25 @@ def test_acls_take_several_users_hosts_and_operations():
         assert len(json.loads(acls("list --json --topic t --group g --principal a"))) == 8
         acls("remove --principal a --principal b")
         assert {row["principal"] for row in json.loads(acls("list --json"))} == {"User:c"}
+
+
+@pytest.mark.real
+def test_repeated_partition_selects_each(tmp_path):
+    with broker() as kafka:
+        kafka.create_topic("news", 3)
+        for number in range(3):
+            kafka.append("news", [f"in-{number}"], partition=number)
+
+        def run(line):
+            return invoke(f"{line} --partition 2 --partition 0 -b {kafka.bootstrap_servers}")
+
+        printed = [*map(json.loads, run("consume news --json").stdout.splitlines())]
+        assert {(row["value"], row["partition_count"]) for row in printed} == {
+            ("in-0", 3),
+            ("in-2", 3),
+        }
+        assert "has no partition 7" in run("consume news -p 7").stderr
+        run(f"export news --to {tmp_path}/out.parquet")
+        assert sorted(read_table(tmp_path / "out.parquet")["partition"].to_pylist()) == [0, 2]
+        run("topics purge news --before latest --yes")
+        assert [record.value for record in kafka.records("news")] == [b"in-1"]

@@ -1,7 +1,15 @@
 """Discovers a cluster's brokers, partition leaders and group coordinators."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import NamedTuple
@@ -91,9 +99,11 @@ class Cluster:
         return self._home is None and len(self._brokers) > 1
 
     async def leaders(
-        self, topic: str, *, partition: int | None = None, creates: bool = False
+        self, topic: str, *, partition: int | Collection[int] | None = None, creates: bool = False
     ) -> dict[int, int]:
-        """Return the leader's node id for each partition of a topic, or only for `partition`.
+        """Return the leader's node id for each partition of a topic, or only for some.
+
+        `partition` is one number or several. None and an empty collection select all.
 
         Raises:
             BrokerRefused: There is no such topic, or it has no leader.
@@ -116,11 +126,10 @@ class Cluster:
             waits_for.append(ErrorCode.unknown_topic_or_partition)
         leaders = dict(sorted((await with_retries(find, waits_for)).items()))
         self._new_leaders.pop(topic, None)
-        if partition is None:
-            return leaders
-        if partition not in leaders:
-            raise UnknownTopicOrPartition(f"{topic} has no partition {partition}")
-        return {partition: leaders[partition]}
+        numbers = {partition} if isinstance(partition, int) else {*(partition or leaders)}
+        if missing := numbers - leaders.keys():
+            raise UnknownTopicOrPartition(f"{topic} has no partition {min(missing)}")
+        return {number: leader for number, leader in leaders.items() if number in numbers}
 
     async def on_leaders[T](
         self,

@@ -53,14 +53,22 @@ def alter(
     metavar="latest|OFFSET|TIME|-7d",
     help="Delete the records before this offset or time. Use latest to delete all.",
 )
-@click.option("--partition", type=click.IntRange(min=0), help="Purge only this partition.")
+@click.option(
+    "--partition",
+    "partitions",
+    type=click.IntRange(min=0),
+    multiple=True,
+    help="Purge only this partition. Can be repeated.",
+)
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt.")
 @broker_option
-def purge(*, topic: str, end: Position, partition: int | None, yes: bool, broker: Brokers) -> None:
+def purge(
+    *, topic: str, end: Position, partitions: tuple[int, ...], yes: bool, broker: Brokers
+) -> None:
     """Delete the oldest records of TOPIC. They cannot be restored."""
 
     async def act(cluster: Cluster) -> None:
-        planner = partial(plan_purge, cluster, topic, end, partition=partition)
+        planner = partial(plan_purge, cluster, topic, end, partitions=partitions)
         plan = await planner()
         for line in plan.lines or plan.words:
             say(line)

@@ -1,6 +1,6 @@
 """`tidings consume`: prints records."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import compress, islice
@@ -98,7 +98,7 @@ HINT_LOOKUPS_MAX = 3
 def consume(  # noqa: PLR0913 -- one for each option
     *,
     topics: tuple[str, ...],
-    partition: int | None,
+    partitions: tuple[int, ...],
     start: Position,
     stop: Position,
     last: int | None,
@@ -159,7 +159,7 @@ def consume(  # noqa: PLR0913 -- one for each option
     async def act(cluster: Cluster) -> None:
         reader = _Reader(cluster, schemas, filters, printer, committer, uncommitted, count)
         cursors = [
-            await reader.open(topic, partition, start, stop, follows=follow) for topic in names
+            await reader.open(topic, partitions, start, stop, follows=follow) for topic in names
         ]
         try:
             for cursor in cursors:
@@ -236,12 +236,18 @@ class _Reader:
         self._hints_left = 0 if printer.schemas or printer.as_json else HINT_LOOKUPS_MAX
 
     async def open(
-        self, topic: str, partition: int | None, start: Position, stop: Position, *, follows: bool
+        self,
+        topic: str,
+        partitions: Collection[int],
+        start: Position,
+        stop: Position,
+        *,
+        follows: bool,
     ) -> _Cursor:
         """Begin a topic. A position that lasts must not pass records that may yet be committed."""
         cluster, selection = self._cluster, self._filters[topic]
-        leaders = await cluster.leaders(topic, partition=partition)
-        count = len(leaders if partition is None else await cluster.leaders(topic))
+        leaders = await cluster.leaders(topic, partition=partitions)
+        count = len(await cluster.leaders(topic) if partitions else leaders)
         snapshot = MarkedReader(cluster, topic, leaders)
         tails = await snapshot.take_snapshot()
         ends = {number: tail.stop for number, tail in tails.items()}

@@ -49,7 +49,13 @@ SUFFIX = ".parquet"
     help="Export only the records before this offset or time. Records that arrive during the "
     "export are never included.",
 )
-@click.option("--partition", type=click.IntRange(min=0), help="Export this partition only.")
+@click.option(
+    "--partition",
+    "partitions",
+    type=click.IntRange(min=0),
+    multiple=True,
+    help="Export only this partition. Can be repeated.",
+)
 @click.option("--overwrite", is_flag=True, help="Replace the file if it exists.")
 @broker_option
 def export(
@@ -58,7 +64,7 @@ def export(
     file: Path,
     start: Position,
     end: Position,
-    partition: int | None,
+    partitions: tuple[int, ...],
     overwrite: bool,
     broker: Brokers,
 ) -> None:
@@ -79,7 +85,7 @@ def export(
         raise click.ClickException(f"{file} exists. Add --overwrite to replace it.")
 
     async def act(cluster: Cluster) -> None:
-        leaders = await cluster.leaders(topic, partition=partition)
+        leaders = await cluster.leaders(topic, partition=partitions)
         source = ClusterSource(cluster)
         ends = {n: stop for n, (_, stop) in (await source.spans(topic)).items() if n in leaders}
         spans, times = await range_between(cluster, topic, leaders, (start, end), ends)

@@ -86,7 +86,7 @@ SEND, SKIP = "send", "skip"
 def resend(  # noqa: PLR0913 -- one for each option
     *,
     topic: str,
-    partition: int | None,
+    partitions: tuple[int, ...],
     start: Position,
     stop: Position,
     count: int | None,
@@ -118,7 +118,7 @@ def resend(  # noqa: PLR0913 -- one for each option
     unsent = _Unsent()
 
     async def act(cluster: Cluster) -> None:
-        leaders = await cluster.leaders(topic, partition=partition)
+        leaders = await cluster.leaders(topic, partition=partitions)
         resender = Resender(cluster, topic, group or f"tidings-resend-{topic}", unsent.report)
         await resender.open(leaders)
         for number in leaders:

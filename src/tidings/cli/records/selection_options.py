@@ -10,7 +10,14 @@ from tidings.clock import SystemClock
 from tidings.inputs.conditions.parser import read_condition
 
 _OPTIONS = (
-    click.option("-p", "--partition", type=click.IntRange(min=0), help="Read only this partition."),
+    click.option(
+        "-p",
+        "--partition",
+        "partitions",
+        type=click.IntRange(min=0),
+        multiple=True,
+        help="Read only this partition. Can be repeated.",
+    ),
     click.option(
         "--from",
         "start",

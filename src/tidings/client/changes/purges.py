@@ -1,6 +1,6 @@
 """Plans to delete the oldest records of a topic."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 
 from tidings.client import admin, topics
 from tidings.client.changes.plan import Plan, Terms, confirmed_offsets, nothing_to_do
@@ -17,16 +17,16 @@ async def plan_purge(
     before: Position,
     confirmed: Terms | None = None,
     *,
-    partition: int | None = None,
+    partitions: Collection[int] = (),
 ) -> Plan:
-    """Plan to delete the records before a position, in one partition or in all.
+    """Plan to delete the records before a position, in some partitions or in all.
 
     Records that have arrived since the plan of `confirmed` are kept.
 
     Raises:
         BrokerRefused, TidingsError: For example, the topic does not exist.
     """
-    leaders = await cluster.leaders(name, partition=partition)
+    leaders = await cluster.leaders(name, partition=partitions)
     topic = await topics.summary(cluster, name)
     starts = await admin.offsets(cluster, name, leaders, admin.EARLIEST)
     ends = await admin.offsets(cluster, name, leaders, admin.LATEST)
