@@ -84,6 +84,7 @@ lakehouse: setup  ## Read a table with Spark and Trino after broker kills; OPTIO
 clients: setup  ## Test all client releases and frameworks, compare with Apache Kafka, and update docs/reference/clients.md.
 	$(BIN)/python -m tests.programs.comparisons.rights
 	$(BIN)/python -m tests.programs.comparisons.groups
+	$(BIN)/python -m tests.programs.comparisons.share_groups
 	$(BIN)/python -m tests.programs.comparisons.configs
 	$(BIN)/python -m tests.programs.comparisons.admin.run
 	$(BIN)/python -m tests.programs.comparisons.trouble

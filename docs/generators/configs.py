@@ -103,7 +103,8 @@ def page() -> str:
     own = [
         config
         for config in BROKER_CONFIGS.values()
-        if config.name not in defaults and config.name.removeprefix("group.") not in GROUP_CONFIGS
+        if config.name not in defaults
+        and (config.is_changeable or config.name.removeprefix("group.") not in GROUP_CONFIGS)
     ]
     return _PAGE.format(
         obeyed=_table(

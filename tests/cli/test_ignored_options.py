@@ -145,7 +145,7 @@ BROKER = """
     --allow-everyone-if-no-acl-found --transaction* --producer-id-expiration-ms --*-timeout
     --connections-max --connections-per-ip-* --connection-creation-rate-max --stall-bytes-per-s
     --*-bytes-max --pipelined-requests-max --group-* --node-id --rack --console --schema-registry
-    --rest-proxy --tables --http-* --order --blobs --store --gossip-*
+    --dead-letter-* --rest-proxy --tables --http-* --order --blobs --store --gossip-*
     --cluster-secret-file --trouble --ready-file --log-*
 """
 

@@ -265,15 +265,14 @@ def test_record_released_during_a_fetch_stays_available() -> None:
 
 
 def test_redelivery_throttling_matches_kafka() -> None:
-    """The numbers are from Kafka's integration test: 100 records, released 5 times."""
+    """The numbers are from Kafka's integration test: 100 records, always released."""
     rules = RULES._replace(deliveries_max=5, records_max=200)
     partition = SharePartition(0)
     sizes = []
-    for _ in range(5):
-        acquired = partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0)
+    while acquired := partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0):
         sizes.append(sum(span.last - span.first + 1 for span in acquired))
         partition.release("m", rules, is_lost=True)
-    assert sizes == [100, 100, 100, 50, 1]
+    assert sizes == [100] * 3 + [50, *[1] * 50] * 2
 
 
 def test_deleted_records_are_skipped() -> None:

@@ -494,3 +494,18 @@ def test_invalid_topic_default_is_rejected(command, value):
 )
 def test_edge_values_valid_in_kafka_are_accepted(command, line, field, value):
     assert getattr(command.startup_config(file=line).settings, field) == value
+
+
+@pytest.mark.parametrize("prefix", ["", "failed-"])
+@pytest.mark.parametrize("image", [None, "KAFKA_", "KAFKA_CFG_"])
+def test_dead_letter_settings_apply_also_with_an_empty_prefix(command, prefix, image):
+    properties = {
+        "errors.deadletterqueue.auto.create.topics.enable": "true",
+        "errors.deadletterqueue.topic.name.prefix": prefix,
+    }
+    if image:
+        variables = {image + name.upper().replace(".", "_"): v for name, v in properties.items()}
+        settings, _ = command.startup_config(variables=variables)
+    else:
+        settings, _ = command.startup_config(file="\n".join(map("=".join, properties.items())))
+    assert (settings.dead_letter_auto_create, settings.dead_letter_topic_prefix) == (True, prefix)

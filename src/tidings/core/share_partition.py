@@ -163,16 +163,18 @@ class SharePartition:
             start, expected = max(first, expected), max(last + 1, expected)
             if start < runs.end_offset:
                 for run in runs.in_state(_AVAILABLE, start, last):
+                    tried = _size_to_try(run, last - first + 1, rules)
                     size = min(
-                        _size_to_try(run, rules), lock_room, left if is_strict else lock_room
+                        run.last - run.first + 1, lock_room, left if is_strict else lock_room
                     )
+                    size = min(size, tried or size)
                     is_last_try = _is_isolated(run, rules)
                     if size <= 0 or (is_last_try and found):
                         return found
                     found.append(taken := Acquired(run.first, run.first + size - 1, run.count + 1))
                     runs.put(Run(*taken[:2], _ACQUIRED, taken[2], None, until_ms, member, now_ms))
                     left, lock_room = left - size, lock_room - size
-                    if taken.last < run.last or is_last_try:
+                    if taken.last < (last if tried else run.last) or is_last_try:
                         return found
             if (start := runs.end_offset) <= last:
                 size = min(last + 1 - start, room, lock_room, left if is_strict else room)
@@ -392,12 +394,12 @@ def _is_isolated(run: Run, rules: SharingRules) -> bool:
     return run.count == rules.deliveries_max - 1 and rules.deliveries_max > 2
 
 
-def _size_to_try(run: Run, rules: SharingRules) -> int:
-    """Return how many records of a run to deliver. As in Kafka, late attempts deliver fewer."""
-    half, size = max(2, (rules.deliveries_max + 1) // 2), run.last - run.first + 1
+def _size_to_try(run: Run, batch_size: int, rules: SharingRules) -> int | None:
+    """Return how many records of a batch a late attempt delivers, as in Kafka; else None."""
+    halvings = run.count + 1 - max(2, (rules.deliveries_max + 1) // 2)
     if _is_isolated(run, rules):
         return 1
-    return size if run.count < half else max(1, size >> (run.count - half + 1))
+    return max(1, batch_size >> halvings) if halvings > 0 else None
 
 
 def _pieces(acknowledgement: Acknowledgement) -> Iterable[tuple[int, int, AcknowledgeType]]:

@@ -191,9 +191,9 @@ class Broker:
         self.fetch_sessions = FetchSessions(self.log, self.rng)
         self.quotas = Quotas(self.log, lambda: asyncio.get_running_loop().time())
         self.fast_paths = FastPaths(self.log, settings)
+        self.group_configs = GroupConfigs(self.log, settings)
         self.configs = ClusterConfigs(self.order, settings, self._apply_configs)
         self._apply_configs(self.configs)
-        self.group_configs = GroupConfigs(self.log, settings)
         limits = GroupLimits(
             session_timeout_min_ms=settings.group_session_timeout_min_ms,
             session_timeout_max_ms=settings.group_session_timeout_max_ms,
@@ -238,6 +238,7 @@ class Broker:
         self.log.set_compaction_interval(configs.compaction_interval_s)
         self.log.set_delete_delay(configs.delete_delay_s)
         eraser_of(self.log).set_max_lag(configs.erasure_lag_ms)
+        self.group_configs.set_changed_defaults(configs.changed)
         self.fast_paths.update(configs.overridden)
 
     @property

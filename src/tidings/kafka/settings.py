@@ -8,6 +8,7 @@ from tidings.core.levels import BASE_LEVEL, NEWEST_LEVEL
 from tidings.deployment.stored_configs import ERASURE_LAG, ERASURE_LAG_MS
 from tidings.inputs.addresses import read_host
 from tidings.inputs.container_network import ContainerNetwork
+from tidings.inputs.queues import LETTER_PREFIX
 from tidings.inputs.zones import ZoneSubnet, read_zone_subnets
 from tidings.kafka.connection_limits import read_overrides
 from tidings.kafka.declarations import (
@@ -449,6 +450,15 @@ class BrokerSettings:
         fast=True,
     )
 
+    group_consumer_assignment_interval_ms: int = setting(
+        0,
+        "How long a consumer group waits after an assignment before it computes the next one.",
+        config="group.consumer.assignment.interval.ms",
+        is_changeable=True,
+        limits=(0, 3_600_000),
+        fast=True,
+    )
+
     group_consumer_heartbeat_interval_ms: int = setting(
         5_000,
         "Time between heartbeats of members with group.protocol=consumer.",
@@ -489,6 +499,33 @@ class BrokerSettings:
         fast=True,
     )
 
+    dead_letter_auto_create: bool = setting(
+        False,
+        "Create the dead-letter topic of a share group for its first letter.",
+        config="errors.deadletterqueue.auto.create.topics.enable",
+        is_changeable=True,
+        fast=True,
+    )
+
+    dead_letter_topic_prefix: str = setting(
+        LETTER_PREFIX,
+        "The required beginning of the name of a share group's dead-letter topic. An empty value "
+        "allows any name.",
+        config="errors.deadletterqueue.topic.name.prefix",
+        is_changeable=True,
+        read=str,
+        fast=True,
+    )
+
+    group_share_assignment_interval_ms: int = setting(
+        0,
+        "How long a share group waits after an assignment before it computes the next one.",
+        config="group.share.assignment.interval.ms",
+        is_changeable=True,
+        limits=(0, 3_600_000),
+        fast=True,
+    )
+
     group_share_delivery_count_limit: int = setting(
         5,
         "The maximum number of delivery attempts for a record in a share group.",
@@ -506,11 +543,27 @@ class BrokerSettings:
         fast=True,
     )
 
+    group_share_max_delivery_count_limit: int = setting(
+        25,
+        config="group.share.max.delivery.count.limit",
+        bounds="share.delivery.count.limit",
+        limits=(5, 25),
+        fast=True,
+    )
+
     group_share_max_heartbeat_interval_ms: int = setting(
         86_400_000,
         config="group.share.max.heartbeat.interval.ms",
         bounds="share.heartbeat.interval.ms",
         limits=(0, INT_MAX),
+        fast=True,
+    )
+
+    group_share_max_partition_max_record_locks: int = setting(
+        10_000,
+        config="group.share.max.partition.max.record.locks",
+        bounds="share.partition.max.record.locks",
+        limits=(2_000, 10_000),
         fast=True,
     )
 

@@ -9,7 +9,11 @@ import click
 from tidings.errors import InvalidRequest
 from tidings.inputs.properties import read_properties
 from tidings.inputs.setting_keys import ResolvedValue, key_of
+from tidings.kafka.configs.broker_configs import DEAD_LETTER_PREFIX
 from tidings.kafka_config.files import read_text
+
+_MAY_BE_EMPTY = {key_of(DEAD_LETTER_PREFIX)}
+"""The properties whose empty value means something else than their default."""
 
 
 class Property(NamedTuple):
@@ -43,8 +47,8 @@ class Properties:
         self._unused: dict[str, Property] = {}
 
     def add(self, name: str, value: str, source: str) -> None:
-        """Set a property, replacing an earlier value. An empty value unsets it."""
-        if value.strip():
+        """Set a property, replacing an earlier value. An empty value usually unsets it."""
+        if value.strip() or key_of(name) in _MAY_BE_EMPTY:
             self._unused[key_of(name)] = Property(value.strip(), source)
         else:
             self._unused.pop(key_of(name), None)

@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 from kio.schema.errors import ErrorCode
 
+from tests.kafka.groups.test_dead_letters import set_configs
+from tests.kafka.groups.test_sharing import with_share_group
 from tests.kafka.handlers.test_consumer_groups import heartbeat, partitions_of
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.group_requests import T_ID, in_every_version, run_once, serving
@@ -207,3 +209,33 @@ async def test_synonyms_include_the_broker_config_only_if_set() -> None:
         assert await synonyms(broker, HEARTBEAT) == [(HEARTBEAT, "700", 8)]
         expected = [(SESSION, "8000", 8), (f"group.{SESSION}", "9000", 4)]
         assert await synonyms(broker, SESSION) == expected
+
+
+@with_share_group()
+async def test_group_configs_of_kafka_4_4_are_accepted(broker: Broker) -> None:
+    configs = {
+        "share.auto.offset.reset": "by_duration:PT0S",
+        "share.delivery.count.limit": "25",
+        "streams.assignment.interval.ms": "500",
+        "streams.assignor.name": "sticky",
+        "streams.rack.aware.assignment.tags": "zone,rack",
+        "streams.num.warmup.replicas": "3",
+    }
+    assert (await set_configs(broker, configs, name="g")).error_code is ErrorCode.none
+    described = await describe(broker)
+    assert {name: described[name][0] for name in configs} == configs
+    assert "streams.acceptable.recovery.lag" not in described
+    assert broker.group_configs.of("g").share_looks_back_ms == 0
+
+
+def test_duration_is_stored_in_the_upper_case_that_earlier_releases_read() -> None:
+    parsed = parse_group_configs({"share.auto.offset.reset": "by_duration:pt1h"})
+    assert parsed == {"share.auto.offset.reset": "by_duration:PT1H"}
+
+
+@with_share_group()
+async def test_dynamic_broker_config_changes_the_default_of_groups(broker: Broker) -> None:
+    assert broker.group_configs.of("g").share_assignment_interval_ms == 0
+    await set_configs(broker, {"group.share.assignment.interval.ms": "700"}, 4, "")
+    assert broker.group_configs.of("g").share_assignment_interval_ms == 700
+    assert (await describe(broker))["share.assignment.interval.ms"] == ("700", 3)

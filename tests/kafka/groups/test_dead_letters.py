@@ -169,6 +169,14 @@ async def test_cluster_can_create_a_topic_of_any_name(broker):
     assert await lettered(broker, "failed") == [0]
 
 
+@with_share_group(lambda: {"dead_letter_auto_create": True, "dead_letter_topic_prefix": "failed-"})
+async def test_settings_name_the_prefix_and_create_the_topic(broker):
+    await set_configs(broker, {NAME: "failed-a"})
+    await append(broker, b"bad")
+    await reject_all(broker)
+    assert await lettered(broker, "failed-a") == [0]
+
+
 class Level:
     """The format level that all brokers know. Level 10 writes letters under an intent."""
 

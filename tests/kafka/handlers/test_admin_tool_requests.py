@@ -200,6 +200,8 @@ async def test_update_features_accepts_only_the_current_levels(version):
             return (await call(broker, "update_features", version, **values)).error_code
 
         assert await update("group.version", 1) == NONE
+        assert [await update("share.version", level) for level in (1, 2)] == [NONE] * 2
+        assert await update("share.version", 3) == ErrorCode.invalid_update_version
         assert await update("group.version", 0) == ErrorCode.invalid_update_version
         assert await update("metadata.version", 20) == ErrorCode.invalid_update_version
 

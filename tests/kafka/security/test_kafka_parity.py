@@ -219,7 +219,7 @@ def test_kafka_configs_tool_creates_a_scram_user(ports: tuple[int, int], tmp_pat
         f"sasl.jaas.config={login}\n"
     )
     java = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*")
-    tool = [*java, "kafka.admin.ConfigCommand", "--bootstrap-server", address]
+    tool = [*java, "org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", address]
     user = ["--command-config", str(config), "--entity-type", "users", "--entity-name", "bob"]
     added = subprocess.run(
         [*tool, *user, "--alter", "--add-config", "SCRAM-SHA-256=[password=hidden]"],

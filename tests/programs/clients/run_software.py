@@ -295,7 +295,7 @@ def _versions() -> dict[str, str]:
 
 
 VERSIONS = _versions()
-KAFKA = "4.2.0"
+KAFKA = "4.4.0"
 
 SOFTWARE: Sequence[Software] = (
     Software("Kafka Connect", KAFKA, "copies a file through a topic, exactly once", connect, LINES),

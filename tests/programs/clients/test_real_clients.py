@@ -37,10 +37,10 @@ def client_command(name: str) -> Sequence[str]:
 @pytest.mark.parametrize(
     ("name", "scenarios", "unsupported_count"),
     [
-        ("Java-4.2.0", [*EXPECTED, *BASIC_SCENARIOS], 0),
+        ("Java-4.4.0", [*EXPECTED, *BASIC_SCENARIOS], 0),
         ("franz-go-1.22.6", [*EXPECTED, *BASIC_SCENARIOS], 0),
         ("KafkaJS-2.2.4", [*EXPECTED, *BASIC_SCENARIOS], 2),
-        ("kafka-tools-4.2.0", list(EXPECTED), 10),
+        ("kafka-tools-4.4.0", list(EXPECTED), 10),
         ("kcat-1.7.1", list(EXPECTED), 8),
         # This release rejects features whose minimum level is 0.
         ("Java-3.4.1", ["produce-none", "transactions", "admin-groups"], 0),
@@ -61,7 +61,7 @@ def test_client_release_results_match_kafka(
 
 
 @pytest.mark.parametrize(
-    ("name", "scenario"), combinations(["franz-go-1.22.6", "Java-4.2.0"], BASIC_SCENARIOS)
+    ("name", "scenario"), combinations(["franz-go-1.22.6", "Java-4.4.0"], BASIC_SCENARIOS)
 )
 def test_group_scenario_results_match_kafka_with_consumer_protocol(
     target: matrix.Target, name: str, scenario: str, monkeypatch: pytest.MonkeyPatch
@@ -75,7 +75,7 @@ def test_share_group_resumes_after_members_restart(
     target: matrix.Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("GROUP_PROTOCOL", "share")
-    command = client_command("Java-4.2.0")
+    command = client_command("Java-4.4.0")
     _, expected = GROUP_SCENARIOS["group-resume"]
     set_share_offset_reset_earliest(target.address, "Java-share-group-resume")
     assert run_group_scenario(command, target.address, "Java-share", "group-resume") == expected

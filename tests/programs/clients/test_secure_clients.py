@@ -32,7 +32,7 @@ pytestmark = [
 
 TOPIC = "orders"
 
-NON_PYTHON_CLIENTS = ["Java-4.2.0", "franz-go-1.22.6", "KafkaJS-2.2.4"]
+NON_PYTHON_CLIENTS = ["Java-4.4.0", "franz-go-1.22.6", "KafkaJS-2.2.4"]
 """Clients in other languages. kcat is omitted: like confluent-kafka, it uses librdkafka."""
 
 BOOTSTRAP_TIMEOUTS_MS = [30_000]

@@ -1,4 +1,4 @@
-"""Compares the group APIs with Apache Kafka's. Part of `make clients`.
+"""Compares the APIs of consumer groups with Apache Kafka's. Part of `make clients`.
 
 Both brokers get the same sequence of member and admin requests, many of them invalid. They must
 return the same errors, group states, offsets and acquired records.
@@ -7,7 +7,7 @@ return the same errors, group states, offsets and acquired records.
 import asyncio
 import sys
 import uuid
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import Any
 
 from kio.schema.errors import ErrorCode
@@ -18,20 +18,12 @@ from tidings.core.membership.subscription import (
     write_assignment,
     write_subscription,
 )
-from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields, encode_batch
 
 WAIT_TIMEOUT_S = 30.0
 RETRY_INTERVAL_S = 0.2
 
 PROPAGATION_S = 1.5
 """The time for a new topic to reach Apache Kafka's group coordinator."""
-
-GROUP_RESOURCE = 32
-Acknowledgement = tuple[int, int, list[int]]
-"""A first offset, a last offset and their acknowledgement types."""
-
-ACCEPT, RELEASE, REJECT, RENEW = [1], [2], [3], [4]
 
 COORDINATOR_ERRORS = (
     ErrorCode.coordinator_load_in_progress,
@@ -221,112 +213,29 @@ async def protocol_migration(caller: Caller) -> None:
     await heartbeat("classic heartbeat after the downgrade", joined.generation_id)
 
 
-async def share_groups(caller: Caller) -> None:
-    """Share group heartbeats, share sessions and admin requests."""
-    config = {"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}
-    resource = {"resource_type": GROUP_RESOURCE, "resource_name": "q", "configs": [config]}
-    await caller.send("configure", "incremental_alter_configs", 1, resources=[resource])
-    for values in ((b"0", b"1", b"2", b"3"), (b"4", b"5"), (b"6",)):
-        data = encode_batch(
-            [RecordFields(0, None, value, ()) for value in values], Compression.NONE
-        )
-        topics = [{"name": "t", "partition_data": [{"index": 0, "records": data}]}]
-        await caller.send("", "produce", 11, acks=-1, timeout=5000, topic_data=topics)
-
-    async def heartbeat(label: str, **values: Any) -> Any:
-        defaults = {"group_id": "q", "member_id": "m", "member_epoch": 0}
-        return await caller.send(label, "share_group_heartbeat", 1, **{**defaults, **values})
-
-    async def send_share_request(
-        module: str, epoch: int, *acknowledgements: Acknowledgement, **values: Any
-    ) -> None:
-        batches = [
-            {"first_offset": first, "last_offset": last, "acknowledge_types": types}
-            for first, last, types in acknowledgements
-        ]
-        partition = {"partition_index": 0, "acknowledgement_batches": batches}
-        topics = [{"topic_id": caller.topic_id, "partitions": [partition]}]
-        session = {"group_id": "q", "member_id": "m", "share_session_epoch": epoch}
-        label = f"{module} {epoch} {acknowledgements} {values}"
-        await caller.send(label, module, 2, **{**session, "topics": topics, **values})
-
-    async def fetch(epoch: int, *acknowledgements: Acknowledgement, **values: Any) -> None:
-        sizes = {"max_wait": 500, "min_bytes": 1, "max_bytes": 10**6, "max_records": 100}
-        extra = {"batch_size": 100, "forgotten_topics_data": []}
-        await send_share_request(
-            "share_fetch", epoch, *acknowledgements, **{**sizes, **extra, **values}
-        )
-
-    async def acknowledge(epoch: int, *acknowledgements: Acknowledgement, **values: Any) -> None:
-        await send_share_request("share_acknowledge", epoch, *acknowledgements, **values)
-
-    await heartbeat("joins without topics", subscribed_topic_names=[])
-    joined = await heartbeat("joins", subscribed_topic_names=["t"])
-    # Apache Kafka assigns the partitions once it has stored their state.
-    async with asyncio.timeout(WAIT_TIMEOUT_S):
-        while not (joined.assignment and joined.assignment.topic_partitions):
-            await asyncio.sleep(RETRY_INTERVAL_S)
-            joined = await heartbeat("", member_epoch=joined.member_epoch)
-    await heartbeat("has a wrong epoch", member_epoch=9)
-    await fetch(1)
-    await fetch(0, (0, 0, ACCEPT))
-    await fetch(0, share_acquire_mode=1, max_records=7, max_wait=10_000)
-    await fetch(7)
-    await acknowledge(1, (0, 0, ACCEPT), (1, 1, RELEASE), (2, 2, REJECT))
-    await acknowledge(2, (0, 0, ACCEPT))
-    await acknowledge(3, (2, 2, ACCEPT))
-    for epoch, acknowledgements in enumerate(
-        ((3, 6, [1, 1]), (3, 3, [9]), (3, 3, RENEW), (4, 3, ACCEPT)), start=4
-    ):
-        await acknowledge(epoch, acknowledgements)
-    await acknowledge(0, (3, 3, ACCEPT))
-    await acknowledge(8, (3, 3, RENEW), is_renew_ack=True)
-    await fetch(9, (3, 3, RENEW), is_renew_ack=True)
-    await acknowledge(9, (3, 5, [1, 3, 2]))
-    await fetch(10)
-    await fetch(0)
-    await acknowledge(1, (5, 5, ACCEPT))
-    await acknowledge(-1)
-    await acknowledge(-1)
-    await caller.describe("a queue", "q")
-    offsets = {"partition_index": 0, "start_offset": 3}
-    topics = [{"topic_name": "t", "partitions": [offsets]}]
-    for group_id in ("q", "a new queue"):
-        altered = {"group_id": group_id, "topics": topics}
-        await caller.send(f"move {group_id}", "alter_share_group_offsets", 0, **altered)
-    await heartbeat("leaves", member_epoch=-1)
-    await caller.send("list", "list_groups", 5, types_filter=["share"], states_filter=["Empty"])
-    partition = {"partition_index": 0, "committed_offset": 1, "committed_metadata": ""}
-    committed = {"group_id": "q", "topics": [{"name": "t", "partitions": [partition]}]}
-    await caller.send("commit", "offset_commit", 9, **committed)
-    await caller.heartbeat("a consumer joins", group_id="q")
-    await caller.send("delete", "delete_groups", 2, groups_names=["q"])
+Scenario = Callable[[Caller], Coroutine[None, None, None]]
 
 
-SCENARIOS: list[Callable[[Caller], Coroutine[None, None, None]]] = [
-    consumers,
-    static_members,
-    protocol_migration,
-    share_groups,
-]
-
-
-async def run_scenarios(address: str) -> list[tuple[str, list[object]]]:
+async def run_scenarios(
+    address: str, scenarios: Sequence[Scenario]
+) -> list[tuple[str, list[object]]]:
     """Return a broker's responses in all scenarios."""
     host, port = address.split(":")
     caller = Caller(Client(*await asyncio.open_connection(host, int(port))))
     # Apache Kafka starts its coordinator only when a client looks for it.
     await caller.send("", "find_coordinator", 3, key="g", key_type=0)
     await caller.create_topic()
-    for scenario in SCENARIOS:
+    for scenario in scenarios:
         await scenario(caller)
     return caller.results
 
 
-async def compare(kafka: str, tidings: str) -> int:
+async def compare(kafka: str, tidings: str, scenarios: Sequence[Scenario]) -> int:
     """Return the number of differing responses."""
     async with asyncio.TaskGroup() as tasks:
-        runs = [tasks.create_task(run_scenarios(address)) for address in (kafka, tidings)]
+        runs = [
+            tasks.create_task(run_scenarios(address, scenarios)) for address in (kafka, tidings)
+        ]
     theirs, ours = [task.result() for task in runs]
     count = 0
     for (label, expected), (_, actual) in zip(theirs, ours, strict=True):
@@ -339,14 +248,9 @@ async def compare(kafka: str, tidings: str) -> int:
 
 def main() -> int:
     """Compare the brokers; return the exit status."""
-    settings = [
-        "group.coordinator.rebalance.protocols=classic,consumer,share",
-        "share.coordinator.state.topic.replication.factor=1",
-        "share.coordinator.state.topic.min.isr=1",
-        "share.coordinator.state.topic.num.partitions=1",
-    ]
-    with brokers.kafka(settings=settings) as kafka, brokers.tidings() as tidings:
-        return 1 if asyncio.run(compare(kafka.address, tidings.address)) else 0
+    scenarios = [consumers, static_members, protocol_migration]
+    with brokers.kafka() as kafka, brokers.tidings() as tidings:
+        return 1 if asyncio.run(compare(kafka.address, tidings.address, scenarios)) else 0
 
 
 if __name__ == "__main__":

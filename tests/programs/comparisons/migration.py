@@ -29,7 +29,7 @@ MIRROR_MAKER_HEAP = ("-Xms256M", "-Xmx2G")  # as in connect-mirror-maker.sh
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"
 TOOLS = {
     "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
-    "kafka-configs.sh": "kafka.admin.ConfigCommand",
+    "kafka-configs.sh": "org.apache.kafka.tools.ConfigCommand",
 }
 MONTH_AGO_MS = SystemClock().now_ms() - 30 * 86_400_000
 TIMEOUT_S = 600

@@ -179,7 +179,12 @@ def set_quota(address: str) -> None:
     """Limit what the commands together fetch from each broker."""
     java = dependencies.java("-cp", f"{dependencies.kafka_jars()}/*")
     quota = ["--alter", "--client=tidings", f"--add-config=consumer_byte_rate={QUOTA_BYTES_PER_S}"]
-    command = [*java, "kafka.admin.ConfigCommand", f"--bootstrap-server={address}", *quota]
+    command = [
+        *java,
+        "org.apache.kafka.tools.ConfigCommand",
+        f"--bootstrap-server={address}",
+        *quota,
+    ]
     subprocess.run(command, capture_output=True, check=True, timeout=TIMEOUT_S)
 
 

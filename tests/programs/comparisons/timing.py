@@ -13,7 +13,8 @@ from contextlib import asynccontextmanager
 from itertools import product
 from typing import Any
 
-from tests.programs.comparisons.groups import GROUP_RESOURCE, RETRY_INTERVAL_S, compared_values
+from tests.programs.comparisons.groups import RETRY_INTERVAL_S, compared_values
+from tests.programs.comparisons.share_groups import GROUP_RESOURCE
 from tests.support.kafka.secure_broker import Client
 from tests.support.servers import brokers
 from tidings.clock import SystemClock

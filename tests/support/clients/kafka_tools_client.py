@@ -22,7 +22,7 @@ JAVA = shlex.split(sys.argv[1])
 
 TOOLS = {
     "topics": "org.apache.kafka.tools.TopicCommand",
-    "configs": "kafka.admin.ConfigCommand",
+    "configs": "org.apache.kafka.tools.ConfigCommand",
     "groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "produce": "org.apache.kafka.tools.ConsoleProducer",

@@ -21,7 +21,7 @@ from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.testing.security import ClientSettings, new_authority
 from tidings.types import Json
 
-KAFKA_VERSIONS = {"3.9.2": "3.9.2", "4.2.0": None}
+KAFKA_VERSIONS = {"3.9.2": "3.9.2", "4.4.0": None}
 """The Kafka releases that repeat failed scenarios, each with its argument for `brokers.kafka`.
 
 Kafka 3 accepts the request versions that Kafka 4 dropped, so it is the stricter comparison for old

@@ -185,7 +185,7 @@ RELEASES = {
             consumer_protocol_since="1.20",
         ),
         *_library("KafkaJS", _kafkajs, "1.15.0 1.16.0 2.2.4"),
-        Release("kafka-tools", "4.2.0", _kafka_tools, list(EXPECTED)),
+        Release("kafka-tools", "4.4.0", _kafka_tools, list(EXPECTED)),
         Release("kcat", "1.7.1", _kcat, list(EXPECTED)),
         *map(_streams, ("3.0.2", "3.3.2", "3.6.2", "3.9.2", "4.4.0")),
         *map(_spring_boot, ("2.7.18", "3.0.13", "3.3.13", "3.5.16", "4.2.0")),

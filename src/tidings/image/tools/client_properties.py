@@ -49,6 +49,7 @@ _TUNING = re.compile(
     r".*\.(ms|bytes)|retries|batch\.size|buffer\.memory|max\.poll\.records|check\.crcs"
     r"|client\.(dns\.lookup|rack)|metadata\.recovery\.strategy|metrics\..*|enable\.metrics\.push"
     r"|max\.in\.flight\.requests\.per\.connection|partitioner\.adaptive\.partitioning\.enable"
+    r"|metadata\.cluster\.check\.enable|partitioner\.rack\.aware"
     r"|compression\.\w+\.level|group\.protocol|internal\..*|share\..*"
     r"|ssl\.((key|trust)manager\.algorithm|provider|secure\.random\.implementation)"
     # The producer always has the strongest guarantees.

@@ -15,6 +15,7 @@ from tidings.inputs.config_type import Config, ConfigType, Treatment
 from tidings.inputs.topic_configs import TOPIC_CONFIG_OF, TOPIC_CONFIGS
 from tidings.kafka.configs.group_configs import (
     GROUP_CONFIGS,
+    OFFLOADS,
 )
 from tidings.kafka.declarations import INT_MAX, LONG_MAX, Declaration, Unit
 from tidings.kafka.known_brokers import Listener
@@ -206,28 +207,6 @@ _ROWS = (
         at_start=lambda _: "1",
         is_changeable=True,
     ),
-    BrokerConfig(
-        name=DEAD_LETTER_AUTO_CREATE,
-        type=ConfigType.BOOLEAN,
-        default="false",
-        treatment=Treatment.OBEYED,
-        broker_name=DEAD_LETTER_AUTO_CREATE,
-        meaning="Whether a share group's dead-letter topic is created for its first letter.",
-        at_start=lambda _: "false",
-        is_changeable=True,
-    ),
-    BrokerConfig(
-        name=DEAD_LETTER_PREFIX,
-        type=ConfigType.STRING,
-        default="dlq.",
-        treatment=Treatment.OBEYED,
-        broker_name=DEAD_LETTER_PREFIX,
-        meaning="The required beginning of the name of a share group's dead-letter topic; `dlq.` "
-        "by default. An empty value allows any name.",
-        check=str,
-        at_start=lambda _: "dlq.",
-        is_changeable=True,
-    ),
     _computed("delete.topic.enable", ConfigType.BOOLEAN, "true", "Topics can always be deleted."),
     _computed(
         "group.consumer.assignors",
@@ -285,6 +264,8 @@ _THROTTLES = (
 )
 """The configs that `kafka-reassign-partitions --throttle` sets."""
 
+_OFFLOADS = [f"group.{name}" for name in OFFLOADS]
+
 _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
     "Brokers do not replicate to each other, so there is nothing to throttle.": dict.fromkeys(
         _THROTTLES, (_LONG, str(LONG_MAX))
@@ -303,10 +284,17 @@ _WITHOUT_EFFECT: dict[str, dict[str, tuple[ConfigType, str]]] = {
         "log.cleaner.io.max.bytes.per.second": (_DOUBLE, "1.7976931348623157E308"),
         "log.cleaner.threads": (_INT, "1"),
     },
+    "Groups are stored in the journal, and assigned within a heartbeat.": {
+        "group.coordinator.cached.buffer.max.bytes": (_INT, "1048588"),
+        "share.coordinator.cached.buffer.max.bytes": (_INT, "1048588"),
+        "group.streams.assignment.interval.ms": (_INT, "0"),
+        **dict.fromkeys(_OFFLOADS, (ConfigType.BOOLEAN, "true")),
+    },
     "Transactional batches are always verified.": {
         "transaction.partition.verification.enable": (ConfigType.BOOLEAN, "true"),
     },
     "There is no tiered storage.": {
+        "follower.fetch.last.tiered.offset.enable": (ConfigType.BOOLEAN, "false"),
         "remote.fetch.max.wait.ms": (_INT, "500"),
         "remote.list.offsets.request.timeout.ms": (_LONG, "30000"),
         "remote.log.index.file.cache.total.size.bytes": (_LONG, "1073741824"),
@@ -332,7 +320,7 @@ def _without_effect(name: str, kind: ConfigType, default: str, reason: str) -> B
         minimum=None if kind is _DOUBLE else 0,
         at_start=lambda _: default,
         is_changeable=True,
-        is_dynamic_only=name in _THROTTLES,
+        is_dynamic_only=name in (*_THROTTLES, *_OFFLOADS),
     )
 
 

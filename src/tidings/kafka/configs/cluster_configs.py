@@ -38,6 +38,8 @@ from tidings.kafka.configs.broker_configs import (
     CLUSTER_CONFIGS,
     CONNECTION_OVERRIDES,
     CONNECTION_RATE,
+    DEAD_LETTER_AUTO_CREATE,
+    DEAD_LETTER_PREFIX,
     MAX_CONNECTIONS,
     MAX_CONNECTIONS_PER_IP,
     NUM_PARTITIONS,
@@ -112,10 +114,6 @@ class ClusterConfigs:
         rows = (CLUSTER_CONFIGS[name] for name in self.changed if name not in TOPIC_CONFIG_OF)
         return {row.field or row.name for row in rows if row.treatment is Treatment.OBEYED}
 
-    def value(self, name: str) -> str:
-        """Return the effective value of a config that has no setting."""
-        return self.changed.get(name, CLUSTER_CONFIGS[name].default)
-
     @property
     def num_partitions(self) -> int:
         """The default partition count for new topics."""
@@ -128,9 +126,22 @@ class ClusterConfigs:
         return self.settings.auto_create_topics if changed is None else changed == "true"
 
     @property
+    def dead_letter_auto_create(self) -> bool:
+        """Whether a missing dead-letter topic is created for its first letter."""
+        changed = self.changed.get(DEAD_LETTER_AUTO_CREATE)
+        return self.settings.dead_letter_auto_create if changed is None else changed == "true"
+
+    @property
+    def dead_letter_topic_prefix(self) -> str:
+        """The required beginning of the name of a dead-letter topic."""
+        return self.changed.get(DEAD_LETTER_PREFIX, self.settings.dead_letter_topic_prefix)
+
+    @property
     def replication_factor(self) -> int:
         """The default replication factor for new topics."""
-        return int(self.value(REPLICATION_FACTOR))
+        return int(
+            self.changed.get(REPLICATION_FACTOR, CLUSTER_CONFIGS[REPLICATION_FACTOR].default)
+        )
 
     @property
     def producer_expiration_ms(self) -> int:

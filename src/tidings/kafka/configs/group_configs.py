@@ -82,12 +82,46 @@ def _of_setting(name: str) -> Config:
     """Define a group config whose default is a setting."""
     declaration = DECLARED_CONFIGS[f"group.{name}"]
     minimum, maximum = declaration.limits
+    # A group may exceed the highest default, up to the highest value of its own bound.
+    for bound in DECLARED_CONFIGS.values():
+        if bound.bounds == name:
+            maximum = bound.limits[1]
     return _config(
         name,
         str(effective_value(_DEFAULTS, declaration)),
         declaration.meaning,
         limits=(declaration.client_minimum or minimum, None if maximum == INT_MAX else maximum),
     )
+
+
+def _without_effect(name: str, kind: ConfigType, default: str, reason: str) -> Config:
+    return Config(
+        name=name,
+        type=kind,
+        default=default,
+        treatment=Treatment.ACCEPTED,
+        broker_name=None,
+        meaning=f"No effect, because {reason}.",
+        minimum=0 if kind in (ConfigType.INT, ConfigType.LONG) else None,
+        check=str,
+    )
+
+
+OFFLOADS = [f"{kind}.assignor.offload.enable" for kind in ("consumer", "share", "streams")]
+
+_AT_ONCE = "a heartbeat computes the assignment at once"
+_NO_WARM_UP = "there are no warm-up replicas"
+
+INTERNAL_CONFIGS = {
+    config.name: config
+    for config in (
+        *(_without_effect(name, ConfigType.BOOLEAN, "true", _AT_ONCE) for name in OFFLOADS),
+        _without_effect("streams.acceptable.recovery.lag", ConfigType.LONG, "10000", _NO_WARM_UP),
+        _without_effect("streams.num.warmup.replicas", ConfigType.INT, "2", _NO_WARM_UP),
+        _without_effect("streams.task.offset.interval.ms", ConfigType.INT, "60000", _NO_WARM_UP),
+    )
+}
+"""As in Kafka, DescribeConfigs lists these only for a group that sets them."""
 
 
 def _check_dead_letter_topic(name: str) -> None:
@@ -100,24 +134,30 @@ GROUP_CONFIGS: dict[str, Config] = {
     for config in (
         _of_setting(_HEARTBEAT),
         _of_setting(_SESSION),
-        _config(
-            _ASSIGNMENT,
-            0,
-            "How long a consumer group waits after an assignment before it computes the next one.",
-            limits=(0, 3_600_000),
-        ),
-        _config(
-            _SHARE_ASSIGNMENT,
-            0,
-            "How long a share group waits after an assignment before it computes the next one.",
-            limits=(0, 3_600_000),
-        ),
+        _of_setting(_ASSIGNMENT),
+        _of_setting(_SHARE_ASSIGNMENT),
         _of_setting(_SHARE_HEARTBEAT),
         _of_setting(_SHARE_SESSION),
         _of_setting(_STREAMS_HEARTBEAT),
         _of_setting(_STREAMS_SESSION),
         _of_setting(_STANDBYS),
         _of_setting(_INITIAL_DELAY),
+        _without_effect("streams.assignment.interval.ms", ConfigType.INT, "0", _AT_ONCE),
+        Config(
+            name="streams.assignor.name",
+            type=ConfigType.STRING,
+            default="sticky",
+            treatment=Treatment.OBEYED,
+            broker_name=None,
+            meaning="The assignor of a streams group.",
+            choices=("sticky",),
+        ),
+        _without_effect(
+            "streams.rack.aware.assignment.tags",
+            ConfigType.LIST,
+            "",
+            "standby replicas are placed without regard to racks",
+        ),
         _config(
             OFFSET_RESET,
             LATEST,
@@ -188,7 +228,7 @@ GROUP_CONFIGS: dict[str, Config] = {
             first_release=(0, 7),
         ),
     )
-}
+} | INTERNAL_CONFIGS
 """All group configs."""
 
 SESSION_CONFIGS = (
@@ -286,9 +326,19 @@ class GroupConfigs(GroupConfigRules, ConfigDocuments):
         GroupConfigRules.__init__(self, settings)
         ConfigDocuments.__init__(self, log, DOCUMENTS)
         self.share_sessions_max = settings.group_share_max_share_sessions
+        self._changed_defaults: dict[str, str] = {}
         self._settings_with = lru_cache(CACHED_SETTINGS_MAX)(
-            lambda own: _settings_of({**self.defaults, **dict(own)})
+            lambda own: _settings_of({**self.defaults, **self._changed_defaults, **dict(own)})
         )
+
+    def set_changed_defaults(self, broker_configs: Mapping[str, str]) -> None:
+        """Let the dynamic broker configs replace the defaults from the settings."""
+        self._changed_defaults = {
+            name: broker_configs[config.broker_name]
+            for name, config in GROUP_CONFIGS.items()
+            if config.broker_name and config.broker_name in broker_configs
+        }
+        self._settings_with.cache_clear()
 
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
@@ -316,11 +366,17 @@ def parse_group_configs(configs: Mapping[str, str]) -> dict[str, str]:
     if unknown:
         raise InvalidConfig(f"Unknown group config name: {unknown[0]}")
     return {
-        name: value
-        if name == OFFSET_RESET and _looks_back_ms(value)
-        else GROUP_CONFIGS[name].parse(value)
+        name: _parse_reset(value) if name == OFFSET_RESET else GROUP_CONFIGS[name].parse(value)
         for name, value in configs.items()
     }
+
+
+def _parse_reset(reset: str) -> str:
+    if not reset.startswith(BY_DURATION):
+        return GROUP_CONFIGS[OFFSET_RESET].parse(reset)
+    stored = BY_DURATION + reset.removeprefix(BY_DURATION).upper()
+    _looks_back_ms(stored)
+    return stored
 
 
 def _looks_back_ms(reset: str) -> int | None:

@@ -18,7 +18,7 @@ from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.batches import RecordBatch
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
-from tidings.kafka.configs.broker_configs import DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_PREFIX
+from tidings.kafka.configs.broker_configs import DEAD_LETTER_PREFIX
 from tidings.kafka.configs.cluster_configs import ClusterConfigs
 from tidings.kafka.configs.group_configs import GroupConfigs
 from tidings.kafka.groups.letter_intents import LetterIntents
@@ -43,6 +43,8 @@ READ_BYTES = 1024 * 1024
 
 WARNINGS_MAX = 100
 """The maximum number of warnings per minute."""
+
+_CREATED_CONFIGS = {ENABLE: "true", "message.timestamp.type": "CreateTime"}
 
 logger = logging.getLogger(__name__)
 
@@ -198,13 +200,13 @@ class DeadLetters:
         # An earlier append may have succeeded, or may still succeed, even if the config is new.
         if intent and (earlier := state.topic_ids.get(intent.topic_id)):
             return self._enabled_topic(earlier), TopicPartition(earlier, intent.partition)
-        prefix = self._cluster.value(DEAD_LETTER_PREFIX)
+        prefix = self._cluster.dead_letter_topic_prefix
         if not name.startswith(prefix):
             raise InvalidRequest(
                 f"the topic name {name!r} must begin with {prefix!r}; see {DEAD_LETTER_PREFIX}"
             )
-        if name not in state.topics and self._cluster.value(DEAD_LETTER_AUTO_CREATE) == "true":
-            await create_topic(self._log, name, self._cluster.num_partitions, {ENABLE: "true"})
+        if name not in state.topics and self._cluster.dead_letter_auto_create:
+            await create_topic(self._log, name, self._cluster.num_partitions, _CREATED_CONFIGS)
         topic = self._enabled_topic(name)
         return topic, TopicPartition(name, live.key.partition % topic.partition_count)
 

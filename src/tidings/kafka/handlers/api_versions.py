@@ -36,7 +36,7 @@ _NO_NODE = -1
 
 FEATURES = (
     ("group.version", 1),
-    ("share.version", 1),
+    ("share.version", 2),
     ("streams.version", 1),
     ("transaction.version", 2),
 )

@@ -44,7 +44,7 @@ from tidings.kafka.configs.client_metrics import (
     subscriptions,
 )
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
-from tidings.kafka.configs.group_configs import GROUP_CONFIGS
+from tidings.kafka.configs.group_configs import GROUP_CONFIGS, INTERNAL_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
 from tidings.kafka.handlers.share_status import describe_share_status
@@ -290,7 +290,13 @@ def _required_name(resource: Entity, kind: str) -> str:
 def _describe_group(broker: Broker, group_id: str) -> Iterator[Values]:
     own = broker.group_configs.own(group_id)
     for name, config in GROUP_CONFIGS.items():
-        values = [_Value(name, own.get(name), _Source.GROUP)]
+        if name in INTERNAL_CONFIGS and name not in own:
+            continue
+        changed = broker.configs.changed.get(config.broker_name or "")
+        values = [
+            _Value(name, own.get(name), _Source.GROUP),
+            _Value(config.broker_name, changed, _Source.CLUSTER),
+        ]
         if (default := broker.group_configs.defaults[name]) != config.default:
             values.append(_Value(config.broker_name, default, _Source.BROKER_START))
         elif name not in own:

@@ -140,7 +140,8 @@ async def unregister_broker(broker: Broker, context: Context, request: Entity) -
 
 def _check_feature(name: str, level: int) -> None:
     present = dict(FEATURES).get(name)
-    if level != present:
+    # Scripts for Kafka before 4.4 turn share groups on with level 1.
+    if level != present and (name, level) != ("share.version", 1):
         reason = "the feature is unknown" if present is None else f"its level is {present}"
         raise ItemError(
             ErrorCode.invalid_update_version,

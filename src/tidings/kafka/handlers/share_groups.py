@@ -84,11 +84,11 @@ def _check_heartbeat(context: Context, request: Entity) -> None:
         _check_right(context, DESCRIBE_TOPIC, name)
     joins = request.member_epoch == JOINS
     wrong = {
-        "GroupId is empty": not request.group_id,
-        "MemberId is empty": not request.member_id,
+        "GroupId is empty": not request.group_id.strip(),
+        "MemberId is empty": not request.member_id.strip(),
         "MemberId is too long": len(request.member_id) > MEMBER_ID_LENGTH_MAX,
         "MemberEpoch is below -1": request.member_epoch < LEAVES,
-        "RackId is empty": request.rack_id == "",
+        "RackId is empty": request.rack_id is not None and not request.rack_id.strip(),
         "SubscribedTopicNames is required when joining": joins
         and not request.subscribed_topic_names,
     }

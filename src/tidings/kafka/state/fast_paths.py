@@ -70,10 +70,7 @@ GROUP_CONFIGS_OF_BURSTS: Final = _names("""
 """)
 """The group configs that `offsets.offset_commits` handles."""
 
-SETTINGS: Final = fast_fields(BrokerSettings) | _names("""
-    default.replication.factor
-    errors.deadletterqueue.auto.create.topics.enable errors.deadletterqueue.topic.name.prefix
-""")
+SETTINGS: Final = fast_fields(BrokerSettings) | {"default.replication.factor"}
 """The fields of `BrokerSettings`, and the dynamic configs without one, that all paths handle."""
 
 
