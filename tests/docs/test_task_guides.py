@@ -49,5 +49,5 @@ def test_sparse_clone_has_the_examples_but_not_the_source(tmp_path):
     (script,) = [text for _, text in code_blocks("docs/guides/installing.md") if "sparse" in text]
     environment = os.environ | {"TIDINGS_URL": str(ROOT)}
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
-    assert (tmp_path / "tidings/examples/queue_worker.py").exists()
+    assert (tmp_path / "tidings/examples/queue/worker.py").exists()
     assert not (tmp_path / "tidings/src").exists()

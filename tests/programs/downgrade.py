@@ -11,10 +11,13 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from tests.support.cluster.operator import new_database, read, tidings
+from tests.programs.chaos.jobs import Jobs, worker_command
+from tests.support.cluster.operator import NO_SERVICES, new_database, read, tidings
 from tests.support.iceberg.table_broker import TableBroker, duckdb_reader, running_broker
 from tests.support.servers import old_versions
 from tests.support.servers.databases import Server
+from tests.support.servers.members import cluster_member
+from tests.support.servers.ports import free_port
 from tidings.kafka.cluster.settings import PresenceSettings
 
 HOLD = "--hold-format-level=10"
@@ -22,6 +25,8 @@ TOPIC = "orders"
 
 BATCHES = 9000
 """More than fit in one index page."""
+
+JOBS = 600
 
 
 class History:
@@ -95,3 +100,43 @@ def cluster_downgrade(folder: Path, postgres: Server) -> None:
                 history.extend(broker)
                 previous.push(current.pop_all())
     verify_with_last_release(store)
+
+
+def jobs_downgrade(folder: Path, postgres: Server) -> None:
+    """Replace one of two brokers at a time under a share group: upgrade, go back, and upgrade."""
+    options = [*NO_SERVICES, f"--store={new_database(postgres, 'jobs')}"]
+    with ExitStack() as stack:
+        ports = [free_port(), free_port()]
+        brokers: dict[int, Server] = {}
+
+        def start(number: int, *hold: str, is_old: bool = False) -> None:
+            with old_versions.importing_from_path(last_release() if is_old else None):
+                brokers[number] = cluster_member(stack, [*options, *hold], ports[number])
+            brokers[number].start()
+
+        def replace_both(*hold: str, is_old: bool = False) -> None:
+            for number, broker in brokers.items():
+                jobs.send(JOBS)
+                broker.stop()
+                start(number, *hold, is_old=is_old)
+                if not (number or is_old):
+                    status, output = tidings("queues", "create", "new", "-b", broker.address)
+                    assert status
+                    assert "upgrade all brokers" in output, output
+            # After this time, the level rises unless a broker holds it.
+            time.sleep(0 if is_old else PresenceSettings().forget_s + 5)
+            jobs.send(JOBS)
+            jobs.check()
+
+        for number in range(2):
+            start(number, is_old=True)
+        jobs = Jobs(",".join(broker.address for broker in brokers.values()), folder)
+        jobs.create_plain_group()
+        jobs.start_workers(stack, worker_command("confluent-kafka"))
+        replace_both(HOLD)
+        replace_both(is_old=True)
+        replace_both()
+        jobs.run("queues", "create", "new")
+    with old_versions.importing_from_path(last_release()):
+        _, output = tidings("verify", options[-1])
+    assert "run the version that wrote it" in output, output

@@ -18,7 +18,7 @@ from pathlib import Path
 import click
 
 from tests import ROOT
-from tests.programs.downgrade import cluster_downgrade, folder_downgrade
+from tests.programs.downgrade import cluster_downgrade, folder_downgrade, jobs_downgrade
 from tests.programs.failover import lagging_replica
 from tests.support.cluster.operator import (
     NO_SERVICES,
@@ -265,6 +265,7 @@ PROCEDURES = {
         upgrade_from_older_releases,
         folder_downgrade,
         cluster_downgrade,
+        jobs_downgrade,
     )
 }
 

@@ -6,12 +6,12 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** Does what examples/queue_worker.py does. */
+/** Does what queue_worker.py does. */
 public final class QueueWorker {
     public static void main(String[] arguments) {
         Properties settings = new Properties();
         settings.put("bootstrap.servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
-        settings.put("group.id", "workers");
+        settings.put("group.id", "jobs");
         settings.put("share.acknowledgement.mode", "explicit");
         StringDeserializer text = new StringDeserializer();
         try (KafkaShareConsumer<String, String> consumer = new KafkaShareConsumer<>(settings, text, text)) {

@@ -10,14 +10,15 @@ from tests.support.servers.databases import Server
 from tests.support.servers.ports import free_port
 
 
-def cluster_member(stack: contextlib.ExitStack, options: Sequence[str]) -> Server:
+def cluster_member(stack: contextlib.ExitStack, options: Sequence[str], port: int = 0) -> Server:
     """Return a broker that has not been started.
 
     Args:
         stack: Kills the broker when it exits.
         options: The options of `tidings serve`, except for the port.
+        port: A free one by default.
     """
-    port = free_port()
+    port = port or free_port()
     output = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 -- the stack closes it
     broker = Server(
         [sys.executable, "-m", "tidings", "serve", "--port", str(port), *options],

@@ -1,4 +1,4 @@
-"""A worker for the job queue of docs/guides/queue.md. It divides 100 by each job."""
+"""A worker for `jobs`. It divides 100 by each job."""
 
 import os
 
@@ -6,7 +6,8 @@ from confluent_kafka import AcknowledgeType, ShareConsumer
 
 settings = {
     "bootstrap.servers": os.environ.get("KAFKA_BOOTSTRAP_SERVERS", "127.0.0.1:9092"),
-    "group.id": "workers",
+    "group.id": "jobs",
+    "log_level": 0,
     "share.acknowledgement.mode": "explicit",
 }
 with ShareConsumer(settings) as consumer:
