@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.sweeps import sample
 from tidings.core import share_parts
-from tidings.core.share_partition import SharePartition
+from tidings.core.share_partition import RUNS_PER_STEP, SharePartition
 from tidings.core.share_parts import changes_of
 from tidings.core.share_runs import FINISHED, STORED_STATES
 from tidings.core.sharing import (
@@ -86,7 +86,11 @@ def check_indexes(partition: SharePartition) -> None:
         own = [run for run in every if run.state is state]
         assert firsts == [run.first for run in own]
         assert runs.sizes[state] == sum(run.last - run.first + 1 for run in own)
-    assert runs.deadlines == sorted((run.until_ms, run.first) for run in every if run.until_ms)
+    for state, ends in (
+        (RecordState.ACQUIRED, runs.lock_ends),
+        (RecordState.DELAYED, runs.delay_ends),
+    ):
+        assert ends == sorted((run.until_ms, run.first) for run in every if run.state is state)
     assert sorted(run.first for run in partition.locks()) == runs.firsts[RecordState.ACQUIRED]
 
 
@@ -152,3 +156,15 @@ def test_level_10_gets_one_document_of_any_size() -> None:
         store.finish("m", verdict, 1)
     head, parts = changes_of(store.partition, (), may_cut=False)
     assert (len(head.runs), head.parts, parts) == (1000, None, {})
+
+
+def test_one_delivery_retries_a_bounded_number_of_many_scattered_records() -> None:
+    store = Store()
+    for verdict in (AcknowledgeType.RELEASE, AcknowledgeType.ACCEPT) * 500:
+        store.take("m", 1, 1)
+        store.finish("m", verdict, 1)
+    while store.partition.expire(END, RULES):
+        pass
+    rules = RULES._replace(records_max=500)
+    acquired = store.partition.acquire("m", [(0, END)], 500, END, rules, looked_from=0)
+    assert len(acquired) == RUNS_PER_STEP

@@ -40,8 +40,8 @@ from tidings.core.sharing import (
 )
 from tidings.core.steps import Steps
 
-RUNS_PER_STEP = 500
-"""How many runs one call expires or drops, and one step restores."""
+RUNS_PER_STEP = 100
+"""How many runs one call expires, drops or retries, and one step restores."""
 
 # Looking up an enum's member takes twice as long as looking up a global.
 _AVAILABLE, _ACQUIRED = RecordState.AVAILABLE, RecordState.ACQUIRED
@@ -176,6 +176,9 @@ class SharePartition:
                     left, lock_room = left - size, lock_room - size
                     if taken.last < (last if tried else run.last) or is_last_try:
                         return found
+                    # Beside many waiting records, each run takes longer to change.
+                    if len(found) >= RUNS_PER_STEP and len(runs) > rules.records_max:
+                        return found
             if (start := runs.end_offset) <= last:
                 size = min(last + 1 - start, room, lock_room, left if is_strict else room)
                 if size > 0:
@@ -285,21 +288,23 @@ class SharePartition:
 
     def expire(self, now_ms: int, rules: SharingRules) -> bool:
         """End some of the locks and delays that are over; return whether there were any."""
-        deadlines, count = self.runs.deadlines, 0
-        while deadlines and deadlines[0][0] <= now_ms and count < RUNS_PER_STEP:
-            due_ms, first = deadlines[0]
-            run = self.runs.at(first)
-            if run.owner:
-                self._report(Incident.EXPIRED, run)
-                due_ms += _backoff_ms(run.count, rules)
-            self._retry(run, due_ms, now_ms, rules)
-            count += 1
+        count = 0
+        for ends in self.runs.lock_ends, self.runs.delay_ends:
+            while ends and ends[0][0] <= now_ms and count < RUNS_PER_STEP:
+                due_ms, first = ends[0]
+                run = self.runs.at(first)
+                if run.owner:
+                    self._report(Incident.EXPIRED, run)
+                    due_ms += _backoff_ms(run.count, rules)
+                self._retry(run, due_ms, now_ms, rules)
+                count += 1
         return count > 0
 
     @property
     def next_expiry_ms(self) -> int | None:
         """When the next lock or delay ends; None if there is none."""
-        return self.runs.deadlines[0][0] if self.runs.deadlines else None
+        firsts = self.runs.lock_ends[:1] + self.runs.delay_ends[:1]
+        return min(firsts)[0] if firsts else None
 
     def locks_of(self, member: str) -> Collection[Run]:
         """Return the runs that are locked for a member."""

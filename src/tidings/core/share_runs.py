@@ -76,8 +76,10 @@ class Runs:
         """The first offsets of the runs in each unfinished state, ascending."""
         self.sizes = dict.fromkeys(RecordState, 0)
         """The number of records in each state, without gaps."""
-        self.deadlines: list[tuple[int, int]] = []
-        """When each lock and delay ends, with the first offset of its run, ascending."""
+        self.lock_ends: list[tuple[int, int]] = []
+        """When each lock ends, with the first offset of its run, ascending."""
+        self.delay_ends: list[tuple[int, int]] = []
+        """The same for delays. In one list, each lock would move all later delays."""
         self.held: dict[str, dict[int, Run]] = {}
         """The runs of each owner, by their first offsets."""
         self.changed: list[int] = []
@@ -178,7 +180,7 @@ class Runs:
             return
         self.sizes[state] += run.last - first + 1
         if run.until_ms:
-            insort(self.deadlines, (run.until_ms, first))
+            insort(self.lock_ends if run.owner else self.delay_ends, (run.until_ms, first))
         if run.owner:
             self.held.setdefault(run.owner, {})[first] = run
 
@@ -190,7 +192,8 @@ class Runs:
             return
         self.sizes[state] -= run.last - first + 1
         if run.until_ms:
-            del self.deadlines[bisect_left(self.deadlines, (run.until_ms, first))]
+            ends = self.lock_ends if run.owner else self.delay_ends
+            del ends[bisect_left(ends, (run.until_ms, first))]
         if run.owner:
             held = self.held[run.owner]
             del held[first]

@@ -194,11 +194,13 @@ def test_warnings_and_counted_groups_are_bounded(monkeypatch, caplog):
     @with_share_group()
     async def test(broker):
         incidents, topic_id = broker.sharing.incidents, broker.log.state.topics["a"].topic_id
-        for offset in range(share_incidents.WARNINGS_MAX + 7):
-            incidents.add(ShareKey("q", topic_id, 0), Incident.EXPIRED, range(offset, offset + 1))
+        offsets = range(share_incidents.WARNINGS_MAX + 7)
+        incidents.add(
+            ShareKey("q", topic_id, 0), [(Incident.EXPIRED, offsets[n:][:1]) for n in offsets]
+        )
         assert len(caplog.messages) == share_incidents.WARNINGS_MAX
         await asyncio.sleep(61)
-        incidents.add(ShareKey("other", topic_id, 0), Incident.EXPIRED, range(1))
+        incidents.add(ShareKey("other", topic_id, 0), [(Incident.EXPIRED, range(1))])
         assert caplog.messages[-1].endswith("; 7 earlier records were not logged")
         assert incidents.counts[Incident.EXPIRED] == {"q": share_incidents.WARNINGS_MAX + 7, "": 1}
 

@@ -37,8 +37,11 @@ from tidings.errors import Conflict, Indeterminate, TidingsError
 from tidings.topics.share_documents import ShareKey, is_storage_full
 from tidings.types import TopicPartition
 
-WAITING_MAX = 100_000
-"""How many records of a partition may wait for a retry, before further ones count as in flight."""
+WAITING_MAX = 50_000
+"""How many records of a partition may wait for a retry, before further ones count as in flight.
+
+A change of the oldest moves the lists of all others in memory, in about 0.05 ms at this size.
+"""
 
 UNSURE_SAVES_MAX = 16
 """How many saves with an unknown outcome are recognized if they take effect after all."""

@@ -36,17 +36,23 @@ class ShareIncidents:
         self.counts: dict[Incident, Counter[str]] = {incident: Counter() for incident in Incident}
         """The number of records, by group."""
 
-    def add(self, key: ShareKey, incident: Incident, offsets: range) -> None:
-        """Count consecutive records of a partition, and log them unless the rate is exceeded."""
-        counts, throttle = self.counts[incident], self._throttles[incident]
-        is_counted = key.group_id in counts or len(counts) < GROUPS_MAX
-        counts[key.group_id if is_counted else ""] += len(offsets)
-        # Each warning is a problem of its own, because a record can have an incident again.
-        problem, now_s = object(), asyncio.get_running_loop().time()
-        if not throttle.has_room(problem, now_s, WARNINGS_MAX):
-            self._unlogged_counts[incident] += len(offsets)
-            return
-        throttle.suffix(problem, now_s)
+    def add(self, key: ShareKey, incidents: list[tuple[Incident, range]]) -> None:
+        """Count ranges of a partition's records, and log them unless the rate is exceeded."""
+        for incident, counts in self.counts.items():
+            if not (ranges := [offsets for kind, offsets in incidents if kind is incident]):
+                continue
+            is_counted = key.group_id in counts or len(counts) < GROUPS_MAX
+            counts[key.group_id if is_counted else ""] += sum(map(len, ranges))
+            throttle, now_s = self._throttles[incident], asyncio.get_running_loop().time()
+            for place, offsets in enumerate(ranges):
+                # Each warning is a problem of its own, because a record can have an incident again.
+                if not throttle.has_room(problem := object(), now_s, WARNINGS_MAX):
+                    self._unlogged_counts[incident] += sum(map(len, ranges[place:]))
+                    break
+                throttle.suffix(problem, now_s)
+                self._warn(key, incident, offsets)
+
+    def _warn(self, key: ShareKey, incident: Incident, offsets: range) -> None:
         unlogged_count = self._unlogged_counts.pop(incident, 0)
         place = f"offsets {offsets[0]} to {offsets[-1]}" if offsets[1:] else f"offset {offsets[0]}"
         topic = self._log.state.topic_ids.get(key.topic_id, "(deleted)")

@@ -23,7 +23,7 @@ SAVE_DELAY_S = 0.25
 FINAL_SAVE_TIMEOUT_S = 1.0
 """How long a stopping broker waits for those changes to be saved."""
 
-OnIncident = Callable[[ShareKey, Incident, range], None]
+OnIncidents = Callable[[ShareKey, list[tuple[Incident, range]]], None]
 
 OnFailed = Callable[[LiveSharePartition], None]
 """Receives a partition that has records that wait for their dead letters."""
@@ -40,14 +40,14 @@ class SharePartitions:
         log: ShareLog,
         *,
         has_rivals: bool,
-        on_incident: OnIncident = lambda *_: None,
+        on_incidents: OnIncidents = lambda *_: None,
         on_failed: OnFailed = lambda _: None,
     ) -> None:
         """`has_rivals` is whether other brokers could lead the same partitions."""
         self._log = log
         self._has_rivals = has_rivals
         self._live: dict[ShareKey, LiveSharePartition] = {}
-        self._on_incident = on_incident
+        self._on_incidents = on_incidents
         self._on_failed = on_failed
         self._unsaved: dict[ShareKey, LiveSharePartition] = {}
         self._has_unsaved = asyncio.Event()
@@ -138,8 +138,8 @@ class SharePartitions:
 
     def note_saved(self, live: LiveSharePartition, incidents: list[tuple[Incident, range]]) -> None:
         """See `PartitionOwner`."""
-        for incident, offsets in incidents:
-            self._on_incident(live.key, incident, offsets)
+        if incidents:
+            self._on_incidents(live.key, incidents)
         if live.partition.has_failures:
             self._on_failed(live)
 

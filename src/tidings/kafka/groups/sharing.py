@@ -52,7 +52,7 @@ class Sharing:
         self.partitions = SharePartitions(
             log,
             has_rivals=leads is not None,
-            on_incident=self.incidents.add,
+            on_incidents=self.incidents.add,
             on_failed=self._dead_letters.write_soon,
         )
         self._led = LedPartitions(log, self.partitions, leads or (lambda _: True), clock, workers)
