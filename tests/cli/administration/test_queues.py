@@ -188,6 +188,18 @@ def test_describe_names_the_running_job_and_delete_counts_what_it_would_lose(run
     run("queues", "delete", "jobs", "--if-exists")
 
 
+def test_command_does_not_adopt_the_group_of_running_workers(run, kafka):
+    kafka.create_topic("jobs")
+    with ShareConsumer(
+        {"bootstrap.servers": kafka.bootstrap_servers, "group.id": "jobs"}
+    ) as worker:
+        worker.subscribe(["jobs"])
+        while "Stable" not in run("groups", "list").stdout:
+            worker.poll(0.1)
+        assert "is active" in run("queues", "create", "jobs", "--yes", status=1).stderr
+    assert topics(run) == {"jobs": 1}
+
+
 def test_commands_leave_an_ordinary_topic_and_a_shared_letter_topic_alone(run, kafka):
     kafka.create_topic("news")
     for words in (["describe"], ["delete", "--yes"], ["alter", "--jobs-per-poll=2"]):

@@ -12,11 +12,13 @@ from tests.support.servers.consoles import running_console
 from tidings.cli import main
 from tidings.cli.administration import plans
 from tidings.client.changes import contents
+from tidings.client.cluster import Cluster
 from tidings.clock import SystemClock
 from tidings.embedded import NewRecord
 from tidings.image.tools import load_tool
 from tidings.inputs.deleting_configs import KEEPING_ALL
 from tidings.testing import broker
+from tidings.testing.security import Security
 
 pytestmark = pytest.mark.real
 
@@ -298,6 +300,7 @@ ALTERATIONS = [
     (COMPACTED, "unique", {"retention.ms": "1d"}, None),
     (COMPACTED | {"retention.ms": "1"}, "unique", {"cleanup.policy": None}, "2 records will be"),
     ({}, "keyless", COMPACTED, "delete all records without a key. That deletes 3 of 3 records."),
+    ({}, "unique", COMPACTED, "Compaction will keep only the newest record of each key"),
     ({}, "nothing", COMPACTED, None),
     (HISTORY, "replaced", {"min.compaction.lag.ms": "0s"}, "That deletes 2 of 3 records."),
     (HISTORY, "replaced", {"min.compaction.lag.ms": None}, SOONER),
@@ -401,3 +404,47 @@ def test_invalid_half_of_an_alteration_changes_nothing(kafka, monkeypatch, chang
     before = described(kafka)
     assert not Commands(kafka, monkeypatch).run(f"topics alter news {change}", None).is_done
     assert described(kafka) == before
+
+
+@pytest.mark.usefixtures("news")
+@pytest.mark.parametrize(
+    "line",
+    [
+        "groups reset g --topic news --to latest --yes",
+        "topics alter news --config retention.ms=3d",
+    ],
+)
+def test_partition_without_a_leader_is_not_left_out_silently(kafka, monkeypatch, line):
+    metadata = Cluster.metadata
+
+    async def without_leader(*arguments, **options):
+        response = await metadata(*arguments, **options)
+        for topic in response.topics:
+            object.__setattr__(topic.partitions[1], "leader_id", -1)
+        return response
+
+    before = described(kafka)
+    with monkeypatch.context() as patch:
+        patch.setattr(Cluster, "metadata", without_leader)
+        result = Commands(kafka, patch).run(line, None)
+    assert (result.is_done, "leader" in result.said) == (False, True)
+    assert (kafka.committed("g", "news"), described(kafka)) == ({0: 5}, before)
+
+
+@pytest.mark.parametrize("rights", ["", "describe"])
+def test_default_of_the_brokers_is_confirmed_if_the_user_cannot_see_a_topic(rights):
+    users = {"admin": "a", "ops": "a"}
+    with broker(
+        security=Security(protocol="SASL_PLAINTEXT", users=users, super_users=["admin"])
+    ) as kafka:
+
+        def run(user, line):
+            words = [*line.split(), "--user", user, "-b", kafka.bootstrap_servers]
+            return CliRunner().invoke(main, words, input="", env={"TIDINGS_PASSWORD": "a"})
+
+        fill(kafka, {}, "keyless")
+        run("admin", "acls add --principal ops --allow alter-configs,describe --cluster")
+        if rights:
+            run("admin", f"acls add --principal ops --allow {rights} --topic *")
+        result = run("ops", "brokers alter --config log.retention.ms=1d")
+        assert (result.exit_code, "cannot see may lose records" in result.output) == (1, True)
