@@ -1,10 +1,19 @@
-"""How long a member keeps its locks (H8), if another broker coordinates its group."""
+"""How long a member keeps its locks (H8), also if another broker coordinates its group."""
 
 import asyncio
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
+from click.testing import CliRunner
+from confluent_kafka import AcknowledgeType, ShareConsumer
 
+from tests.support.cluster.operator import NO_SERVICES
 from tests.support.kafka.queue_cluster import Worker, queue_cluster, run_as_client
+from tests.support.servers.members import cluster_member
+from tidings.cli import main
 from tidings.core.sharing import Incident
 
 SESSION_TIMEOUT_S = 45
@@ -121,3 +130,53 @@ def test_member_that_begins_its_session_again_is_not_held_up_by_its_former_job(m
         assert await busy.poll() == []
 
     with_running_job(test, monkeypatch)
+
+
+@pytest.mark.real
+def test_stopping_broker_does_not_pass_a_job_from_one_closed_connection_to_the_next(tmp_path):
+    attempts, is_done = [], threading.Event()
+
+    def work(address):
+        settings = {"bootstrap.servers": address, "group.id": "jobs", "log_level": 0}
+        with ShareConsumer(settings | {"share.acknowledgement.mode": "explicit"}) as worker:
+            worker.subscribe(["jobs"])
+            while not is_done.is_set():
+                for job in worker.poll(0.2):
+                    if job.value() == b"long":
+                        attempts.append(job.delivery_count())
+                    workers.add(threading.current_thread())
+                    (is_done if job.value() == b"long" else are_ready).wait()
+                    worker.acknowledge(job, AcknowledgeType.ACCEPT)
+
+    def wait_until(condition):
+        while not condition():
+            time.sleep(0.01)
+
+    workers, are_ready = set(), threading.Event()
+    with ExitStack() as stack, ThreadPoolExecutor(4) as pool:
+        broker = cluster_member(stack, [*NO_SERVICES, f"--data={tmp_path}/data", "--queue=jobs"])
+        broker.start()
+
+        def run(line, stdin=None):
+            words = [*line.split(), "-b", broker.address]
+            assert CliRunner().invoke(main, words, input=stdin).exit_code == 0
+
+        try:
+            run("queues alter jobs --config share.redelivery.backoff.ms=10ms")
+            run("produce jobs", "short\n" * 4)
+            for _ in range(4):
+                pool.submit(work, broker.address)
+            wait_until(lambda: len(workers) == 4)
+            are_ready.set()
+            run("produce jobs", "long\n")
+            wait_until(lambda: attempts)
+            time.sleep(1)  # The other workers are now fetching.
+            broker.stop()
+            time.sleep(1)
+            assert attempts == [1]
+            broker.start()
+            wait_until(lambda: len(attempts) > 1)
+            assert attempts == [1, 2]
+        finally:
+            are_ready.set()
+            is_done.set()

@@ -39,6 +39,7 @@ class SessionKeeper:
         self.sessions = ShareSessions(configs.share_sessions_max)
         # The version of the document, and the member ids, of each group that has a session.
         self._members: dict[str, tuple[int, frozenset[str]]] = {}
+        self._is_stopping = False
 
     async def begin(
         self, key: SessionKey, client: Client, client_id: str = ""
@@ -58,7 +59,19 @@ class SessionKeeper:
                     self._members.pop(key.group_id, None)
                 return ErrorCode.share_session_limit_reached
         session.was_member |= is_member
+        if self._is_stopping:
+            session.close()
         return session
+
+    def stop_deliveries(self) -> None:
+        """Deliver nothing more. Call this before the broker closes its connections.
+
+        Otherwise the records of each closed connection would go to a member that is still
+        connected, and use up their attempts.
+        """
+        self._is_stopping = True
+        for session in self.sessions:
+            session.close()
 
     def end(self, session: ShareSession, *, is_lost: bool) -> None:
         """Close a session, and unlock its records. `is_lost` means that the member did not ask."""

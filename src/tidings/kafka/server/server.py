@@ -185,6 +185,7 @@ class Server:
             return
         await self._accept_pending(self._broker.settings.shutdown_patience_s)
         self.stop_listening()
+        self._broker.sharing.keeper.stop_deliveries()
         self.connections.stop_reading()
         try:
             async with asyncio.timeout(LINGERING_PATIENCE_S):
@@ -219,6 +220,7 @@ class Server:
             _listed(in_flight),
             extra={"fields": {"connections": self.connections.count, "at_work": in_flight}},
         )
+        self._broker.sharing.keeper.stop_deliveries()
         cancelled = Counter(await self.connections.drain(timeout_s))
         logger.info(
             "all connections are closed; cancelled requests: %s",
