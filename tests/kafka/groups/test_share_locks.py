@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 from click.testing import CliRunner
 from confluent_kafka import AcknowledgeType, ShareConsumer
+from kio.schema.errors import ErrorCode
 
 from tests.support.cluster.operator import NO_SERVICES
 from tests.support.kafka.queue_cluster import Worker, queue_cluster, run_as_client
@@ -122,11 +123,11 @@ def test_client_that_fetches_ahead_leaves_the_next_job_to_an_idle_worker(monkeyp
     with_running_job(test, monkeypatch)
 
 
-def test_member_that_begins_its_session_again_is_not_held_up_by_its_former_job(monkeypatch):
+def test_member_that_begins_its_session_again_gets_its_dropped_job_again(monkeypatch):
     async def test(busy, _beats, _idle):
-        await busy.queue.send(2)
+        await busy.queue.send(1)
         busy.session_epoch = 0
-        assert await busy.poll() == [(1, 1)]
+        assert await busy.poll() == [(0, 2)]
         assert await busy.poll() == []
 
     with_running_job(test, monkeypatch)
@@ -180,3 +181,19 @@ def test_stopping_broker_does_not_pass_a_job_from_one_closed_connection_to_the_n
         finally:
             are_ready.set()
             is_done.set()
+
+
+@pytest.mark.parametrize("accepts", [[], [0]])
+def test_lock_ends_if_its_member_was_sent_to_another_leader(accepts, monkeypatch):
+    """The client drops its acknowledgement, although the partition may come back at once."""
+
+    async def test(busy, _beats, idle):
+        with monkeypatch.context() as patch:
+            patch.setattr(busy.queue.leader.sharing._led, "leads", lambda _: False)
+            (row,) = await busy.fetch(accepts)
+        assert row.error_code == ErrorCode.not_leader_or_follower
+        # Java 4.4 would keep the former leader, because the epoch has not risen.
+        assert row.current_leader.leader_id == -1
+        assert await idle.poll() == [(0, 2)]
+
+    with_running_job(test, monkeypatch)

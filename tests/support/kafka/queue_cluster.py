@@ -100,6 +100,11 @@ class Worker:
 
     async def poll(self, accepts=(), wait_ms=500):
         """Accept these offsets, and return the first offset and attempt of each delivery."""
+        rows = await self.fetch(accepts, wait_ms)
+        assert not any(row.error_code or row.acknowledge_error_code for row in rows)
+        return [(one.first_offset, one.delivery_count) for r in rows for one in r.acquired_records]
+
+    async def fetch(self, accepts=(), wait_ms=500):
         batches = [{"first_offset": n, "last_offset": n, "acknowledge_types": [1]} for n in accepts]
         partition = {"partition_index": 0, "acknowledgement_batches": batches}
         response = await self.fetches.ask(
@@ -118,6 +123,4 @@ class Worker:
         )
         assert response.error_code == ErrorCode.none
         self.session_epoch += 1
-        rows = [row for topic in response.responses for row in topic.partitions]
-        assert not any(row.error_code or row.acknowledge_error_code for row in rows)
-        return [(one.first_offset, one.delivery_count) for r in rows for one in r.acquired_records]
+        return [row for topic in response.responses for row in topic.partitions]

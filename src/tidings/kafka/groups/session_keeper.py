@@ -1,7 +1,8 @@
 """Opens and ends share sessions, and so decides how long a member keeps its locks.
 
     H8  a lock lasts its full duration while its holder is a connected member. It ends early if the
-        holder closes its session, disconnects, leaves its group, or misses its heartbeats.
+        holder closes its session, disconnects, leaves its group, misses its heartbeats, or has
+        dropped its acknowledgement.
 
 A member that works on a job sends only heartbeats, and perhaps to another broker. So the leader of
 a partition reads the members from the group's document, which the coordinator saves before it
@@ -10,12 +11,15 @@ session ends once it has been idle for the session timeout.
 """
 
 import asyncio
+from collections.abc import Container
 
 from kio.schema.errors import ErrorCode
 
+from tidings.core.membership.assignors import TopicIdPartition
 from tidings.engine.log import Log
 from tidings.kafka.configs.group_configs import GroupConfigs
 from tidings.kafka.groups.live_group import loop_now_ms
+from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.kafka.groups.share_clients import stored_members
 from tidings.kafka.groups.share_sessions import SessionKey, ShareSession, ShareSessions
 from tidings.pacing import slices
@@ -75,12 +79,23 @@ class SessionKeeper:
 
     def end(self, session: ShareSession, *, is_lost: bool) -> None:
         """Close a session, and unlock its records. `is_lost` means that the member did not ask."""
-        if not self.sessions.remove(session):
-            return
+        if self.sessions.remove(session):
+            self._release(session, session.holding(), is_lost=is_lost)
+
+    def note_dropped(self, session: ShareSession, names: Container[TopicIdPartition]) -> None:
+        """Unlock a member's records in partitions whose acknowledgements its client has dropped.
+
+        Clients do so if they are told of another leader, or begin a session again.
+        """
+        dropped = [live for live in session.holding() if live.key[1:] in names]
+        self._release(session, dropped, is_lost=True)
+
+    def _release(
+        self, session: ShareSession, partitions: list[LiveSharePartition], *, is_lost: bool
+    ) -> None:
         group_id, member_id = session.key
-        rules = self._configs.of(group_id).sharing
-        for live in session.holding():
-            live.partition.release(member_id, rules, is_lost=is_lost)
+        for live in partitions:
+            live.partition.release(member_id, self._configs.of(group_id).sharing, is_lost=is_lost)
             live.note_change()
 
     def note_disconnect(self, client: Client) -> None:

@@ -304,7 +304,7 @@ class ShareDelivery:
         self, session: ShareSession, queued: _Queued, limits: FetchLimits, settings: GroupSettings
     ) -> FetchedShare:
         """Lock the next records, skipping transaction markers and aborted records."""
-        name, live, topic_partition = queued
+        _, live, topic_partition = queued
         rules, partition, tried_offset = settings.sharing, live.partition, None
         while (span := self._readable(queued, settings)) and span[0] != tried_offset:
             tried_offset, end = offset, _ = span
@@ -318,19 +318,18 @@ class ShareDelivery:
                 break
             if not batches or not self._partitions.is_usable(live, topic_partition):
                 continue
-            now_ms = loop_now_ms()
             acquired = partition.acquire(
                 session.key.member_id,
                 chain.from_iterable(ranges),
                 limits.records_max,
-                now_ms,
+                loop_now_ms(),
                 rules,
                 looked_from=offset,
                 looked_to=batches[-1].last_offset,
                 is_strict=limits.is_strict,
             )
             if acquired:
-                session.note_acquired(name, live, now_ms)
+                session.note_acquired(live)
                 if limits.is_strict:
                     own = await self._reader.only(live.key, readable, acquired)
                 else:

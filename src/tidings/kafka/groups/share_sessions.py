@@ -53,8 +53,6 @@ class ShareSession:
         self.is_missed = False
         """Whether the group lacked this member at the last look."""
         self._holding: dict[LiveSharePartition, None] = {}
-        # When the member first acquired records of a partition since it added the partition.
-        self._since_ms: dict[TopicIdPartition, int] = {}
 
     def requeue(self, served: Collection[TopicIdPartition]) -> None:
         """Let the next fetch begin after the partitions that were served, so that none starves."""
@@ -69,14 +67,9 @@ class ShareSession:
         """Increment the expected epoch."""
         self.next_epoch = 1 if self.next_epoch == _EPOCH_MAX else self.next_epoch + 1
 
-    def forget(self, name: TopicIdPartition) -> None:
-        """Stop fetching a partition. Its locks stay."""
-        self.partitions.pop(name, None)
-        self._since_ms.pop(name, None)
-
     def restart(self, now_ms: int) -> None:
         """Begin again without partitions. The locks stay."""
-        self.next_epoch, self.partitions, self._since_ms, self.used_ms = 1, {}, {}, now_ms
+        self.next_epoch, self.partitions, self.used_ms = 1, {}, now_ms
 
     def close(self) -> None:
         """Deliver nothing more, and end the wait of a fetch."""
@@ -84,10 +77,9 @@ class ShareSession:
         if self.watch is not None:
             self.watch.stir()
 
-    def note_acquired(self, name: TopicIdPartition, live: LiveSharePartition, now_ms: int) -> None:
+    def note_acquired(self, live: LiveSharePartition) -> None:
         """Record that the member holds records of a partition."""
         self._holding[live] = None
-        self._since_ms.setdefault(name, now_ms)
 
     def holding(self) -> list[LiveSharePartition]:
         """Return the partitions in which the member has locks."""
@@ -100,17 +92,12 @@ class ShareSession:
         return list(self._holding)
 
     def held_count(self) -> int:
-        """Return the number of records that the member holds, and still knows of.
-
-        A client that has dropped a partition, or begun its session again, acknowledges none of its
-        earlier records. They must not keep it from getting others.
-        """
+        """Return the number of records that the member holds in the partitions that it fetches."""
         count = 0
         for live in self.holding():
-            since_ms = self._since_ms.get(live.key[1:])
-            if since_ms is not None and not live.is_outdated:
+            if live.key[1:] in self.partitions and not live.is_outdated:
                 locks = live.partition.locks_of(self.key.member_id)
-                count += sum(run.last - run.first + 1 for run in locks if run.since_ms >= since_ms)
+                count += sum(run.last - run.first + 1 for run in locks)
         return count
 
 

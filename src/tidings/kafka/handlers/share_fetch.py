@@ -29,10 +29,8 @@ from tidings.kafka.groups.share_sessions import (
     ShareSession,
 )
 from tidings.kafka.handlers.fetch_planning import READING_S_MAX
-from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.pacing import Pace, slices
-from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.batches.stamping import stamp_batches
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
@@ -43,7 +41,9 @@ REFUSAL_DELAY_S_MAX = 5.0
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
 _NO_RECORDS = FetchedShare()
+
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
+"""The leader epoch never rises. Told of a leader without that, Java 4.4 keeps the former one."""
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
 """Acknowledgements by partition; None if a partition's acknowledgements are invalid."""
@@ -56,13 +56,13 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
         await _acknowledgements(request),
     )
     if (acknowledgements and request.share_session_epoch == BEGINS) or _renews_and_fetches(request):
-        return await _answer(broker, context, request, error=ErrorCode.invalid_request)
+        return await _answer(broker, request, error=ErrorCode.invalid_request)
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         if session is ErrorCode.share_session_limit_reached:
             # Clients try again at once.
             await asyncio.sleep(min(request.max_wait.total_seconds(), REFUSAL_DELAY_S_MAX))
-        return await _answer(broker, context, request, error=session)
+        return await _answer(broker, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
     added: dict[TopicIdPartition, FetchedShare] = {}
     async for chunk in slices(_each_partition(request)):
@@ -71,9 +71,12 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     # Remove them last, because a forgotten partition may also carry its final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
-            session.forget(name)
+            session.partitions.pop(name, None)
             added.pop(name, None)
-    outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
+    outcomes = await _acknowledge(broker, context, request, session, acknowledgements)
+    if added and broker.group_configs.of(session_key.group_id).sharing.member_locks_max:
+        # In Kafka such locks stay until they expire, but those of a queue last an hour.
+        broker.sharing.keeper.note_dropped(session, added)
     shares: Mapping[TopicIdPartition, FetchedShare] = {}
     if request.share_session_epoch == ENDS:
         broker.sharing.keeper.end(session, is_lost=False)
@@ -92,8 +95,9 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
             shares = await broker.sharing.delivery.fetch_backlog(session, names, limits, may_read)
         shares = shares or await _fetch_all(broker, context, session, names, limits)
         session.requeue([name for name, share in shares.items() if share.acquired])
+        _note_moves(broker, session, ((name, share.error) for name, share in shares.items()))
         shares = {**added, **shares}
-    return await _answer(broker, context, request, outcomes=outcomes, handed=shares)
+    return await _answer(broker, request, outcomes=outcomes, handed=shares)
 
 
 async def _fetch_all(
@@ -123,11 +127,11 @@ async def share_acknowledge(broker: Broker, context: Context, request: Entity) -
     )
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
-        return await _answer(broker, context, request, error=session)
-    outcomes = await _acknowledge(broker, context, request, session_key, acknowledgements)
+        return await _answer(broker, request, error=session)
+    outcomes = await _acknowledge(broker, context, request, session, acknowledgements)
     if request.share_session_epoch == ENDS:
         broker.sharing.keeper.end(session, is_lost=False)
-    return await _answer(broker, context, request, outcomes=outcomes)
+    return await _answer(broker, request, outcomes=outcomes)
 
 
 def _renews_and_fetches(request: Entity) -> bool:
@@ -207,7 +211,7 @@ async def _acknowledge(
     broker: Broker,
     context: Context,
     request: Entity,
-    session_key: SessionKey,
+    session: ShareSession,
     acknowledgements: Acknowledgements,
 ) -> dict[TopicIdPartition, ErrorCode]:
     may_renew = field(request, "is_renew_ack", default=False)
@@ -222,7 +226,17 @@ async def _acknowledge(
             outcomes[name] = ErrorCode.invalid_request
         else:
             allowed[name] = batches
-    return outcomes | await broker.sharing.acknowledge(session_key, allowed)
+    outcomes |= await broker.sharing.acknowledge(session.key, allowed)
+    _note_moves(broker, session, outcomes.items())
+    return outcomes
+
+
+def _note_moves(
+    broker: Broker, session: ShareSession, codes: Iterable[tuple[TopicIdPartition, ErrorCode]]
+) -> None:
+    """End a member's locks in the partitions that have moved, because they may move back."""
+    if moved := {name for name, code in codes if code is ErrorCode.not_leader_or_follower}:
+        broker.sharing.keeper.note_dropped(session, moved)
 
 
 # Responses --------------------------------------------------------------------------------------
@@ -230,7 +244,6 @@ async def _acknowledge(
 
 async def _answer(
     broker: Broker,
-    context: Context,
     request: Entity,
     *,
     error: ErrorCode = ErrorCode.none,
@@ -240,23 +253,18 @@ async def _answer(
     """Build a ShareFetch or ShareAcknowledge response. The encoder omits inapplicable fields."""
     acknowledgements, shares = outcomes or {}, handed or {}
     topics: dict[bytes, list[dict[str, Any]]] = {}
-    leaders: dict[int, None] = {}
     is_fetch = hasattr(request, "max_records")
     async for name in Pace().over(dict.fromkeys((*acknowledgements, *shares))):
         outcome, share = (
             acknowledgements.get(name, ErrorCode.none),
             shares.get(name, FetchedShare()),
         )
-        leader = _NO_LEADER
-        if ErrorCode.not_leader_or_follower in (outcome, share.error):
-            leader = _leader_of(broker, name)
-            leaders[leader["leader_id"]] = None
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
                 "error_code": share.error if is_fetch else outcome,
                 "acknowledge_error_code": int(outcome),
-                "current_leader": leader,
+                "current_leader": _NO_LEADER,
                 "records": _records(share),
                 "acquired_records": [
                     {
@@ -276,16 +284,7 @@ async def _answer(
             {"topic_id": uuid.UUID(bytes=topic_id), "partitions": partitions}
             for topic_id, partitions in topics.items()
         ],
-        "node_endpoints": [
-            {
-                "node_id": live_broker.node_id,
-                "host": live_broker.host,
-                "port": live_broker.port,
-                "rack": live_broker.rack,
-            }
-            for live_broker in broker.brokers.live(context.listener)
-            if live_broker.node_id in leaders
-        ],
+        "node_endpoints": [],
     }
 
 
@@ -304,14 +303,6 @@ def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
         else:
             merged.append(acquired)
     return merged
-
-
-def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
-    partition = broker.sharing.name_of(name)
-    if partition is None:
-        return _NO_LEADER
-    leader_id = broker.brokers.preferred(partition_key(*partition))
-    return {"leader_id": leader_id, "leader_epoch": LEADER_EPOCH}
 
 
 def _records(share: FetchedShare) -> bytes:
