@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from tests.support.sweeps import sample
-from tidings.core.share_partition import SharePartition
+from tidings.core.share_partition import DEPARTURE_DELAY_MS_MAX, SharePartition
 from tidings.core.share_parts import changes_of
 from tidings.core.sharing import (
     Acknowledgement,
@@ -193,7 +193,7 @@ class SharingMachine(RuleBasedStateMachine):
 
     @rule(member=st.sampled_from("abc"))
     def release(self, member: str) -> None:
-        self.partition.release(member, RULES, is_lost=True)
+        self.partition.release(member, 0, RULES, is_lost=True)
         for record in self.records.values():
             if record.owner == member:
                 self.free(record)
@@ -259,7 +259,7 @@ def test_record_released_during_a_fetch_stays_available() -> None:
     partition = SharePartition(0)
     partition.acquire("m", [(0, 1)], 1, 0, RULES, looked_from=0)
     assert partition.first_available(RULES) == 2
-    partition.release("m", RULES, is_lost=True)
+    partition.release("m", 0, RULES, is_lost=True)
     assert partition.acquire("n", [(2, 3)], 9, 0, RULES, looked_from=2) == [Acquired(2, 3, 1)]
     assert partition.first_available(RULES) == 0
 
@@ -271,7 +271,7 @@ def test_redelivery_throttling_matches_kafka() -> None:
     sizes = []
     while acquired := partition.acquire("m", [(0, 99)], 100, 0, rules, looked_from=0):
         sizes.append(sum(span.last - span.first + 1 for span in acquired))
-        partition.release("m", rules, is_lost=True)
+        partition.release("m", 0, rules, is_lost=True)
     assert sizes == [100] * 3 + [50, *[1] * 50] * 2
 
 
@@ -357,7 +357,7 @@ def test_acknowledgement_beyond_the_acquired_records_is_rejected(first: int, las
     assert not partition.acknowledge(
         "m", [Acknowledgement(first, last, [AcknowledgeType.ACCEPT])], 0, RULES
     )
-    partition.release("m", RULES, is_lost=True)
+    partition.release("m", 0, RULES, is_lost=True)
     assert document_of(partition) == before
 
 
@@ -439,14 +439,15 @@ def test_jobs_that_wait_for_a_retry_are_in_flight_only_beyond_their_own_limit() 
     assert take(partition, "m") == (0, 0, 2)
 
 
-def test_job_of_a_lost_member_gets_no_delay_and_that_of_an_expired_lock_does() -> None:
-    partition = SharePartition(0)
+def test_job_of_a_lost_member_gets_a_shorter_delay_than_that_of_an_expired_lock() -> None:
+    partition, rules = SharePartition(0), QUEUE._replace(backoff_ms=10_000)
     take(partition, "lost")
     take(partition, "slow")
-    partition.release("lost", QUEUE, is_lost=True)
-    partition.expire(QUEUE.lock_ms, QUEUE)
+    partition.release("lost", 0, rules, is_lost=True)
+    assert partition.first_available(rules) == 2
+    partition.expire(DEPARTURE_DELAY_MS_MAX, rules)
     assert partition.incidents == [(Incident.ABANDONED, range(1)), (Incident.EXPIRED, range(1, 2))]
-    assert partition.next_expiry_ms == QUEUE.lock_ms + QUEUE.backoff_ms
+    assert partition.next_expiry_ms == rules.lock_ms + rules.backoff_ms
     assert take(partition, "next") == (0, 0, 2)
 
 

@@ -114,7 +114,7 @@ def test_stored_documents_restore_the_partition_after_every_save(
             case 0:
                 partition.drop_below(partition.start_offset + rng.randrange(30))
             case 1:
-                partition.release(member, RULES, is_lost=True)
+                partition.release(member, now_ms, RULES, is_lost=True)
             case number if number < 20:
                 partition.begin_letters([failure.offset for failure in partition.failures()][:5])
                 partition.end_letters(RULES, are_stored=number > 5)

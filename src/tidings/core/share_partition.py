@@ -43,6 +43,12 @@ from tidings.core.steps import Steps
 RUNS_PER_STEP = 100
 """How many runs one call expires, drops or retries, and one step restores."""
 
+DEPARTURE_DELAY_MS_MAX = 2000
+"""The longest delay for the records of a member that has gone, because they have not failed.
+
+Without any delay, members that stop together would pass a record on, and use up its attempts.
+"""
+
 # Looking up an enum's member takes twice as long as looking up a global.
 _AVAILABLE, _ACQUIRED = RecordState.AVAILABLE, RecordState.ACQUIRED
 _ACKNOWLEDGED, _ARCHIVED = RecordState.ACKNOWLEDGED, RecordState.ARCHIVED
@@ -274,16 +280,14 @@ class SharePartition:
 
     # Locks and delays ---------------------------------------------------------------------------
 
-    def release(self, member: str, rules: SharingRules, *, is_lost: bool) -> bool:
-        """Release all locks of a member that has gone; return whether it had any.
-
-        Nothing says that the records have failed, so they get no delay.
-        """
+    def release(self, member: str, now_ms: int, rules: SharingRules, *, is_lost: bool) -> bool:
+        """Release all locks of a member that has gone; return whether it had any."""
         held = sorted(self.runs.held.get(member, {}).items())
         for _, run in held:
             if is_lost:
                 self._report(Incident.ABANDONED, run)
-            self._retry(run, 0, 0, rules)
+            delay_ms = min(_backoff_ms(run.count, rules), DEPARTURE_DELAY_MS_MAX)
+            self._retry(run, now_ms + delay_ms, now_ms, rules)
         return bool(held)
 
     def expire(self, now_ms: int, rules: SharingRules) -> bool:

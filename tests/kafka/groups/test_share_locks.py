@@ -77,10 +77,10 @@ def test_lock_of_a_member_ends_after_an_hour(monkeypatch):
 @pytest.mark.parametrize(
     ("end", "earliest_s", "latest_s"),
     [
-        ("dies", 0, 1),
-        ("dies during a fetch", 0, 1),
-        ("leaves", 0, 4),
-        ("freezes", SESSION_TIMEOUT_S - 5, SESSION_TIMEOUT_S + 4),
+        ("dies", 1, 3),
+        ("dies during a fetch", 1, 3),
+        ("leaves", 1, 5),
+        ("freezes", SESSION_TIMEOUT_S - 5, SESSION_TIMEOUT_S + 5),
     ],
 )
 def test_job_of_a_worker_that_has_gone_is_delivered_again(end, earliest_s, latest_s, monkeypatch):
@@ -97,6 +97,22 @@ def test_job_of_a_worker_that_has_gone_is_delivered_again(end, earliest_s, lates
             await busy.beat(epoch=-1)
         assert earliest_s <= await seconds_until_redelivery(idle) <= latest_s
         assert incidents(idle) == {Incident.ABANDONED: 1}
+
+    with_running_job(test, monkeypatch)
+
+
+def test_workers_that_die_together_cost_a_job_one_attempt(monkeypatch):
+    async def test(busy, _beats, idle):
+        others = [Worker(busy.queue, f"other-{number}") for number in range(6)]
+        async with asyncio.TaskGroup() as tasks:
+            polls = [tasks.create_task(worker.poll(wait_ms=20_000)) for worker in others]
+            await asyncio.sleep(1)
+            busy.fetches.close()
+            for worker, poll in zip(others, polls, strict=True):
+                await asyncio.sleep(0.2)
+                poll.cancel()
+                worker.fetches.close()
+        await seconds_until_redelivery(idle)
 
     with_running_job(test, monkeypatch)
 
@@ -125,10 +141,8 @@ def test_client_that_fetches_ahead_leaves_the_next_job_to_an_idle_worker(monkeyp
 
 def test_member_that_begins_its_session_again_gets_its_dropped_job_again(monkeypatch):
     async def test(busy, _beats, _idle):
-        await busy.queue.send(1)
         busy.session_epoch = 0
-        assert await busy.poll() == [(0, 2)]
-        assert await busy.poll() == []
+        assert await seconds_until_redelivery(busy) < 3
 
     with_running_job(test, monkeypatch)
 
@@ -194,6 +208,6 @@ def test_lock_ends_if_its_member_was_sent_to_another_leader(accepts, monkeypatch
         assert row.error_code == ErrorCode.not_leader_or_follower
         # Java 4.4 would keep the former leader, because the epoch has not risen.
         assert row.current_leader.leader_id == -1
-        assert await idle.poll() == [(0, 2)]
+        assert await seconds_until_redelivery(idle) < 3
 
     with_running_job(test, monkeypatch)

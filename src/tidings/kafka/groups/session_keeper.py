@@ -95,7 +95,8 @@ class SessionKeeper:
     ) -> None:
         group_id, member_id = session.key
         for live in partitions:
-            live.partition.release(member_id, self._configs.of(group_id).sharing, is_lost=is_lost)
+            rules = self._configs.of(group_id).sharing
+            live.partition.release(member_id, loop_now_ms(), rules, is_lost=is_lost)
             live.note_change()
 
     def note_disconnect(self, client: Client) -> None:

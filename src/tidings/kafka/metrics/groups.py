@@ -15,19 +15,46 @@ from tidings.types import TopicPartition
 from tidings.web.prometheus import Family, Sample
 
 _COUNTS = {
-    "waiting": ("waiting", "Records that a member of a share group can get now."),
-    "acquired": ("running", "Records that the members of a share group hold."),
-    "retrying": ("retrying", "Records of a share group that wait for a retry."),
-    "failed": ("failed", "Records of a share group that wait for their dead letters."),
+    "tidings_share_waiting_records": (
+        "waiting",
+        "Records that a member of a share group can get now.",
+    ),
+    "tidings_share_acquired_records": (
+        "running",
+        "Records that the members of a share group hold.",
+    ),
+    "tidings_share_retrying_records": (
+        "retrying",
+        "Records of a share group that wait for a retry.",
+    ),
+    "tidings_share_failed_records": (
+        "failed",
+        "Records of a share group that wait for their dead letters.",
+    ),
 }
-"""For a part of a metric's name: the field of `PartitionStatus`, and its meaning."""
+"""For each gauge: the field of `PartitionStatus`, and its meaning."""
 
 _INCIDENTS = {
-    Incident.EXPIRED: "Records whose locks expired before a share group acknowledged them.",
-    Incident.ABANDONED: "Records whose holder disconnected, or was no longer a member.",
-    Incident.REJECTED: "Records that the members of a share group rejected.",
-    Incident.EXHAUSTED: "Records that a share group skipped at its delivery limit.",
-    Incident.DELETED: "Records that were deleted before a share group had finished them.",
+    Incident.EXPIRED: (
+        "tidings_share_expired_records_total",
+        "Records whose locks expired before a share group acknowledged them.",
+    ),
+    Incident.ABANDONED: (
+        "tidings_share_abandoned_records_total",
+        "Records whose holder disconnected, or was no longer a member.",
+    ),
+    Incident.REJECTED: (
+        "tidings_share_rejected_records_total",
+        "Records that the members of a share group rejected.",
+    ),
+    Incident.EXHAUSTED: (
+        "tidings_share_exhausted_records_total",
+        "Records that a share group skipped at its delivery limit.",
+    ),
+    Incident.DELETED: (
+        "tidings_share_deleted_records_total",
+        "Records that were deleted before a share group had finished them.",
+    ),
 }
 
 
@@ -73,7 +100,7 @@ class GroupMetrics:
         statuses = await partition_statuses(broker, progress)
         counts = [
             _gauge(
-                f"tidings_share_{name}_records",
+                name,
                 f"{meaning} Only the partition's leader reports them.",
                 (
                     _sample(getattr(status, field), each.group_id, each.partition)
@@ -95,17 +122,20 @@ class GroupMetrics:
             if (count := count_of(topic)) is not None:
                 letters.append(Sample(count, {"group": group_id, "topic": topic}))
         # A counter that first appears with its first incident would not seem to increase.
+        zeros = dict(islice(groups.items(), GROUPS_MAX))
         incidents = (
             Family(
-                f"tidings_share_{incident.name.lower()}_records_total",
+                name,
                 "counter",
-                _INCIDENTS[incident],
+                meaning,
                 [
                     Sample(count, {"group": group_id})
-                    for group_id, count in (dict(islice(groups.items(), GROUPS_MAX)) | own).items()
+                    for group_id, count in (
+                        zeros | broker.sharing.incidents.counts[incident]
+                    ).items()
                 ],
             )
-            for incident, own in broker.sharing.incidents.counts.items()
+            for incident, (name, meaning) in _INCIDENTS.items()
         )
         return [
             *counts,
