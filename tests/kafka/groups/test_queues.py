@@ -7,11 +7,12 @@ from random import Random
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.kafka.groups.test_dead_letters import letters, set_configs
+from tests.kafka.groups.test_dead_letters import SWEEP_S, letters, set_configs
 from tests.kafka.groups.test_sharing import ACCEPT, RELEASE, A, Member, append, heartbeat
 from tests.support.kafka.broker_in_memory import call
 from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.core.sharing import Incident
 from tidings.deployment.standalone import new_memory
 from tidings.embedded.opening import running
 from tidings.errors import InvalidRequest
@@ -157,3 +158,13 @@ async def test_each_worker_of_a_single_broker_gets_all_partitions():
             response = await heartbeat(broker, group_id=group_id, member_id=member_id)
             sizes[group_id] = len(response.assignment.topic_partitions[0].partitions)
         assert sizes == {"a": 4, "plain": 2}
+
+
+@on_virtual_time
+async def test_jobs_that_are_purged_before_the_first_worker_are_counted():
+    async with working_broker(new_memory()) as broker:
+        await create_queue(broker)
+        await append(broker, b"0", b"1", b"2")
+        await broker.log.delete_records(A, 2)
+        await asyncio.sleep(SWEEP_S)
+        assert broker.sharing.incidents.counts[Incident.DELETED] == {"a": 2}

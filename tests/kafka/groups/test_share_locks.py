@@ -121,7 +121,9 @@ def test_last_acknowledgement_may_arrive_just_after_the_member_has_left(monkeypa
     async def test(busy, beats, _idle):
         beats.cancel()
         await busy.beat(epoch=-1)
-        await asyncio.sleep(0.9)
+        (session,) = busy.queue.leader.sharing.keeper.sessions
+        for _ in range(50):
+            await asyncio.sleep(0 if session.is_missed else 0.1)
         await busy.poll(accepts=[0])
         await asyncio.sleep(5)
         assert incidents(busy) == {}
@@ -197,15 +199,15 @@ def test_stopping_broker_does_not_pass_a_job_from_one_closed_connection_to_the_n
             is_done.set()
 
 
-@pytest.mark.parametrize("accepts", [[], [0]])
-def test_lock_ends_if_its_member_was_sent_to_another_leader(accepts, monkeypatch):
+@pytest.mark.parametrize("request_of", [{}, {"accepts": [0], "max_records": 0}])
+def test_lock_ends_if_its_member_was_sent_to_another_leader(request_of, monkeypatch):
     """The client drops its acknowledgement, although the partition may come back at once."""
 
     async def test(busy, _beats, idle):
         with monkeypatch.context() as patch:
             patch.setattr(busy.queue.leader.sharing._led, "leads", lambda _: False)
-            (row,) = await busy.fetch(accepts)
-        assert row.error_code == ErrorCode.not_leader_or_follower
+            (row,) = await busy.fetch(**request_of)
+        assert ErrorCode.not_leader_or_follower in (row.error_code, row.acknowledge_error_code)
         # Java 4.4 would keep the former leader, because the epoch has not risen.
         assert row.current_leader.leader_id == -1
         assert await seconds_until_redelivery(idle) < 3

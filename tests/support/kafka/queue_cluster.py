@@ -104,7 +104,7 @@ class Worker:
         assert not any(row.error_code or row.acknowledge_error_code for row in rows)
         return [(one.first_offset, one.delivery_count) for r in rows for one in r.acquired_records]
 
-    async def fetch(self, accepts=(), wait_ms=500):
+    async def fetch(self, accepts=(), wait_ms=500, max_records=500):
         batches = [{"first_offset": n, "last_offset": n, "acknowledge_types": [1]} for n in accepts]
         partition = {"partition_index": 0, "acknowledgement_batches": batches}
         response = await self.fetches.ask(
@@ -116,7 +116,7 @@ class Worker:
             max_wait=wait_ms,
             min_bytes=1,
             max_bytes=2**20,
-            max_records=500,
+            max_records=max_records,
             batch_size=500,
             topics=[{"topic_id": self.topic_id, "partitions": [partition]}],
             forgotten_topics_data=[],

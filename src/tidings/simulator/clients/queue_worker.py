@@ -150,7 +150,8 @@ class QueueWorker:
                 assert isinstance(opened, ShareSession), opened
                 session, self._held = opened, {}
             topic_id = broker.log.state.topics[place.name].topic_id
-            fetched = await broker.sharing.delivery.fetch(session, [(topic_id, 0)], limits)
+            session.partitions[topic_id, 0] = None
+            fetched = await broker.sharing.delivery.fetch(session, [*session.partitions], limits)
             return [span for share in fetched.values() for span in share.acquired]
 
         asked_s, life = loop.time(), self._world.node.life_count
