@@ -209,7 +209,7 @@ def test_lock_ends_if_its_member_was_sent_to_another_leader(request_of, monkeypa
             (row,) = await busy.fetch(**request_of)
         assert ErrorCode.not_leader_or_follower in (row.error_code, row.acknowledge_error_code)
         # Java 4.4 would keep the former leader, because the epoch has not risen.
-        assert row.current_leader.leader_id == -1
+        assert row.current_leader.leader_epoch == -1
         assert await seconds_until_redelivery(idle) < 3
 
     with_running_job(test, monkeypatch)

@@ -29,6 +29,7 @@ from tidings.kafka.groups.share_sessions import (
     ShareSession,
 )
 from tidings.kafka.handlers.fetch_planning import READING_S_MAX
+from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.pacing import Pace, slices
 from tidings.protocol.batches.stamping import stamp_batches
@@ -41,9 +42,7 @@ REFUSAL_DELAY_S_MAX = 5.0
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
 _NO_RECORDS = FetchedShare()
-
 _NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
-"""The leader epoch never rises. Told of a leader without that, Java 4.4 keeps the former one."""
 
 Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
 """Acknowledgements by partition; None if a partition's acknowledgements are invalid."""
@@ -259,12 +258,13 @@ async def _answer(
             acknowledgements.get(name, ErrorCode.none),
             shares.get(name, FetchedShare()),
         )
+        has_moved = ErrorCode.not_leader_or_follower in (outcome, share.error)
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
                 "error_code": share.error if is_fetch else outcome,
                 "acknowledge_error_code": int(outcome),
-                "current_leader": _NO_LEADER,
+                "current_leader": _leader_of(broker, name) if has_moved else _NO_LEADER,
                 "records": _records(share),
                 "acquired_records": [
                     {
@@ -303,6 +303,14 @@ def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
         else:
             merged.append(acquired)
     return merged
+
+
+def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
+    """Name no epoch. Java 4.4 would keep the former leader, because the epoch never rises."""
+    partition = broker.sharing.name_of(name)
+    if partition is None:
+        return _NO_LEADER
+    return _NO_LEADER | {"leader_id": broker.brokers.preferred(partition_key(*partition))}
 
 
 def _records(share: FetchedShare) -> bytes:
