@@ -19,7 +19,7 @@ SECTIONS = {
         "HTTP services": "console* schema-registry* rest-proxy* tables* http-*",
         "Operation": "metrics-* log-* ready-file shutdown-timeout hold-* kafka-environment trouble",
         "Transactions and producers": "transaction* producer-*",
-        "Groups": "group-* offsets-*",
+        "Groups": "group-* offsets-* dead-letter-*",
         "Limits": "connection* idle-timeout stall-* *-max",
     },
     "run": {

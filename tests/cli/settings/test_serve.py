@@ -36,6 +36,12 @@ def test_config_file_path_is_read_from_environment(command: Command, tmp_path: P
     )
 
 
+AT_THEIR_MAXIMUM = (
+    "group_share_max_delivery_count_limit",
+    "group_share_max_partition_max_record_locks",
+)
+
+
 def test_every_broker_setting_can_be_changed(command: Command) -> None:
     fields = {
         field.name: getattr(BrokerSettings(), field.name)
@@ -50,6 +56,8 @@ def test_every_broker_setting_can_be_changed(command: Command) -> None:
                 lines.append(f'{key} = "disabled"')
             case "":
                 lines.append(f'{key} = "10.0.0.7:100"')
+            case int(default) if field in AT_THEIR_MAXIMUM:
+                lines.append(f"{key} = {default - 1}")
             case 2147483647:
                 lines.append(f"{key} = 100")
             case str():
@@ -301,7 +309,7 @@ def test_invalid_listeners_are_rejected(
 def test_every_setting_has_an_environment_variable(command: Command) -> None:
     bad = {"data": __file__, "ready_file": str(Path(__file__).parent)}
     for setting in SERVE_SETTINGS:
-        if setting.key not in ("host", "rack"):
+        if setting.key not in ("host", "rack", "dead_letter_topic_prefix"):
             value = bad.get(setting.key, "§")
             message = command.usage_error(variables={setting.variable: value})
             assert f"{setting.variable} in the environment" in message
