@@ -1,5 +1,9 @@
 """The headers that frameworks give a record which has failed at orders, partition 2, offset 41."""
 
+from tidings.embedded import NewRecord
+from tidings.protocol.batches.records import RecordFields
+from tidings.topics.letter_headers import identifying_headers
+
 TIME_MS = 1_700_000_000_000
 MESSAGE = b"no stock"
 ERROR = b"java.lang.IllegalStateException"
@@ -60,3 +64,16 @@ HEADERS = {
     "Karafka": [*text_place("source_"), ("source_attempts", b"3"), ("source_trace_id", b"7f")],
     "older Karafka": [*text_place("original_"), ("original_consumer_group", b"shipping")],
 }
+
+
+def share_letter(topic, offset, job=None, *, copies=False, group="workers", time_ms=None):
+    """Return the letter of a share group for partition 0. Without `job`, it is like Kafka's."""
+    facts = {"topic": topic, "partition": 0, "offset": offset, "group": group}
+    facts |= {"delivery.count": 1, "message": "Offset rejected by client."}
+    headers = [(f"__dlq.errors.{name}", str(fact).encode()) for name, fact in facts.items()]
+    if job is not None:
+        fields = RecordFields(job.timestamp_ms, job.key, job.value, job.headers)
+        headers += identifying_headers(fields)
+    if copies:
+        return NewRecord(job.value, job.key, [*job.headers, *headers], time_ms)
+    return NewRecord(None, None, headers, time_ms)

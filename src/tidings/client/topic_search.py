@@ -8,7 +8,7 @@ millions of records does not block other tasks.
 import asyncio
 import heapq
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -17,6 +17,7 @@ from tidings.client import admin
 from tidings.client.cluster import Cluster
 from tidings.client.consumer import MAX_WAIT_MS, PARTITION_BYTES_MAX, ConsumedRecord
 from tidings.client.marked_reader import Marked, MarkedReader
+from tidings.errors import InvalidRequest
 from tidings.protocol.batches.columns import Finder, RecordColumns, add_batch
 from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
@@ -216,7 +217,7 @@ class TopicSearch[T]:
             for result in fetched:
                 number = result.partition
                 window = range(positions[number], windows[number].stop)
-                filtered = await _in_thread(partial(_sift, result, window, self._filter))
+                filtered = await in_thread(partial(_sift, result, window, self._filter))
                 self._fetched_bytes += len(result.data)
                 self._looked_at += filtered.looked_at
                 self._matched += len(filtered.matches)
@@ -283,10 +284,18 @@ async def matches_in[T](
         by_partition: list[list[Match[T]]] = []
         for result in await reader.fetch(positions, max_wait_ms=MAX_WAIT_MS, must_advance=True):
             window = unread[result.partition]
-            filtered = await _in_thread(partial(_sift, result, window, filter_))
+            filtered = await in_thread(partial(_sift, result, window, filter_))
             unread[result.partition] = range(max(filtered.end, window.start), window.stop)
             by_partition.append(filtered.matches)
         yield list(heapq.merge(*by_partition, key=lambda match: match.timestamp_ms))
+
+
+class Unreadable(NamedTuple):
+    """A record in a batch that cannot be decoded."""
+
+    partition: int
+    offset: int
+    reason: str
 
 
 async def records_at(
@@ -298,36 +307,63 @@ async def records_at(
 
     Raises:
         BrokerRefused: For example, there is no such topic.
+        InvalidRequest: A record cannot be decoded.
         Unavailable: A broker did not respond.
     """
-    leaders = {n: leader for n, leader in (await cluster.leaders(topic)).items() if n in offsets}
-    starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
-    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    unread = {n: sorted(o for o in offsets[n] if starts[n] <= o < ends[n]) for n in leaders}
-    wanted = _AtOffsets({number: set(offsets[number]) for number in leaders})
-    records: list[ConsumedRecord] = []
-    reader = MarkedReader(cluster, topic, leaders)
-    while positions := {number: rest[0] for number, rest in unread.items() if rest}:
-        for result in await reader.fetch(positions, must_advance=True):
-            rest = unread[result.partition]
-            filtered = await _in_thread(
-                partial(_sift, result, range(rest[0], rest[-1] + 1), wanted)
-            )
-            records += [match.kept for match in filtered.matches]
-            rest[:] = [offset for offset in rest if offset >= filtered.end]
+    records = []
+    async for some in read_offsets(cluster, topic, offsets):
+        for record in some:
+            if isinstance(record, Unreadable):
+                raise InvalidRequest(record.reason)
+            records.append(record)
     return sorted(records, key=lambda record: (record.partition, record.offset))
 
 
-class _AtOffsets(NamedTuple):
-    """A `Filter` for the records at some offsets of each partition."""
+async def read_offsets(
+    cluster: Cluster, topic: str, offsets: Mapping[int, Collection[int]]
+) -> AsyncIterator[list[ConsumedRecord | Unreadable]]:
+    """Like `records_at`, but yield the records as they arrive, and name the unreadable ones."""
+    leaders = {n: leader for n, leader in (await cluster.leaders(topic)).items() if n in offsets}
+    starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
+    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
+    unread = {
+        n: deque(sorted({o for o in offsets[n] if starts[n] <= o < ends[n]})) for n in leaders
+    }
+    reader = MarkedReader(cluster, topic, leaders)
+    while positions := {number: rest[0] for number, rest in unread.items() if rest}:
+        for result in await reader.fetch(positions, must_advance=True):
+            batches, rest = batches_of(result.data), unread[result.partition]
+            while records := await in_thread(partial(_pick, result, batches, rest)):
+                yield records
 
-    offsets: Mapping[int, Collection[int]]
 
-    def finder(self, *, is_exact: bool) -> None:
-        del is_exact
-
-    def keep(self, record: ConsumedRecord) -> ConsumedRecord | None:
-        return record if record.offset in self.offsets[record.partition] else None
+def _pick(
+    fetched: Marked, batches: Iterator[tuple[int, bytes]], unread: deque[int]
+) -> list[ConsumedRecord | Unreadable]:
+    """Decode the next batches that have `unread` offsets, and remove the offsets that they pass."""
+    records: list[ConsumedRecord | Unreadable] = []
+    number, size_bytes = fetched.partition, 0
+    for base_offset, batch in batches:
+        last, wanted = base_offset + read_header(batch).last_offset_delta, []
+        while unread and unread[0] <= last:
+            wanted.append(unread.popleft())
+        if not wanted or wanted[-1] < base_offset:
+            continue
+        columns, span = RecordColumns(), range(wanted[0], wanted[-1] + 1)
+        try:
+            size_bytes += add_batch(columns, batch, base_offset, span)
+        except InvalidRequest as error:
+            records += [Unreadable(number, o, str(error)) for o in wanted if o >= base_offset]
+            continue
+        transaction, chosen = fetched.states.get(base_offset, ""), set(wanted)
+        records += [
+            ConsumedRecord(number, offset, fields, transaction)
+            for offset, fields in zip(columns.offsets, fields_of(columns), strict=True)
+            if offset in chosen
+        ]
+        if not unread or (records and size_bytes >= MANY_BYTES):
+            break
+    return records
 
 
 def _sift[T](fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
@@ -361,5 +397,6 @@ def _sift[T](fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]
     return _Filtered(matches, looked_at, times, end_of(data))
 
 
-async def _in_thread[T](work: Callable[[], T]) -> T:
+async def in_thread[T](work: Callable[[], T]) -> T:
+    """Run CPU-heavy work without blocking the event loop."""
     return await asyncio.get_running_loop().run_in_executor(None, work)

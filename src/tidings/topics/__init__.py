@@ -9,7 +9,8 @@
 - `offsets_by_time` finds the offset for a timestamp.
 - `progress` computes a group's position and lag, for every type of group.
 - `share_documents` names the stored state of share groups, and starts it for added partitions.
-- `share_letters` builds and recognizes the dead letters of share groups.
+- `share_letters` builds and recognizes the dead letters of share groups, whose `letter_headers`
+  identify the original record.
 - `share_retention` keeps records until the share groups that a topic names have finished them.
 - `transactions` coordinates transactional producers, and `aborted` recognizes aborted batches.
 - `workers` runs CPU-heavy work, such as decompression, off the event loop.

@@ -30,6 +30,7 @@ from tidings.kafka.groups.share_upkeep import SWEEP_INTERVAL_S
 from tidings.protocol.batches.gaps import rebased
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.topics.letter_headers import CHECKSUM, TIMESTAMP, identifying_headers
 from tidings.topics.share_documents import ShareKey
 from tidings.types import TopicPartition
 
@@ -96,7 +97,7 @@ async def test_rejected_and_exhausted_records_get_kafkas_headers(broker):
     assert await member.acquire((2, 2, RELEASE)) == []
     rejected, exhausted = await letters(broker)
     assert (rejected.key, rejected.value) == (None, None)
-    assert list(rejected.headers) == [
+    assert list(rejected.headers[:6]) == [
         ("__dlq.errors.topic", b"a"),
         ("__dlq.errors.partition", b"0"),
         ("__dlq.errors.offset", b"1"),
@@ -104,11 +105,51 @@ async def test_rejected_and_exhausted_records_get_kafkas_headers(broker):
         ("__dlq.errors.delivery.count", b"1"),
         ("__dlq.errors.message", b"Offset rejected by client."),
     ]
-    assert [value for _, value in exhausted.headers[2:]] == [
+    assert [value for _, value in exhausted.headers[2:6]] == [
         *(b"2", b"q", b"2"),
         b"Offset delivery count exceeded the threshold.",
     ]
     assert start_offset(broker) == 3
+
+
+@pytest.mark.parametrize("copies", [False, True])
+def test_letter_identifies_its_record_and_only_a_copy_has_its_headers(copies):
+    @with_share_group()
+    async def test(broker):
+        await enable(broker, copies=copies)
+        job = RecordFields(7, b"key", b"value", [("own", b"1"), ("__dlq.errors.group", b"earlier")])
+        await broker.log.append(A, encode_batch([job], Compression.NONE), 1)
+        await reject_all(broker)
+        (letter,) = await letters(broker)
+        assert [*letter.headers[:-8]] == [("own", b"1")] * copies
+        assert [*letter.headers[-2:]] == identifying_headers(job)
+        assert letter.headers[-2] == (TIMESTAMP, b"7")
+
+    test()
+
+
+@pytest.mark.parametrize(("size_bytes", "value"), [(1000, bytes(9)), (260, None)])
+def test_letter_loses_parts_until_it_fits(size_bytes, value):
+    @with_share_group()
+    async def test(broker):
+        await enable(broker, copies=True, topic={"max.message.bytes": str(size_bytes)})
+        noise = Random(1).randbytes(5000)
+        job = RecordFields(7, None, value or noise, [("own", noise)])
+        await broker.log.append(A, encode_batch([job], Compression.NONE), 1)
+        await reject_all(broker)
+        assert [(one.value, len(one.headers)) for one in await letters(broker)] == [(value, 8)]
+
+    test()
+
+
+@with_share_group()
+async def test_malformed_record_gets_its_letter(broker):
+    await enable(broker)
+    await broker.log.append(
+        A, encode_batch([RecordFields(7, None, b"job", [])], Compression.NONE)[:-4], 1
+    )
+    await reject_all(broker)
+    assert [one.headers[-1] for one in await letters(broker)] == [(CHECKSUM, b"none")]
 
 
 @with_share_group()
@@ -310,6 +351,7 @@ async def test_record_that_retention_deletes_still_gets_its_letter(broker):
     await asyncio.sleep(SWEEP_S)
     assert await lettered(broker) == [0, 2]
     assert [one.value for one in await letters(broker)] == [None, b"kept"]
+    assert (await letters(broker))[0].headers[-1] == (CHECKSUM, b"none")
 
 
 @with_share_group()

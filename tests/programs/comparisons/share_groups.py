@@ -16,6 +16,7 @@ from tests.support.servers import brokers
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
+from tidings.topics.letter_headers import CHECKSUM, TIMESTAMP
 
 GROUP_RESOURCE = 32
 Acknowledgement = tuple[int, int, list[int]]
@@ -213,7 +214,11 @@ async def dead_letters(caller: Caller) -> None:
         forgotten_topics_data=[],
     )
     batches = batches_of(bytes(response.responses[0].partitions[0].records))
-    letters = [letter[1:] for _, batch in batches for _, letter in decode_batch(batch)]
+    letters = [
+        (key, value, [header for header in headers if header[0] not in (TIMESTAMP, CHECKSUM)])
+        for _, batch in batches
+        for _, (_, key, value, headers) in decode_batch(batch)
+    ]
     assert len(letters) == 2, letters
     caller.results.append(("the letters", letters))
 

@@ -11,8 +11,11 @@ from tidings.client.loading.outgoing import RESEND_RECORDS, Outgoing
 from tidings.client.loading.source_offsets import Source
 from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.partitioning import partition_by
+from tidings.protocol.batches.records import RecordFields
+from tidings.topics.letter_headers import CHECKSUM, TIMESTAMP, checksum_of
+from tidings.topics.letter_headers import PREFIX as SHARE_PREFIX
 
-SHARE_PREFIX = "__dlq.errors."
+_SHARE_TOPIC = f"{SHARE_PREFIX}topic"
 
 _DIGITS_MAX = 19
 _BINARY_BYTES_MAX = 8
@@ -139,7 +142,14 @@ def failure_of(headers: Headers) -> Failure:
     origins.reverse()
     if isinstance(next_attempt := reason.pop("next_attempt", None), int):
         reason["attempts"] = next_attempt - 1
-    return Failure([origin for _, origin in origins], _candidates(origins), reason, indexes)
+    # A broker puts its headers behind all others, so they name the latest origin if they are last.
+    is_shared = origins and origins[0][0] is _SHARE_GROUPS and _is_shared(headers, indexes)
+    topics = _candidates(origins[:1] if is_shared else origins)
+    return Failure([origin for _, origin in origins], topics, reason, indexes)
+
+
+def _is_shared(headers: Headers, indexes: Sequence[int]) -> bool:
+    return bool(indexes) and headers[indexes[-1]][0].startswith(SHARE_PREFIX)
 
 
 def _value_of(meaning: str, data: bytes | None) -> str | int | None:
@@ -168,19 +178,53 @@ def number_of(data: bytes | None) -> int | None:
     return None
 
 
-def share_origin(headers: Headers) -> tuple[str, int, int] | None:
-    """Return the topic, partition and offset that the letter of a share group names."""
-    failure = failure_of([header for header in headers if header[0].startswith(SHARE_PREFIX)])
+class ShareOrigin(NamedTuple):
+    """The record that the letter of a share group refers to."""
+
+    topic: str
+    partition: int
+    offset: int
+    time_ms: int | None
+    checksum: bytes | None
+    """None, like `time_ms`, in the letters of Kafka and of 0.7.0."""
+
+    @property
+    def place(self) -> tuple[str, int, int]:
+        """The topic, partition and offset."""
+        return self.topic, self.partition, self.offset
+
+
+def share_origin(headers: Headers, failure: Failure) -> ShareOrigin | None:
+    """Return the origin of a letter, if its latest failure was in a share group."""
+    if not _is_shared(headers, failure.indexes):
+        return None
+    latest: dict[str, bytes] = {}
+    for name, data in headers:
+        if name == _SHARE_TOPIC:
+            latest.clear()
+        latest[name] = data or b""
+    time = latest.get(TIMESTAMP, b"")
+    time_ms = (
+        int(time) if time.removeprefix(b"-").isdigit() and len(time) <= _DIGITS_MAX + 1 else None
+    )
     match failure.origins:
-        case [{"topic": str(topic), "partition": int(partition), "offset": int(offset)}, *_]:
-            return topic, partition, offset
+        case [{"topic": str(topic), "partition": int(partition), "offset": int(offset)}, *_] if (
+            _SHARE_TOPIC in latest
+        ):
+            return ShareOrigin(topic, partition, offset, time_ms, latest.get(CHECKSUM))
         case _:
             return None
 
 
 def lacks_record(key: bytes | None, value: bytes | None, headers: Headers) -> bool:
     """Return whether this is the letter of a share group that has no copy of its record."""
-    return key is None and value is None and share_origin(headers) is not None
+    if key is not None or value is not None:
+        return False
+    origin = share_origin(headers, failure_of(headers))
+    # The job itself may have neither key nor value.
+    return origin is not None and origin.checksum != checksum_of(
+        RecordFields(0, None, None, headers)
+    )
 
 
 def original_partition(failure: Failure, topic: str, partitions: int) -> int | None:

@@ -17,8 +17,8 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences, new_producer
 from tidings.client.loading.dead_letters import failure_of, outgoing_of, placed, resent
 from tidings.client.loading.guard import Guard
+from tidings.client.loading.letters import letters_of
 from tidings.client.loading.loader import Loader
-from tidings.client.loading.originals import LOST, with_originals
 from tidings.client.loading.outgoing import Outgoing
 from tidings.client.loading.resend_ledger import (
     Attempt,
@@ -129,16 +129,16 @@ class Resender:
         letters = [letter async for letter in found if includes(ranges, letter.offset)]
         by_topic: dict[str, list[Outgoing]] = defaultdict(list)
         lost = []
-        for letter, whole in zip(letters, await with_originals(cluster, letters), strict=True):
+        for letter, whole in zip(letters, await letters_of(cluster, letters), strict=True):
             topic = destination_of(failure_of(letter.fields.headers), attempt.fallback)
             if topic not in attempt.routes:
                 raise Conflict(f"{self._topic} has changed. Run the command again.")
-            if whole is None:
+            if whole.missing or whole.doubt:
                 lost.append(letter.offset)
                 continue
             count, removes = attempt.routes[topic].partitions, attempt.removes_headers
             by_topic[topic].append(
-                resent(outgoing_of(whole), topic, count, removes_headers=removes)
+                resent(outgoing_of(whole.record), topic, count, removes_headers=removes)
             )
         return by_topic, lost
 
@@ -168,7 +168,9 @@ class Resender:
             await self._commit(number, ledger.with_sent(without(ledger.step, [*unsent, *lost])))
             self.sent_count += len(outcomes) - len(unsent)
             for offset in lost:
-                self._report(f"partition {number}, offset {offset} is skipped: {LOST}")
+                self._report(
+                    f"partition {number}, offset {offset} is skipped: it has no copy of its job"
+                )
         if failure:
             raise failure
 

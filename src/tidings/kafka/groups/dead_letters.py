@@ -129,7 +129,7 @@ class DeadLetters:
         offsets = [failure.offset for failure in failures]
         if settings.dead_letter_topic:
             name = TopicPartition(source, key.partition)
-            letters = ShareLetters(key.group_id, name)
+            letters = ShareLetters(key.group_id, name, copies=settings.copies_to_letters)
             batch = await self._next_batch(live, letters, name, failures)
             del offsets[batch.record_count :]
             if not self._intents.are_needed_for(live):
@@ -150,7 +150,7 @@ class DeadLetters:
         """Return the letters for the first of these failures, and at least one."""
         settings = self._groups.of(live.key.group_id)
         topic, name = await self._destination(live, settings.dead_letter_topic)
-        originals = await self._originals(source, failures) if settings.copies_to_letters else []
+        originals = await self._originals(source, failures)
         if originals:
             last = max(originals[-1].last_offset, failures[0].offset)
             failures = [one for one in failures if one.offset <= last]

@@ -32,8 +32,8 @@ from tidings.client.loading.dead_letters import (
     resent,
 )
 from tidings.client.loading.guard import Choices, Guard
+from tidings.client.loading.letters import letters_of
 from tidings.client.loading.loader import Loader
-from tidings.client.loading.originals import LOST, with_originals
 from tidings.client.loading.outgoing import RESEND_RECORDS, STEP_BYTES, Outgoing
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT
 from tidings.client.loading.target import Target
@@ -273,11 +273,14 @@ def _sequences_of(producer: StepProducer | None, topic: str, partitions: int) ->
 
 
 async def _completed(cluster: Cluster, letters: Sequence[ConsumedRecord]) -> list[ConsumedRecord]:
-    records = await with_originals(cluster, letters)
-    if None in records:
-        partition, offset, *_ = letters[records.index(None)]
-        raise HTTPException(400, f"Partition {partition}, offset {offset} cannot be sent: {LOST}.")
-    return [*filter(None, records)]
+    completed = await letters_of(cluster, letters)
+    for letter in completed:
+        if why := letter.missing or letter.doubt:
+            partition, offset, *_ = letter.record
+            raise HTTPException(
+                400, f"Partition {partition}, offset {offset} cannot be sent: {why}."
+            )
+    return [letter.record for letter in completed]
 
 
 def _unedited(
