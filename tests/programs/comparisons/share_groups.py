@@ -214,8 +214,10 @@ async def dead_letters(caller: Caller) -> None:
         forgotten_topics_data=[],
     )
     batches = batches_of(bytes(response.responses[0].partitions[0].records))
+    # Our letters also have the headers of their records, and a timestamp and a checksum.
+    ours = ("own", TIMESTAMP, CHECKSUM)
     letters = [
-        (key, value, [header for header in headers if header[0] not in (TIMESTAMP, CHECKSUM)])
+        (key, value, [header for header in headers if header[0] not in ours])
         for _, batch in batches
         for _, (_, key, value, headers) in decode_batch(batch)
     ]
