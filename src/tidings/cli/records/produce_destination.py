@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.cli.output import warn
 from tidings.client.admin import wait_until_served
 from tidings.client.cluster import Cluster
-from tidings.client.loading.dead_letters import Failure, failure_of, lacks_record, resent
+from tidings.client.loading.dead_letters import Failure, failure_of, resent
 from tidings.client.loading.outgoing import Outgoing
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches.headers import Headers
@@ -92,11 +92,6 @@ class Destination:
             warn(message)
 
     def _check_letter(self, record: Outgoing, failure: Failure) -> None:
-        if lacks_record(record.key, record.value, record.headers):
-            raise InvalidRequest(
-                f"{self.unit} {record.number} is a dead letter without a copy of its record. Use "
-                "`tidings resend`, which finds the original."
-            )
         is_foreign = all(origin["topic"] != self.topic for origin in failure.origins)
         if failure.origins and is_foreign and not self.any_origin:
             raise InvalidRequest(

@@ -15,6 +15,7 @@ import msgspec
 from tidings.cli.output import warn
 from tidings.cli.records.produce_lines import RecordLines
 from tidings.client.kcat_lines import is_from_kcat
+from tidings.client.loading.dead_letters import marked_if_bare
 from tidings.client.loading.outgoing import (
     Encoders,
     Outgoing,
@@ -305,7 +306,7 @@ class Input:
         if not parsed.is_committed:
             self.uncommitted += 1
             return None
-        record = record_of_line(number, parsed, self.encoders)
+        record = marked_if_bare(record_of_line(number, parsed, self.encoders))
         if record.key is None and self._key is not None:
             key = self._text_record(number, self._constant_key(), None).key
             return msgspec.structs.replace(record, key=key)

@@ -15,7 +15,8 @@ from tidings.protocol.batches.records import RecordFields
 from tidings.topics.letter_headers import CHECKSUM, TIMESTAMP, checksum_of
 from tidings.topics.letter_headers import PREFIX as SHARE_PREFIX
 
-_SHARE_TOPIC = f"{SHARE_PREFIX}topic"
+SHARE_TOPIC = f"{SHARE_PREFIX}topic"
+"""A header that every letter of a share group has."""
 
 _DIGITS_MAX = 19
 _BINARY_BYTES_MAX = 8
@@ -50,7 +51,8 @@ class _Convention:
 
 
 _SHARE_GROUPS = _Convention(
-    _named(SHARE_PREFIX, **_PLACE, group="group", attempts="delivery.count", message="message"),
+    _named(SHARE_PREFIX, **_PLACE, group="group", attempts="delivery.count", message="message")
+    | {TIMESTAMP: "time_ms"},
     (SHARE_PREFIX,),
 )
 
@@ -117,6 +119,9 @@ def failure_of(headers: Headers) -> Failure:
     if not headers:
         return Failure([], [], {}, [])
     known = [(name, _BY_NAME[name], data) for name, data in headers if name in _BY_NAME]
+    if not known:
+        prefixed = [index for index, (name, _) in enumerate(headers) if name.startswith(_PREFIXES)]
+        return Failure([], [], {}, prefixed)
     used = {each for name, each, data in known if data and each.meanings[name] == "topic"}
     indexes = [
         index
@@ -135,7 +140,9 @@ def failure_of(headers: Headers) -> Failure:
         if value is None or not (convention in used or name.startswith(_PREFIXES)):
             continue
         is_place = meaning in _SPRING_PLACE
-        facts = places.setdefault((convention, counts[name]), {}) if is_place else reason
+        # An earlier letter of a share group may lack the timestamp.
+        number = counts.get(SHARE_TOPIC, 0) if name == TIMESTAMP else counts[name]
+        facts = places.setdefault((convention, number), {}) if is_place else reason
         facts[meaning] = value
         if meaning == "topic":
             origins.append((convention, facts))
@@ -200,7 +207,7 @@ def share_origin(headers: Headers, failure: Failure) -> ShareOrigin | None:
         return None
     latest: dict[str, bytes] = {}
     for name, data in headers:
-        if name == _SHARE_TOPIC:
+        if name == SHARE_TOPIC:
             latest.clear()
         latest[name] = data or b""
     time = latest.get(TIMESTAMP, b"")
@@ -209,22 +216,24 @@ def share_origin(headers: Headers, failure: Failure) -> ShareOrigin | None:
     )
     match failure.origins:
         case [{"topic": str(topic), "partition": int(partition), "offset": int(offset)}, *_] if (
-            _SHARE_TOPIC in latest
+            SHARE_TOPIC in latest
         ):
             return ShareOrigin(topic, partition, offset, time_ms, latest.get(CHECKSUM))
         case _:
             return None
 
 
-def lacks_record(key: bytes | None, value: bytes | None, headers: Headers) -> bool:
-    """Return whether this is the letter of a share group that has no copy of its record."""
-    if key is not None or value is not None:
-        return False
-    origin = share_origin(headers, failure_of(headers))
+def marked_if_bare(record: Outgoing) -> Outgoing:
+    """Set `is_bare_letter` in the letter of a share group that has no copy of its record."""
+    if record.key is not None or record.value is not None:
+        return record
+    origin = share_origin(record.headers, failure_of(record.headers))
     # The job itself may have neither key nor value.
-    return origin is not None and origin.checksum != checksum_of(
-        RecordFields(0, None, None, headers)
-    )
+    if origin is None or origin.checksum == checksum_of(
+        RecordFields(0, None, None, record.headers)
+    ):
+        return record
+    return msgspec.structs.replace(record, is_bare_letter=True)
 
 
 def original_partition(failure: Failure, topic: str, partitions: int) -> int | None:

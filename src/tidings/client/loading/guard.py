@@ -1,7 +1,7 @@
 """Stops a load before a record that the topic would accept, although that does harm.
 
-Retention would delete such a record at once, it would miss the partition of its key, or it would
-stop the consumers that expect a schema.
+Retention would delete such a record at once, it would miss the partition of its key, it would
+stop the consumers that expect a schema, or it is a dead letter that would become an empty job.
 
 All commands and the console share these rules. They differ only in their `Choices` and `Remedies`.
 """
@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client.errors import BrokerRefused
+from tidings.client.loading.dead_letters import failure_of, share_origin
 from tidings.client.loading.key_placement import Partitioning
 from tidings.client.loading.outgoing import Outgoing, samples
 from tidings.client.loading.retention import Fill, Retention, retention_of
@@ -18,7 +19,9 @@ from tidings.client.loading.target import Target
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError, Unavailable
 from tidings.inputs.quantities import counted
+from tidings.inputs.queues import LETTER_PREFIX
 from tidings.inputs.times import EPOCH_MS_MIN, epoch_seconds_hint
+from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE
 from tidings.protocol.batches.partitioning import JAVA, PARTITIONERS
 from tidings.protocol.batches.record_batch import Compression
 from tidings.system.shell import shell_line
@@ -64,6 +67,11 @@ _PLACE_BY_KEY = (
 _CHOOSE_PARTITIONER = (
     f"Name the partitioner of the topic's producers with --partitioner ({', '.join(PARTITIONERS)})."
 )
+_EMPTY_JOB = (
+    "This is a dead letter without a copy of its record, and would become an empty job. `tidings "
+    "resend` and the console's downloads find the original, if it still exists. To go on without "
+    "such letters, add --skip-refused."
+)
 
 
 class Guard:
@@ -88,6 +96,7 @@ class Guard:
         self._schemas: SchemaRule | None = None
         self._needs_schemas = not choices.allows_plain_json
         self._is_compacted: bool | None = None
+        self._takes_letters = target.name.startswith(LETTER_PREFIX)
         self._now_ms = SystemClock().now_ms()
         self._oldest_ms = oldest_kept_ms(self._now_ms, None)
         self._is_time_stopped = False
@@ -126,6 +135,9 @@ class Guard:
             self._is_compacted = await self.target.is_compacted()
         if self._needs_retention and any(each.timestamp_ms is not None for each in records):
             await self.retention()
+        if not self._takes_letters and any(each.is_bare_letter for each in records):
+            configs = await self.target.configs() or {}
+            self._takes_letters = configs.get(DEAD_LETTERS_ENABLE) == "true"
         if not self._is_time_stopped:
             self._now_ms = SystemClock().now_ms()
         self._oldest_ms = oldest_kept_ms(self._now_ms, self._retention.age_ms_max)
@@ -159,6 +171,8 @@ class Guard:
 
     def objection(self, record: Outgoing) -> str | None:
         """Return why a prepared record must not be sent, or None."""
+        if self.is_empty_job(record):
+            return _EMPTY_JOB
         time_ms = record.timestamp_ms
         if time_ms is not None and time_ms < self._oldest_ms:
             expiry = self._retention.describe_expiry(time_ms)
@@ -176,6 +190,13 @@ class Guard:
         if record.partition < self._count and record.partition_count in (None, self._count):
             return None
         return self._against_partition(record.partition, record.partition_count)
+
+    def is_empty_job(self, record: Outgoing) -> bool:
+        """Whether a prepared record is a bare letter, and is not just copied to a letter topic."""
+        if not record.is_bare_letter:
+            return False
+        origin = share_origin(record.headers, failure_of(record.headers))
+        return origin is None or origin.topic == self.target.name or not self._takes_letters
 
     def check_fill(self, fill: Fill) -> None:
         """Raise InvalidRequest if a load would exceed the size limit of `retention`."""

@@ -37,6 +37,10 @@ from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
 SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
 
+_BARE_LETTER = SendOutcome(
+    -1, error=InvalidRequest("it is a dead letter without a copy of its record"), is_skipped=True
+)
+
 
 class RecordRefused(InvalidRequest):
     """The topic rejects one record for its content."""
@@ -65,6 +69,8 @@ class Loader:
 
         `unit` is the word for a record's number in messages, such as "line" or "row", or None if
         records have only their source. With `on_refusal`, a refused record is reported and skipped.
+        So is a letter that would become an empty job.
+
         `guard` checks the records and chooses their partitioner, which is otherwise Java's. For
         `compresses_to_fit`, see `Producer`.
 
@@ -138,7 +144,8 @@ class Loader:
     def check_all(self, records: Iterable[Outgoing]) -> None:
         """Raise InvalidRequest for the first prepared record to which the guard objects."""
         for record in records:
-            if self._guard and (objection := self._guard.objection(record)):
+            objection = self._guard and self._guard.objection(record)
+            if objection and not self._skips(record):
                 raise self._stopped_at(record, objection)
 
     async def check(self, survey: Survey) -> None:
@@ -183,31 +190,46 @@ class Loader:
         reads_each = (guard and guard.reads_contents) or not self._is_past_start(self.records_read)
         checked = chunk if reads_each else samples(chunk)
         indexes: list[int] = []
+        refused: dict[int, SendOutcome] = {}
         for index in self._new_indexes(checked, self.account, self.records_read):
             if guard is not None and (objection := guard.admit(chunk[index], name_of)):
-                await self._send(chunk[:index], indexes)
-                raise self._stopped_at(chunk[index], objection)
+                if not self._skips(chunk[index]) or self.skipped + len(refused) == SKIPPED_MAX:
+                    await self._send(chunk[:index], indexes, refused)
+                    raise self._stopped_at(chunk[index], objection)
+                refused[len(indexes)] = _BARE_LETTER
             indexes.append(index)
-        await self._send(chunk, range(len(chunk)) if len(indexes) == len(checked) else indexes)
+        is_whole = len(indexes) == len(checked)
+        await self._send(chunk, range(len(chunk)) if is_whole else indexes, refused)
 
-    async def _send(self, chunk: Sequence[Outgoing], indexes: Sequence[int]) -> None:
-        """Send the records at these indexes, and leave out the others."""
+    def _skips(self, record: Outgoing) -> bool:
+        """Whether the guard's objection to a record counts as a refusal that the load skips."""
+        return bool(self._on_refusal and self._guard and self._guard.is_empty_job(record))
+
+    async def _send(
+        self, chunk: Sequence[Outgoing], indexes: Sequence[int], refused: Mapping[int, SendOutcome]
+    ) -> None:
+        """Send the records at these indexes, except the n-th of them for each n in `refused`."""
         first_number = self.records_read + 1
         new = chunk if len(indexes) == len(chunk) else [chunk[index] for index in indexes]
         self.left_out += len(chunk) - len(new)
         self.records_read += len(chunk)
+        sent = [n for n in range(len(new)) if n not in refused] if refused else range(len(new))
+        skipped_max = SKIPPED_MAX - self.skipped - len(refused)
         try:
             results = await self._producer.send(
-                *columns_to_send(new, self._now_ms()),
-                skipped_max=0 if self._on_refusal is None else SKIPPED_MAX - self.skipped,
+                *columns_to_send([new[n] for n in sent] if refused else new, self._now_ms()),
+                skipped_max=0 if self._on_refusal is None else skipped_max,
                 isolates_invalid=True,
             )
         except BaseException:
             # Invariant 2.
             in_doubt = SendOutcome(-1, error=Indeterminate("interrupted"))
-            self._note(first_number, indexes, new, dict.fromkeys(range(len(new)), in_doubt))
+            self._note(
+                first_number, indexes, new, {**dict.fromkeys(range(len(new)), in_doubt), **refused}
+            )
             raise
-        failures = results.failures()
+        unsent = {sent[n]: outcome for n, outcome in results.failures().items()}
+        failures = dict(sorted({**unsent, **refused}.items()))
         self._note(first_number, indexes, new, failures)
         self._report(new, failures)
 

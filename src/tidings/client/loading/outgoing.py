@@ -69,6 +69,8 @@ class Outgoing(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """The number of partitions among which `partition` was chosen, if the input says so."""
     decoded: tuple[str, ...] = ()
     """The parts that the input shows as decoded, and that no schema has serialized again."""
+    is_bare_letter: bool = False
+    """Whether the input had a dead letter without its job, whatever headers are left of it."""
 
     @property
     def is_placed_by_key(self) -> bool:
@@ -349,6 +351,7 @@ class Survey:
         self.largest = (0, 0)
         """The size and line number of the largest record."""
         self.first_keyless: int | None = None
+        self._has_bare_letters = False
         self._oldest_ms: int | None = None
         # The first record with a key, by whether it is a tombstone, and by its partition and count.
         self._kinds: dict[tuple[bool, int | None, int | None], int] = {}
@@ -372,6 +375,8 @@ class Survey:
             elif len(kinds) <= EXAMPLES_MAX:
                 kind = record.value is None, record.partition, record.partition_count
                 kinds.setdefault(kind, record.number)
+            if record.is_bare_letter:
+                self._has_bare_letters = True
             time_ms = record.timestamp_ms
             if time_ms is not None and (self._oldest_ms is None or time_ms < self._oldest_ms):
                 self._oldest_ms = time_ms
@@ -382,12 +387,12 @@ class Survey:
         return self.count * self.largest[0]
 
     def examples(self) -> list[Outgoing] | None:
-        """Return a record of each kind, without its content, or None if there are too many kinds.
+        """Return a record of each kind, without its content, or None if no few records will do.
 
         A guard that objects to none of them has no objection to the times and the partitions of the
         file's records.
         """
-        if len(self._kinds) > EXAMPLES_MAX:
+        if len(self._kinds) > EXAMPLES_MAX or self._has_bare_letters:
             return None
         return [
             Outgoing(0, None, b"", timestamp_ms=self._oldest_ms),

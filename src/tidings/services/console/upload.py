@@ -18,7 +18,7 @@ from starlette.routing import Route
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.client.kcat_lines import is_from_kcat, with_base64
-from tidings.client.loading.dead_letters import failure_of, resent
+from tidings.client.loading.dead_letters import failure_of, marked_if_bare, resent
 from tidings.client.loading.file_check import SurveyedFile, check_files
 from tidings.client.loading.guard import Guard, Remedies
 from tidings.client.loading.loader import Loader
@@ -275,7 +275,7 @@ class _Upload:
                 self._has_decoded_keys |= line.has_decoded_key
                 # Text and Base64 are the stored bytes, which a schema must not serialize again.
                 encoders = self._encoders if line.has_json_value else Encoders()
-                record = self._resent(record_of_line(row.number, line, encoders))
+                record = self._resent(marked_if_bare(record_of_line(row.number, line, encoders)))
                 if self._keeps_timestamps:
                     record = msgspec.structs.replace(record, timestamp_ms=line.timestamp_ms)
                 yield record
