@@ -110,15 +110,16 @@ class RecordFilter:
         """Whether the filter inspects keys, values or headers."""
         return bool(self._keys or self._search.terms or self._conditions)
 
-    def finder(self, *, is_exact: bool) -> Finder | None:
+    def finder(self, *, is_exact: bool, header_names: Sequence[str] = ()) -> Finder | None:
         """Return what finds the possible matches in a batch, which is much faster than `keep`.
 
-        Unless it `is_exact`, it may skip records for which a condition would raise an error.
+        Unless it `is_exact`, it may skip records for which a condition would raise an error. It
+        skips no record that has one of the `header_names`.
         """
         terms, strings = self._search.literal_parts, [] if is_exact else self._required_strings
         if any(self.formats) or not (terms or (strings and not self._has_hints)):
             return None
-        marks = [header_name(part).encode() for part in self.origins]
+        marks = [name.encode() for name in (*map(header_name, self.origins), *header_names)]
         if terms:
             return partial(possible_matches, parts=terms, marks=marks)
         return lambda records: [] if possible_matches(records, strings, marks) == [] else None

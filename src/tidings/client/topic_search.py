@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, cast
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
@@ -39,13 +39,22 @@ MATCHES_MAX = 1000
 """The maximum number of matches per window. The rest of the window is searched again later."""
 
 
+@dataclass(frozen=True, slots=True)
+class Deferred[T]:
+    """A filter's result for a record on which it can decide only after further requests."""
+
+    record: ConsumedRecord
+    keep_all: Callable[[Sequence[ConsumedRecord]], AsyncIterator[list[T | None]]]
+    """Yields the results for any deferred records of the filter, in order, and some at a time."""
+
+
 class Filter[T](Protocol):
     """A record filter. Its methods are called from worker threads."""
 
     def finder(self, *, is_exact: bool) -> Finder | None:
         """See `RecordFilter.finder`."""
 
-    def keep(self, record: ConsumedRecord) -> T | None:
+    def keep(self, record: ConsumedRecord) -> T | Deferred[T] | None:
         """Return the selected part of a record, or None if it does not match."""
 
 
@@ -61,7 +70,7 @@ class Match[T](NamedTuple):
 class _Filtered[T](NamedTuple):
     """The result of searching the fetched data of one partition."""
 
-    matches: list[Match[T]]
+    matches: list[Match[T | Deferred[T]]]
     looked_at: int
     """The number of records searched."""
     times: list[int]
@@ -220,8 +229,9 @@ class TopicSearch[T]:
                 filtered = await in_thread(partial(_sift, result, window, self._filter))
                 self._fetched_bytes += len(result.data)
                 self._looked_at += filtered.looked_at
-                self._matched += len(filtered.matches)
-                matches[number] += filtered.matches
+                async for decided in _decided(filtered.matches):
+                    self._matched += len(decided)
+                    matches[number] += decided
                 times[number] += filtered.times
                 positions[number] = max(filtered.end, positions[number])
                 if positions[number] >= window.stop:
@@ -281,13 +291,33 @@ async def matches_in[T](
     """
     reader, unread = MarkedReader(cluster, topic, leaders), dict(spans)
     while positions := {number: span.start for number, span in unread.items() if span}:
-        by_partition: list[list[Match[T]]] = []
+        by_partition: list[list[Match[T | Deferred[T]]]] = []
         for result in await reader.fetch(positions, max_wait_ms=MAX_WAIT_MS, must_advance=True):
             window = unread[result.partition]
             filtered = await in_thread(partial(_sift, result, window, filter_))
             unread[result.partition] = range(max(filtered.end, window.start), window.stop)
             by_partition.append(filtered.matches)
-        yield list(heapq.merge(*by_partition, key=lambda match: match.timestamp_ms))
+        merged = list(heapq.merge(*by_partition, key=lambda match: match.timestamp_ms))
+        async for matches in _decided(merged):
+            yield matches
+
+
+async def _decided[T](matches: list[Match[T | Deferred[T]]]) -> AsyncIterator[list[Match[T]]]:
+    """Yield the matches in order, with the filter's results in place of the deferred ones."""
+    deferred = [(i, match.kept) for i, match in enumerate(matches) if type(match.kept) is Deferred]
+    # The loop passes on only the matches between the deferred ones.
+    final, start = cast("list[Match[T]]", matches), 0
+    if deferred:
+        indexes = (index for index, _ in deferred)
+        async for results in deferred[0][1].keep_all([kept.record for _, kept in deferred]):
+            decided: list[Match[T]] = []
+            for kept, index in zip(results, indexes, strict=False):
+                decided += final[start:index]
+                if kept is not None:
+                    decided.append(final[index]._replace(kept=kept))
+                start = index + 1
+            yield decided
+    yield final[start:]
 
 
 class Unreadable(NamedTuple):
@@ -369,7 +399,7 @@ def _pick(
 def _sift[T](fetched: Marked, window: range, filter_: Filter[T]) -> _Filtered[T]:
     """Search the fetched batches for matching records with offsets in `window`."""
     number, data = fetched.partition, fetched.data
-    matches: list[Match[T]] = []
+    matches: list[Match[T | Deferred[T]]] = []
     looked_at = 0
     times: list[int] = []
     find = filter_.finder(is_exact=False)

@@ -148,11 +148,7 @@ def test_live_view_continues_from_its_position(console: Console, kafka: RunningB
     kafka.append("live", [b"good and gone"])
     console.send("DELETE", "topics/live/records")
     assert look() == ([], ["Some records were deleted before they could be shown."])
-    console.send("DELETE", "topics/live")
-    kafka.create_topic("live")
-    kafka.append("live", [b"good again"])
-    assert look() == (["good again"], ["live was deleted and created again."])
-    assert console.request("/api/topics/live/live", {"position": "a.z"})[0] == 400
+    assert console.request("/api/topics/live/live", {"position": "z"})[0] == 400
 
 
 def test_search_errors_are_reported_in_final_line(console: Console) -> None:

@@ -10,6 +10,7 @@
   `retention` finds the records that the topic would delete at once, and `plain_json` those that
   lack its schema.
 - `dead_letters` decides how a record is sent again.
-- `letters` gives each dead letter its job, from the original record if necessary.
+- `letters` gives each dead letter its job, from the original record if necessary. A
+  `letter_filter` searches those jobs.
 - `resender` sends the steps of a `resend_plan`, and records them in a `resend_ledger`.
 """

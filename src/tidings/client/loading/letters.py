@@ -74,6 +74,8 @@ class Letter(msgspec.Struct):
 
     None for an ordinary record, for an inexact or unclear origin, and with `missing` or `doubt`.
     """
+    stored: ConsumedRecord | None = None
+    """With `doubt`, the letter without the parts of its original."""
 
 
 async def letters_of(cluster: Cluster, records: Sequence[ConsumedRecord]) -> list[Letter]:
@@ -149,12 +151,12 @@ def _completed(record: ConsumedRecord, origin: ShareOrigin, original: _Original)
         return Letter(record, failure, job_id=_share_job_id(own, origin, origin.time_ms))
     added = [one for one in own.headers if one[0].startswith(PREFIX) or one not in job.headers]
     fields = RecordFields(own.timestamp_ms, job.key, job.value, [*job.headers, *added])
-    record, failure = record._replace(fields=fields), failure_of(fields.headers)
+    stored, record, failure = record, record._replace(fields=fields), failure_of(fields.headers)
     if origin.checksum is not None or job.timestamp_ms <= own.timestamp_ms:
         return Letter(record, failure, job_id=_share_job_id(fields, origin, job.timestamp_ms))
     if is_bare or job.headers:
         doubt = f"{subject} is newer than the letter, so it may not be the record that failed"
-        return Letter(record, failure, doubt=doubt)
+        return Letter(record, failure, doubt=doubt, stored=stored)
     return Letter(record, failure, job_id=_share_job_id(fields, origin, None))
 
 

@@ -11,9 +11,9 @@ from starlette.exceptions import HTTPException
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
+from tidings.client.loading.letter_filter import LetterFilter
 from tidings.client.topic_search import MATCHES_MAX, TopicSearch
-from tidings.client.topics import summary
-from tidings.services.console.record_views import Line, View
+from tidings.services.console.record_views import Line
 
 SHOWN_MAX = 50
 """The maximum number of records in a response. Earlier ones are only counted."""
@@ -23,20 +23,19 @@ STEP_S = 1.0
 
 
 async def new_records(
-    cluster: Cluster, topic: str, partition: int | None, position: str, view: View[Line]
+    cluster: Cluster, topic: str, partition: int | None, position: str, view: LetterFilter[Line]
 ) -> Line:
     """Return the newest matches after a position, and the next position.
 
-    A position is the topic id and an offset for each partition, in hexadecimal and with dots in
-    between. An empty one stands for the end.
+    A position is an offset for each partition, in hexadecimal and with dots in between. An empty
+    one stands for the end.
     """
     leaders = await cluster.leaders(topic, partition=partition)
-    topic_id = str((await summary(cluster, topic)).topic_id)
     # Whether a record is committed is known only below the first open transaction.
     is_stable = view.selection.only_committed
     starts = await admin.offsets(cluster, topic, leaders, admin.EARLIEST)
     ends = await admin.offsets(cluster, topic, leaders, admin.LATEST, committed=is_stable)
-    old_id, *texts = position.split(".")
+    texts = position.split(".") if position else []
     try:
         offsets = dict(zip(sorted(leaders), (int(text, 16) for text in texts), strict=False))
     except ValueError:
@@ -44,8 +43,6 @@ async def new_records(
     notes = []
     if not position:
         offsets = dict(ends)
-    elif old_id != topic_id:
-        offsets, notes = {}, [f"{topic} was deleted and created again."]
     elif any(offset < starts[number] for number, offset in offsets.items()):
         notes = ["Some records were deleted before they could be shown."]
     # After a change of leader, an end offset can be lower for a moment. The position must stay.
@@ -65,7 +62,7 @@ async def new_records(
         "skipped": count - len(newest),
         "behind": sum(map(len, rest.values())),
         "is_beyond_end": any(span.start > span.stop for span in spans.values()),
-        "position": ".".join([topic_id, *map("{:x}".format, reached)]),
+        "position": ".".join(map("{:x}".format, reached)),
         "notes": notes,
         "warnings": view.selection.warnings() if search.looked_at else [],
     }

@@ -9,9 +9,7 @@ from typing import Literal
 import msgspec
 from starlette.exceptions import HTTPException
 
-from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import ConsumedRecord, consume
 from tidings.client.loading.guard import Choices, Guard
 from tidings.client.loading.outgoing import Outgoing
 from tidings.client.loading.target import Target
@@ -146,17 +144,3 @@ async def content_of(
         if content.subject and part not in copies
     ]
     return key, value, [(name, content) for name, content in headers if name not in written]
-
-
-async def record_at(cluster: Cluster, topic: str, partition: int, offset: int) -> ConsumedRecord:
-    """Fetch the record at an offset.
-
-    Raises:
-        UnknownTopicOrPartition, HTTPException: The partition or record does not exist.
-    """
-    leaders = await cluster.leaders(topic, partition=partition)
-    ends = await admin.offsets(cluster, topic, leaders, admin.LATEST)
-    stop = {partition: min(offset + 1, ends[partition])}
-    async for record in consume(cluster, topic, leaders, {partition: offset}, stop):
-        return record
-    raise HTTPException(404, f"There is no record {offset} in partition {partition} of {topic}.")

@@ -1,20 +1,18 @@
 """Formats the records that match a filter, for the web page or for download."""
 
-from collections.abc import Callable
 from functools import partial
 
 import msgspec
 
 from tidings.client.consumer import ConsumedRecord
-from tidings.client.loading.dead_letters import failure_of
-from tidings.client.record_filter import RecordFilter, with_text_headers
+from tidings.client.loading.dead_letters import Failure
+from tidings.client.loading.letters import Letter
+from tidings.client.record_filter import with_text_headers
 from tidings.client.record_lines import PrintedLine, printed_line
 from tidings.data.schemas.decoding import schema_header
 from tidings.data.schemas.lookup import Origin, origins_of
 from tidings.data.schemas.parsed_schema import JsonDialect
 from tidings.inputs.record_formats import RecordFormats
-from tidings.protocol.batches.columns import Finder
-from tidings.protocol.batches.headers import Headers
 from tidings.services.console.content import PREVIEW_CHARACTERS, shown
 from tidings.services.console.schema_decoding import Schemas
 
@@ -22,34 +20,15 @@ Line = dict[str, object]
 """A line of a streamed response."""
 
 
-class View[T]:
-    """A filter for `TopicSearch` that formats the matching records."""
-
-    def __init__(
-        self,
-        selection: RecordFilter,
-        render: Callable[[ConsumedRecord], T | None],
-    ) -> None:
-        self.selection = selection
-        self._render = render
-
-    def finder(self, *, is_exact: bool) -> Finder | None:
-        """See `Filter`."""
-        return self.selection.finder(is_exact=is_exact)
-
-    def keep(self, record: ConsumedRecord) -> T | None:
-        """See `Filter`."""
-        return None if self.selection.keep(record) is None else self._render(record)
-
-
 def for_page(
     schemas: Schemas,
     topic: str,
     formats: RecordFormats,
-    record: ConsumedRecord,
+    letter: Letter,
     characters: int = PREVIEW_CHARACTERS,
 ) -> Line:
-    """Format a record for the web page."""
+    """Format a record for the web page. A dead letter shows its job."""
+    record = letter.record
     fields = with_text_headers(record, formats).fields
     show = partial(shown, characters=characters)
     key, value = (
@@ -67,13 +46,16 @@ def for_page(
             [str(name), show(data, decode=in_header)._asdict()] for name, data in fields.headers
         ],
         "transaction": record.transaction,
-        "failure": _failure(record.fields.headers, characters),
+        "failure": _failure(letter.failure, characters),
+        # JavaScript's numbers have only 53 bits.
+        "job_id": None if letter.job_id is None else f"{letter.job_id:016x}",
+        "missing": letter.missing,
+        "doubt": letter.doubt,
     }
 
 
-def _failure(headers: Headers, characters: int) -> Line | None:
+def _failure(found: Failure, characters: int) -> Line | None:
     """Return what the headers of a dead letter say, or None for an ordinary record."""
-    found = failure_of(headers)
     if not found.indexes:
         return None
     reason = {

@@ -15,13 +15,13 @@ from starlette.routing import Route
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import ConsumedRecord
+from tidings.client.loading.letter_filter import LetterFilter
+from tidings.client.loading.letters import Letter, letters_of
 from tidings.client.record_filter import SCOPES, RecordFilter
-from tidings.client.topic_search import TopicSearch, matches_in
+from tidings.client.topic_search import TopicSearch, matches_in, records_at
 from tidings.client.topic_source import ClusterSource, formats_of
 from tidings.clock import SystemClock
 from tidings.data.schemas.lookup import origins_of
-from tidings.data.sql.source import ColumnConfigs
 from tidings.inputs.conditions.parser import read_condition
 from tidings.inputs.record_formats import RecordFormats
 from tidings.services.connection_pool import ConnectionPool
@@ -29,8 +29,8 @@ from tidings.services.console import resending
 from tidings.services.console.content import WHOLE_CHARACTERS
 from tidings.services.console.guarding import choices_of
 from tidings.services.console.live import new_records
-from tidings.services.console.producer import ConsoleRecord, append, record_at
-from tidings.services.console.record_views import Line, View, for_decoded_file, for_file, for_page
+from tidings.services.console.producer import ConsoleRecord, append
+from tidings.services.console.record_views import Line, for_decoded_file, for_file, for_page
 from tidings.services.console.responses import (
     FAILURES,
     JsonResponse,
@@ -41,6 +41,7 @@ from tidings.services.console.responses import (
     number_of,
 )
 from tidings.services.console.schema_decoding import Schemas
+from tidings.services.console.topics import check_id
 
 COUNT = 50
 COUNT_MAX = 500
@@ -54,7 +55,7 @@ LIVE_WARNINGS_MAX = 3
 
 _NEWEST, _OLDEST = "newest", "oldest"
 
-type Render[T] = Callable[[Schemas, str, RecordFormats, ConsumedRecord], T]
+type Render[T] = Callable[[Schemas, str, RecordFormats, Letter], T]
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -70,53 +71,16 @@ def routes(pool: ConnectionPool) -> list[Route]:
         topic, position = request.path_params["topic"], request.query_params.get("position", "")
         problems: deque[str] = deque(maxlen=LIVE_WARNINGS_MAX)
         async with pool.cluster() as cluster:
-            configs = await ClusterSource(cluster).column_configs(topic)
-            view = _filter(
-                await schemas.visible(cluster), configs, request, for_page, problems.append
-            )
+            view = await _filter(cluster, schemas, request, for_page, problems.append)
             found = await new_records(
                 cluster, topic, number_of(request, "partition"), position, view
             )
+            await check_id(cluster, request)
         return JsonResponse(found | {"problems": [*problems]})
 
     async def count_for_resending(request: Request) -> Response:
         """Stream the offsets of the matching records, in the steps in which they are resent."""
         return _streamed(pool, partial(_count_for_resending, schemas, request))
-
-    async def whole(request: Request) -> Response:
-        """Send all matching records as a JSON Lines download."""
-        line_of = for_decoded_file if is_on(request, "decode") else for_file
-        _filter(schemas, ColumnConfigs(), request, for_page)  # Validate before the download starts.
-        async with pool.cluster() as cluster:
-            await _spans(cluster, await _leaders(cluster, request), request)
-            render = partial(line_of, len(await cluster.leaders(request.path_params["topic"])))
-        name = f"{request.path_params['topic']}.jsonl"
-        return StreamingResponse(
-            _file(pool, schemas, request, render),
-            media_type="application/x-ndjson",
-            headers={"Content-Disposition": f'attachment; filename="{name}"'},
-        )
-
-    async def one(request: Request) -> Response:
-        """Send a record, or the bytes of its key or value."""
-        topic, partition, offset = (
-            request.path_params[n] for n in ("topic", "partition", "offset")
-        )
-        async with pool.cluster() as cluster:
-            record = await record_at(cluster, topic, partition, offset)
-            visible_schemas = await schemas.visible(cluster)
-            formats = await formats_of(cluster, topic)
-        if part := choice_of(request, "download", ("", "key", "value")):
-            data = record.fields.key if part == "key" else record.fields.value
-            name = f"{topic}-{partition}-{offset}-{part}"
-            return Response(
-                data or b"",
-                media_type="application/octet-stream",
-                headers={"Content-Disposition": f'attachment; filename="{name}"'},
-            )
-        loop = asyncio.get_running_loop()
-        render = partial(for_page, visible_schemas, topic, formats, record, WHOLE_CHARACTERS)
-        return JsonResponse(await loop.run_in_executor(None, render))
 
     async def schemas_of(request: Request) -> Response:
         """Return the latest key and value schemas of a topic."""
@@ -135,6 +99,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
         topic = request.path_params["topic"]
         choices = choices_of(request)
         async with pool.cluster() as cluster:
+            await check_id(cluster, request)
             await append(cluster, await schemas.visible(cluster), topic, record, choices)
         return JsonResponse({}, 201)
 
@@ -143,11 +108,64 @@ def routes(pool: ConnectionPool) -> list[Route]:
         Route("/api/topics/{topic}/schemas", schemas_of),
         Route(path, search),
         Route("/api/topics/{topic}/live", live),
-        Route(path + ".jsonl", whole),
+        Route(path + ".jsonl", partial(_download, pool, schemas)),
         Route(path, produce, methods=["POST"]),
         Route("/api/topics/{topic}/resend", count_for_resending),
-        Route(path + "/{partition:int}/{offset:int}", one),
+        Route(path + "/{partition:int}/{offset:int}", partial(_record, pool, schemas)),
     ]
+
+
+async def _download(pool: ConnectionPool, schemas: Schemas, request: Request) -> Response:
+    """Send all matching records as a JSON Lines download, with the jobs of dead letters.
+
+    A job that may be the wrong record is included only with `doubtful`.
+    """
+    line_of = for_decoded_file if is_on(request, "decode") else for_file
+    has_doubtful = is_on(request, "doubtful")
+    _selection(schemas, request)  # Validate before the download starts.
+    async with pool.cluster() as cluster:
+        await check_id(cluster, request)
+        await _spans(cluster, await _leaders(cluster, request), request)
+        count = len(await cluster.leaders(request.path_params["topic"]))
+
+    def render(visible: Schemas, topic: str, formats: RecordFormats, letter: Letter) -> bytes:
+        record = letter.record if has_doubtful else letter.stored or letter.record
+        return line_of(count, visible, topic, formats, record)
+
+    name = f"{request.path_params['topic']}.jsonl"
+    return StreamingResponse(
+        _file(pool, schemas, request, render),
+        media_type="application/x-ndjson",
+        headers={"Content-Disposition": f'attachment; filename="{name}"'},
+    )
+
+
+async def _record(pool: ConnectionPool, schemas: Schemas, request: Request) -> Response:
+    """Send a record, or the bytes of its key or value. A dead letter has its job's."""
+    topic, partition, offset = (request.path_params[n] for n in ("topic", "partition", "offset"))
+    async with pool.cluster() as cluster:
+        records = await records_at(cluster, topic, {partition: [offset]})
+        await check_id(cluster, request)
+        if not records:
+            raise HTTPException(
+                404, f"There is no record {offset} in partition {partition} of {topic}."
+            )
+        (letter,) = await letters_of(cluster, records)
+        visible_schemas = await schemas.visible(cluster)
+        formats = await formats_of(cluster, topic)
+    if part := choice_of(request, "download", ("", "key", "value")):
+        if letter.missing:
+            raise HTTPException(404, f"The letter has no job: {letter.missing}.")
+        data = letter.record.fields.key if part == "key" else letter.record.fields.value
+        name = f"{topic}-{partition}-{offset}-{part}"
+        return Response(
+            data or b"",
+            media_type="application/octet-stream",
+            headers={"Content-Disposition": f'attachment; filename="{name}"'},
+        )
+    loop = asyncio.get_running_loop()
+    render = partial(for_page, visible_schemas, topic, formats, letter, WHOLE_CHARACTERS)
+    return JsonResponse(await loop.run_in_executor(None, render))
 
 
 # Searching --------------------------------------------------------------------------------------
@@ -176,9 +194,9 @@ def _failed(error: Exception) -> bytes:
 
 async def _search(schemas: Schemas, request: Request, cluster: Cluster) -> AsyncIterator[Line]:
     topic = request.path_params["topic"]
-    configs = await ClusterSource(cluster).column_configs(topic)
     order = choice_of(request, "order", (_NEWEST, _OLDEST))
-    record_filter = _filter(await schemas.visible(cluster), configs, request, for_page)
+    await check_id(cluster, request)
+    record_filter = await _filter(cluster, schemas, request, for_page)
     leaders = await _leaders(cluster, request)
     spans = await _spans(cluster, leaders, request)
     search = TopicSearch(
@@ -192,6 +210,8 @@ async def _search(schemas: Schemas, request: Request, cluster: Cluster) -> Async
     while left > 0 and not search.is_over and loop.time() < until_s:
         matches = await search.step(left)
         left -= len(matches)
+        if matches:
+            await check_id(cluster, request)
         for match in matches:
             yield match.kept
         yield _progress(search)
@@ -225,16 +245,17 @@ async def _file(
 async def _count_for_resending(
     schemas: Schemas, request: Request, cluster: Cluster
 ) -> AsyncIterator[Line]:
+    await check_id(cluster, request)
     spans = await _stable_spans(cluster, request)
     async for line in resending.preview(_matches(cluster, schemas, request, spans, _for_resending)):
         yield line
 
 
 def _for_resending(
-    _schemas: Schemas, _topic: str, _formats: RecordFormats, record: ConsumedRecord
+    _schemas: Schemas, _topic: str, _formats: RecordFormats, letter: Letter
 ) -> resending.Letter | None:
     """Leave out the records of aborted and open transactions, whatever the search asks for."""
-    return None if record.transaction else resending.letter_of(record)
+    return None if letter.record.transaction else resending.letter_of(letter.record)
 
 
 async def _stable_spans(cluster: Cluster, request: Request) -> dict[int, range]:
@@ -258,23 +279,37 @@ async def _matches[T](
     """Yield the matching records in these ranges, in the order of each partition."""
     topic = request.path_params["topic"]
     leaders = await _leaders(cluster, request)
-    configs = await ClusterSource(cluster).column_configs(topic)
-    record_filter = _filter(await schemas.visible(cluster), configs, request, render)
+    record_filter = await _filter(cluster, schemas, request, render)
     async for matches in matches_in(cluster, topic, leaders, spans, record_filter):
+        if matches:
+            await check_id(cluster, request)
         yield [match.kept for match in matches]
+    await check_id(cluster, request)
 
 
-def _filter[T](
+async def _filter[T](
+    cluster: Cluster,
     schemas: Schemas,
-    configs: ColumnConfigs,
     request: Request,
     render: Render[T | None],
     report: Callable[[str], None] | None = None,
-) -> View[T]:
+) -> LetterFilter[T]:
+    """Return the filter that selects and renders the records of a request."""
+    topic = request.path_params["topic"]
+    configs = await ClusterSource(cluster).column_configs(topic)
+    visible = await schemas.visible(cluster)
+    selection = _selection(visible, request, report)
+    selection.use_configs(configs)
+    return LetterFilter(cluster, selection, partial(render, visible, topic, selection.formats))
+
+
+def _selection(
+    schemas: Schemas, request: Request, report: Callable[[str], None] | None = None
+) -> RecordFilter:
     """Build the record filter for a request. It works like the filter of `tidings consume`."""
     topic, text = request.path_params["topic"], request.query_params.get("filter", "")
     now_ms = SystemClock().now_ms()
-    selection = RecordFilter(
+    return RecordFilter(
         schemas.registered,
         topic,
         search=request.query_params.get("find", ""),
@@ -283,8 +318,6 @@ def _filter[T](
         only_committed=is_on(request, "committed"),
         report=report,
     )
-    selection.use_configs(configs)
-    return View(selection, partial(render, schemas, topic, selection.formats))
 
 
 def _time_zone(request: Request) -> tzinfo:

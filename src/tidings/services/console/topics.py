@@ -146,9 +146,10 @@ def _id_in(request: Request) -> UUID | None:
 
 
 async def check_id(cluster: Cluster, request: Request) -> None:
-    """Reject a change if the topic was recreated after the page loaded it.
+    """Reject a request if the topic was recreated after the page loaded it.
 
-    Most Kafka requests identify topics only by name.
+    Most Kafka requests identify topics only by name. So a change checks before it acts, and a read
+    checks before it returns what it has read.
     """
     topic, expected_id = request.path_params["topic"], _id_in(request)
     if expected_id is None:

@@ -11,6 +11,7 @@ from typing import BinaryIO
 
 import msgspec
 from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
@@ -54,6 +55,7 @@ from tidings.services.console.responses import (
     number_of,
 )
 from tidings.services.console.schema_decoding import Schemas
+from tidings.services.console.topics import check_id
 from tidings.services.visitors import Visitor, visitor
 from tidings.system import extras
 from tidings.web.bodies import read_body
@@ -96,7 +98,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
 
     async def upload(request: Request) -> Response:
         """Validate the file in the body, and send its records unless `preview` is 1."""
-        key, progress = (visitor.get(), request.query_params.get("id", "")), _Progress()
+        key, progress = (visitor.get(), request.query_params.get("upload_id", "")), _Progress()
         running[key] = progress
         try:
             return await handle(request, progress)
@@ -115,6 +117,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
         is_preview = is_on(request, "preview")
         data = await read_body(request)
         async with slots, pool.cluster() as cluster:
+            await check_id(cluster, request)
             leaders = await cluster.leaders(topic)
             visible = await schemas.visible(cluster)
             file = await run_in_threadpool(_Upload, request, data, visible, len(leaders))
@@ -166,10 +169,11 @@ async def _load(
             if progress.is_stopped or await request.is_disconnected():
                 text = f"Stopped after storing {counted(loader.acknowledged, 'record')}."
                 return JsonResponse({"error": text, "resume_at": loader.position()}, 409)
+            await check_id(cluster, request)
             await loader.send(chunk)
             progress.stored = loader.acknowledged + loader.left_out
         loader.account.check_end()
-    except (TidingsError, BrokerRefused) as error:
+    except (TidingsError, BrokerRefused, HTTPException) as error:
         status, text = failure(error)
         stored = f"{text.rstrip('.')}. Records stored before the failure: {loader.acknowledged:,}."
         account = "\n".join([stored, *skipped, *loader.lines(), *loader.advice(error)])

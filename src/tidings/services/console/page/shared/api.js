@@ -119,9 +119,14 @@ export function rangesOf(records) {
   return [...ranges].map(([number, [first, last]]) => `${number}:${first}-${last + 1}`).join();
 }
 
-/** A record with all of its bytes, as the line that `tidings consume --json` prints. */
+/**
+ * A row's record with all of its bytes, as the line that `tidings consume --json` prints.
+ *
+ * A dead letter has the job that its row shows. `topic` is the topic's name.
+ */
 export async function recordLine(topic, record) {
-  const address = url(`/api/${topicPath(topic, "/records.jsonl")}`, { rest: rangesOf([record]) });
+  const query = { id: record.topic_id, rest: rangesOf([record]), doubtful: record.doubt && 1 };
+  const address = url(`/api/${topicPath(topic, "/records.jsonl")}`, query);
   const line = (await (await answer(await ask(address))).text()).trim();
   const { error, status } = line ? JSON.parse(line) : { error: "The record has been deleted." };
   if (error) throw failure(error, status);

@@ -7,6 +7,7 @@ import { showConfigs } from "../shared/configs.js";
 import { h } from "../shared/dom.js";
 import { count, duration, plural, rate, size } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
+import { go } from "../shared/navigate.js";
 import { partLinks } from "../shared/parts.js";
 import { limitedNote, onTopic, withRight } from "../shared/rights.js";
 import { table } from "../shared/table.js";
@@ -34,17 +35,24 @@ export const showTopic = (main, signal, name, path = "") =>
 
 async function show(main, signal, name, path) {
   const part = PARTS.find((each) => each.path === path) ?? PARTS[0];
+  const notice = replacementNotice(name);
   const topic = {
+    ...(await get(topicPath(name), {}, signal)),
+    /** Whether another topic has taken the name. All other fields stay those of the old topic. */
+    isReplaced: false,
     async load() {
-      Object.assign(topic, await get(topicPath(name), {}, signal));
+      const current = await get(topicPath(name), {}, signal);
+      topic.isReplaced = current.id !== topic.id;
+      notice.hidden = !topic.isReplaced;
+      if (!topic.isReplaced) Object.assign(topic, current);
     },
   };
-  await topic.load();
   const figures = h("p", { class: "figures" });
   const place = h("section");
   const base = `/topics/${encodeURIComponent(name)}`;
   main.append(
     h("div", { class: "title" }, h("h1", {}, name), topicActions(topic)),
+    notice,
     figures,
     partLinks(base, PARTS, part),
     place,
@@ -55,9 +63,19 @@ async function show(main, signal, name, path) {
   await keepFresh(signal, REFRESH_S, async () => {
     if (!isFirst) await topic.load();
     isFirst = false;
+    if (topic.isReplaced) return;
     figures.textContent = factsOf(topic);
     await refresh?.();
   });
+}
+
+function replacementNotice(name) {
+  return h(
+    "p",
+    { class: "caution", role: "alert", hidden: true },
+    h("span", {}, `${name} was deleted and created again. This page still shows the old topic.`),
+    h("button", { onclick: () => go(location.href) }, "Show the new topic"),
+  );
 }
 
 function factsOf(topic) {

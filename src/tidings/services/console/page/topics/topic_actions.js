@@ -18,7 +18,7 @@ export function topicActions(topic) {
       { class: "actions" },
       h("button", { class: "primary", onclick: () => produce(topic.name) }, "Produce"),
       menu("More actions", "⋯", [
-        h("button", { onclick: () => upload(topic.name) }, "Upload a file…"),
+        h("button", { onclick: () => upload(topic) }, "Upload a file…"),
         h("button", { onclick: () => addPartitions(topic) }, "Add partitions…"),
         h("button", { onclick: () => deleteRecords(topic) }, "Delete records…"),
         h("button", { class: "bad", onclick: () => remove(topic) }, "Delete topic…"),

@@ -2,6 +2,7 @@
 
 import { h } from "../../shared/dom.js";
 import { count, fullTime, plural } from "../../shared/format.js";
+import { originalQuery } from "./original.js";
 
 const REASON_CHARACTERS_MAX = 200;
 
@@ -15,13 +16,19 @@ export function shortReason({ reason: { error, cause, message } }) {
 }
 
 /** The summary of what the server has read from a record's headers. */
-export function failureSummary({ origins, reason }) {
+export function failureSummary({ failure: { origins, reason }, time_ms: ms, missing, doubt }) {
   const { error, cause, message, group, attempts } = reason;
   const term = (name, ...content) => [h("dt", {}, name), h("dd", {}, content)];
   return h(
     "dl",
     { class: "failure" },
-    origins.map((origin, index) => term(index ? "And before from" : "Came from", placeOf(origin))),
+    origins.map((origin, index) =>
+      term(index ? "And before from" : "Came from", placeOf(origin, ms)),
+    ),
+    missing &&
+      term("No job", h("span", { class: "bad" }, `The letter cannot be sent: ${missing}.`)),
+    doubt &&
+      term("In doubt", h("span", { class: "bad" }, `Check the job before you send it: ${doubt}.`)),
     (cause ?? error) && term("Failed with", h("code", {}, cause ?? error)),
     message && term("Message", h("span", { class: "message" }, message)),
     group && term("Consumer", group),
@@ -37,8 +44,9 @@ export function decodedNumber(name, { kind, text, size }) {
   return Number.isSafeInteger(number) && !words.includes("NaN") && `${words}  `;
 }
 
-function placeOf({ topic, partition, offset, time_ms: ms }) {
-  const query = new URLSearchParams({ partition, order: "offset", offset });
+function placeOf(origin, letterMs) {
+  const { topic, partition, offset, time_ms: ms } = origin;
+  const query = originalQuery(origin, letterMs);
   const isExact = partition !== undefined && offset !== undefined;
   return [
     h("a", { href: `/topics/${encodeURIComponent(topic)}${isExact ? `?${query}` : ""}` }, topic),

@@ -28,9 +28,12 @@ export async function* follow(topic, query, signal) {
     let found;
     try {
       const deadline = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
-      found = await get(topicPath(topic.name, "/live"), { ...query, position }, deadline);
+      const asked = { ...query, id: topic.id, position };
+      found = await get(topicPath(topic.name, "/live"), asked, deadline);
     } catch (error) {
-      if (signal.aborted || error.isInvalid || error.isForbidden) throw error;
+      // Only some conflicts mean that the topic was created again. The others may pass.
+      if (error.status === 409) await topic.load().catch(() => {});
+      if (signal.aborted || error.isInvalid || error.isForbidden || topic.isReplaced) throw error;
       const trouble = `Paused since ${moment(currentMs, false)}, and trying again: ${error.message}`;
       yield { records: [], text: came ? counts() : "", trouble, isCurrent: false };
       await sleep(RETRY_MS);

@@ -1,6 +1,6 @@
 // One record: its line in a list, and its details.
 
-import { get, recordLine, topicPath } from "../../shared/api.js";
+import { get, recordLine, topicPath, url } from "../../shared/api.js";
 import { changing, copy, h } from "../../shared/dom.js";
 import { count, fullTime, moment, size } from "../../shared/format.js";
 import { inBlocks, pretty } from "../../shared/json.js";
@@ -24,19 +24,22 @@ export const placeOf = ({ partition, offset }, topic) =>
 
 /** A line that opens the details; the words of a search are marked in it. */
 export function recordRow(record, topic, find) {
-  const { key, value, transaction, failure } = record;
+  const { key, value, transaction, failure, missing, doubt } = record;
   const reason = failure && shortReason(failure);
   const head = h(
     "button",
     { class: "row", "aria-expanded": "false", onclick: toggle },
     h("time", {}, moment(record.time_ms)),
     h("span", { class: "offset" }, placeOf(record, topic)),
-    h("span", { class: `key ${kindOf(key)}` }, marked(firstLine(key), find)),
+    h("span", { class: `key ${kindOf(key)}` }, !missing && marked(firstLine(key), find)),
     h(
       "span",
       { class: `value ${kindOf(value)}` },
       transaction && h("em", { class: "bad" }, `${transaction} `),
-      marked(around(value, find), find),
+      doubt && h("em", { class: "bad", title: doubt }, "possibly another job "),
+      missing
+        ? h("em", { class: "bad", title: missing }, `No job: ${missing}`)
+        : marked(around(value, find), find),
     ),
     h("span", { class: "fate" }, reason ? h("span", { class: "reason" }, reason) : null),
   );
@@ -45,7 +48,11 @@ export function recordRow(record, topic, find) {
     head.setAttribute("aria-expanded", !isOpen());
     head.nextElementSibling?.remove();
     if (!isOpen()) return;
-    const shown = details(await whole(record, topic), topic);
+    const complete = await whole(record, topic).catch((error) => {
+      head.setAttribute("aria-expanded", false);
+      throw error;
+    });
+    const shown = details(complete, topic);
     // The line may have been clicked again meanwhile.
     if (isOpen() && !head.nextElementSibling) head.after(shown);
   }
@@ -62,7 +69,7 @@ export function showMarks(row, marks) {
 }
 
 function details(record, topic) {
-  const { key, value, headers, transaction, failure } = record;
+  const { key, value, headers, transaction, failure, missing } = record;
   // A stack trace needs the full width.
   const long = headers.filter(([, { text }]) => text.length > BESIDE_MAX || text.includes("\n"));
   const short = headers.filter((header) => !long.includes(header));
@@ -77,7 +84,7 @@ function details(record, topic) {
   return h(
     "div",
     { class: "details" },
-    failure && failureSummary(failure),
+    failure && failureSummary(record),
     actions(record, topic),
     h(
       "div",
@@ -90,10 +97,10 @@ function details(record, topic) {
         term("Offset", count(record.offset)),
         transaction && term("Transaction", FATES[transaction]),
         value.schema && term("Schema", schemaOf(value)),
-        term("Key", code(key)),
+        !missing && term("Key", code(key)),
         !isBelow && list,
       ),
-      body(value),
+      !missing && body(value),
       isBelow && h("dl", { class: "wide" }, list),
       long.map(([name, content]) =>
         h("figure", {}, h("figcaption", {}, "Header ", h("code", {}, name)), body(content)),
@@ -103,7 +110,6 @@ function details(record, topic) {
 }
 
 function actions(record, topic) {
-  const address = topicPath(topic.name, `/records/${record.partition}/${record.offset}`);
   const sendButton = (text, isCopy, kind) =>
     changing(h("button", { class: kind, onclick: () => sendRecord(topic, record, isCopy) }, text));
   return h(
@@ -111,14 +117,26 @@ function actions(record, topic) {
     { class: "buttons" },
     !record.transaction && sendButton("Send to…", false, record.failure && "primary"),
     sendButton("Produce again…", true),
-    h("button", { onclick: () => copy(record.value.text) }, "Copy value"),
+    !record.missing && h("button", { onclick: () => copy(record.value.text) }, "Copy value"),
     h("button", { onclick: async () => copy(await recordLine(topic.name, record)) }, "Copy record"),
-    h(
-      "a",
-      { class: "button", href: `/api/${address}?download=value`, download: true },
-      `Download value, ${size(record.value.size)}`,
-    ),
+    !record.missing &&
+      h(
+        "button",
+        { onclick: () => downloadValue(record, topic) },
+        `Download value, ${size(record.value.size)}`,
+      ),
   );
+}
+
+const pathOf = ({ partition, offset }, topic) =>
+  topicPath(topic.name, `/records/${partition}/${offset}`);
+
+/** A browser does not show why a download has failed, so the record is requested first. */
+async function downloadValue(record, topic) {
+  const [path, query] = [pathOf(record, topic), { id: record.topic_id }];
+  const { missing } = await get(path, query);
+  if (missing) throw new Error(`The letter has no job any more: ${missing}.`);
+  h("a", { href: url(`/api/${path}`, { ...query, download: "value" }), download: true }).click();
 }
 
 /** What is not there, and what is empty, looks different from text with these words. */
@@ -146,5 +164,5 @@ function body(value) {
 async function whole(record, topic) {
   const parts = [record.key, record.value, ...record.headers.map(([, content]) => content)];
   if (!parts.some((part) => part.is_cut)) return record;
-  return get(topicPath(topic.name, `/records/${record.partition}/${record.offset}`));
+  return { ...record, ...(await get(pathOf(record, topic), { id: record.topic_id })) };
 }

@@ -10,13 +10,8 @@ const KEY_CHARACTERS_MAX = 28;
 
 export function recordList(topic) {
   const rows = h("ol", {});
-  const names = [
-    "Time",
-    topic.partitions.length > 1 ? "Partition:offset" : "Offset",
-    "Key",
-    "Value",
-  ];
-  const heads = names.map((name) => h("span", {}, name));
+  const placeName = () => (topic.partitions.length > 1 ? "Partition:offset" : "Offset");
+  const heads = ["Time", placeName(), "Key", "Value"].map((name) => h("span", {}, name));
   heads[0].title = zoneName();
   const element = h(
     "div",
@@ -50,14 +45,24 @@ export function recordList(topic) {
       for (const [index, row] of [...rows.children].entries())
         showMarks(row, marksOf(records[index]));
     },
+    /** Name the partition of each row, once the topic has more than one. */
+    fitPlaces() {
+      if (heads[1].textContent === placeName()) return;
+      heads[1].textContent = placeName();
+      widths.place = placeName().length;
+      for (const [index, row] of [...rows.children].entries())
+        row.querySelector(".offset").textContent = placeOf(records[index], topic);
+      fit(records);
+    },
     clear() {
       records = [];
-      widths = { time: 0, place: names[1].length, key: "null".length };
+      widths = { time: 0, place: placeName().length, key: "null".length };
       rows.replaceChildren();
       element.hidden = true;
     },
     add(some, find, isFirst) {
       if (!some.length) return;
+      for (const record of some) record.topic_id = topic.id;
       fit(some);
       element.hidden = false;
       const added = some.map((record) => recordRow(record, topic, find));

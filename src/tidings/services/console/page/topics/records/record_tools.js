@@ -40,7 +40,7 @@ export const askedOf = (wanted) => ({
 });
 
 /**
- * Return the element with the tools, and `fit()`, which shows those that `wanted` needs.
+ * Return the element with the tools, and `fit()`, which shows those that `wanted` and `topic` need.
  *
  * `change(changes)` gets what the user wants now, and `shown()` returns the visible records.
  */
@@ -86,12 +86,8 @@ export function recordTools(topic, wanted, { change, live, shown }) {
     value: wanted.offset,
     oninput: settled(() => change({ offset: offset.value })),
   });
-  const numbers = topic.partitions.map((each) => [each.partition, `Partition ${each.partition}`]);
-  const partition = choice(
-    "Partition",
-    [["", "All partitions"], ...numbers],
-    wanted.partition,
-    (value) => change({ partition: value }),
+  const partition = choice("Partition", [["", "All partitions"]], "", (value) =>
+    change({ partition: value }),
   );
   const committed = h(
     "label",
@@ -111,7 +107,11 @@ export function recordTools(topic, wanted, { change, live, shown }) {
     where.hidden = !wanted.find;
     time.hidden = wanted.order !== "time";
     offset.hidden = wanted.order !== "offset";
-    partition.hidden = numbers.length < 2;
+    for (const { partition: number } of topic.partitions.slice(partition.length - 1)) {
+      const selected = `${number}` === wanted.partition;
+      partition.append(h("option", { value: `${number}`, selected }, `Partition ${number}`));
+    }
+    partition.hidden = topic.partitions.length < 2;
   }
 
   fit();
@@ -135,7 +135,7 @@ export function recordTools(topic, wanted, { change, live, shown }) {
         send,
         downloads(topic, {
           selection: () => selectionOf(wanted),
-          query: () => askedOf(wanted),
+          query: () => ({ ...askedOf(wanted), id: topic.id }),
           shown,
         }),
       ),

@@ -6,6 +6,7 @@ import { remember } from "../../shared/navigate.js";
 import { onTopic, reasonOf } from "../../shared/rights.js";
 import { ledgerNotices } from "../sending/notices.js";
 import { follow } from "./live.js";
+import { originalNote } from "./original.js";
 import { recordList } from "./record_list.js";
 import { askedOf, recordTools } from "./record_tools.js";
 import { search } from "./search.js";
@@ -22,6 +23,7 @@ export async function showRecords(place, signal, topic) {
   );
   const list = recordList(topic);
   const progress = h("p", { class: "progress", role: "status" });
+  const note = h("p", { class: "caution original", role: "status", hidden: true });
   const more = h("button", { hidden: true }, "");
   const live = h("button", { class: "live", "aria-pressed": "false", onclick: toggle }, "Live");
   const tools = recordTools(topic, wanted, {
@@ -55,12 +57,19 @@ export async function showRecords(place, signal, topic) {
     running.abort();
     running = new AbortController();
     list.clear();
+    note.hidden = true;
     more.hidden = true;
     return running.signal;
   }
 
   function start() {
     return look(begin(false), undefined, 0);
+  }
+
+  /** Say if the link of a dead letter has not led to its original. */
+  function checkOriginal() {
+    note.textContent = originalNote(new URLSearchParams(location.search), list.records()[0]);
+    note.hidden = !note.textContent;
   }
 
   function add(records, isFirst) {
@@ -95,6 +104,7 @@ export async function showRecords(place, signal, topic) {
       }
     }
     if (mine.aborted) return;
+    checkOriginal();
     progress.textContent = describeProgress(last, lookedBefore, false);
     if (last.warnings) progress.append(" ", h("span", { class: "bad" }, last.warnings.join(" ")));
     more.hidden = last.rest === "";
@@ -151,6 +161,10 @@ export async function showRecords(place, signal, topic) {
   document.addEventListener("produced", onProduced, { signal });
   const notices = await ledgerNotices(topic, signal, list.mark);
   if (signal.aborted) return;
-  place.append(notices, tools.element, progress, list.element, more);
+  place.append(notices, tools.element, note, progress, list.element, more);
   start();
+  return () => {
+    tools.fit();
+    list.fitPlaces();
+  };
 }

@@ -17,7 +17,7 @@ export async function* search(topic, query, rest, signal) {
   for (let step = 0; step < STEPS_MAX; step += 1) {
     // Records before the next line about the progress: another search would find them again.
     const waiting = [];
-    const asked = { ...query, rest: last.rest };
+    const asked = { ...query, id: topic.id, rest: last.rest };
     for await (const some of lines(topicPath(topic.name, "/records"), asked, signal)) {
       const place = some.findLastIndex((line) => !isRecord(line));
       waiting.push(...some.filter(isRecord));

@@ -36,9 +36,9 @@ const OPTIONS = [
   ["resume_at", "Position after a failure (--resume-at)", "the start"],
 ];
 
-export async function upload(topic) {
+export async function upload({ name: topic, id: topicId }) {
   const { value: schema } = await get(topicPath(topic, "/schemas"));
-  const query = { subject: schema?.subject };
+  const query = { id: topicId, subject: schema?.subject };
   const summary = h("p", { class: "verdict", role: "status" });
   const sample = h("pre", { class: "sample", hidden: true });
   const fieldNames = h("datalist", { id: "upload-fields" });
@@ -113,7 +113,7 @@ export async function upload(topic) {
   async function load({ id, closing }) {
     await previewed;
     const choices = {
-      id,
+      upload_id: id,
       ...(await partitioner.query(topic)),
       removes_headers: Number(removal.isOn()),
       ignores_retention: Number(expired.isOn()),
