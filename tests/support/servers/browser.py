@@ -157,13 +157,30 @@ class Browser:
             raise PageFailed(json.dumps(response["exceptionDetails"])[:2000])
         return response["result"].get("value")
 
-    def press(self, key: str) -> None:
-        """Press a key: a character, or a name such as `Enter`."""
+    def press(self, key: str, *, repeats: int = 0) -> None:
+        """Press a key: a character, or a name such as `Enter`. With `repeats`, hold it down."""
         text = {"Enter": "\r"}.get(key, key if len(key) == 1 else "")
         code = {"Enter": 13, "ArrowDown": 40}.get(key, 0)
         key_event = {"key": key, "text": text, "windowsVirtualKeyCode": code}
-        self._call("Input.dispatchKeyEvent", type="keyDown", **key_event)
+        for number in range(1 + repeats):
+            self._call("Input.dispatchKeyEvent", type="keyDown", autoRepeat=number > 0, **key_event)
         self._call("Input.dispatchKeyEvent", type="keyUp", **key_event)
+
+    def click_at(self, x: float, y: float, *, count: int = 1) -> None:
+        """Click with the mouse. `count` is 2 for the second click of a double click."""
+        for kind in ("mousePressed", "mouseReleased"):
+            self._call(
+                "Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count
+            )
+
+    @contextmanager
+    def in_time_zone(self, name: str) -> Iterator[None]:
+        """Use a time zone such as `Asia/Tokyo` until the block ends."""
+        self._call("Emulation.setTimezoneOverride", timezoneId=name)
+        try:
+            yield
+        finally:
+            self._call("Emulation.setTimezoneOverride", timezoneId="")
 
     def logged_errors(self) -> list[str]:
         """Return the page's exceptions and log messages since it was opened."""

@@ -32,6 +32,11 @@ PAGES = {
 """The pages of the console, each with a text that it shows once the test data has loaded."""
 
 
+def _control(text: str) -> str:
+    return f"""[...document.querySelectorAll("button, a, summary")].findLast(
+        (each) => each.innerText.trim() === {json.dumps(text)} && each.checkVisibility())"""
+
+
 class Page:
     """A console page, driven like a user with a mouse and a keyboard."""
 
@@ -66,9 +71,16 @@ class Page:
 
     def click(self, text: str) -> None:
         """Wait for an element with this text, and click it."""
-        element = f"""[...document.querySelectorAll("button, a, summary")].findLast(
-            (each) => each.innerText.trim() === {json.dumps(text)} && each.checkVisibility())"""
-        self.wait_for(f"(({element}).click(), true)")
+        self.wait_for(f"({_control(text)}.click(), true)")
+
+    def double_click(self, text: str, *, between: str = "true") -> None:
+        """Double-click an element with the mouse. The second click waits for `between`."""
+        self.wait_for(f"({_control(text)}.scrollIntoView({{ block: 'center' }}), true)")
+        box = self.browser.run(f"{_control(text)}.getBoundingClientRect().toJSON()")
+        x, y = box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
+        self.browser.click_at(x, y)
+        self.wait_for(between)
+        self.browser.click_at(x, y, count=2)
 
     def click_label(self, text: str) -> None:
         """Click on the field with this label."""

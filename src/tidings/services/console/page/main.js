@@ -3,6 +3,7 @@
 import { PAGES } from "./pages.js";
 import { ROOT, resolve } from "./root.js";
 import { about } from "./shared/api.js";
+import { ignoreRepeatedClicks } from "./shared/clicks.js";
 import { closeMenus, h, IS_READ_ONLY, say } from "./shared/dom.js";
 import { TIME_ZONE, zoneName } from "./shared/format.js";
 import { go, walk } from "./shared/navigate.js";
@@ -55,6 +56,8 @@ async function show() {
     if (error.isPassing) setTimeout(() => signal.aborted || show(), RETRY_MS);
   }
 }
+
+ignoreRepeatedClicks();
 
 document.addEventListener("click", (event) => {
   closeMenus(event.target);

@@ -27,8 +27,6 @@ export function form(options) {
       class: isDangerous ? "danger" : "primary",
       type: "submit",
       title: "Ctrl-Enter",
-      // The second click of a double click must not answer what the first one has asked.
-      onclick: (event) => event.detail > 1 && event.preventDefault(),
     },
     action,
   );
@@ -44,8 +42,7 @@ export function form(options) {
         const isShortcut = event.ctrlKey || event.metaKey;
         // In a form with a text or a file, an input of one line is not the last to be filled in.
         const isEarly = event.target.type === "text" && body.querySelector("textarea, [type=file]");
-        if (isShortcut || isEarly || (event.repeat && !event.target.matches("textarea")))
-          event.preventDefault();
+        if (isShortcut || isEarly) event.preventDefault();
         if (isShortcut && !event.repeat) body.requestSubmit(go);
       },
       async onsubmit(event) {
