@@ -238,7 +238,8 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
     async def find() -> GroupInfo:
         coordinator = await cluster.coordinator(group)
         for described_type, module in _DESCRIBED_BY.items():
-            if kind in ("", described_type) and coordinator.serves(module):
+            # Only a classic group can have an empty id, and the other APIs refuse it.
+            if group and kind in ("", described_type) and coordinator.serves(module):
                 (description,) = (await coordinator.ask(module, group_ids=[group])).groups
                 if ErrorCode(description.error_code) not in _OF_ANOTHER_TYPE:
                     check(f"group {group}", description.error_code)

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
-from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
@@ -124,10 +123,8 @@ def _pace_json(pace: Pace | None) -> object:
 
 
 def _id_of(request: Request) -> str:
-    group_id = request.query_params.get("id")
-    if group_id is None:
-        raise HTTPException(400, "The parameter id is required.")
-    return group_id
+    """Return the group id. It can be empty, and the page omits empty parameters."""
+    return request.query_params.get("id", "")
 
 
 async def _rows(cluster: Cluster, groups: Sequence[ListedGroup]) -> list[GroupRow]:

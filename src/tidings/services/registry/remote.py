@@ -109,7 +109,7 @@ class UrlRegistry:
 
     def call(self, request: Request) -> Reply:
         """Like `handle`, but blocking."""
-        path = "/".join(quote(part, safe="") for part in request.path)
+        path = "/".join(map(_segment, request.path))
         url = f"{self._url}/{path}?{urlencode(request.query, doseq=True)}"
         kind = {"Content-Type": "application/vnd.schemaregistry.v1+json"}
         http_request = HttpRequest(url, request.body or None, kind, method=request.method)  # noqa: S310 -- the option allows only HTTP
@@ -129,6 +129,11 @@ class UrlRegistry:
             raise Unavailable(
                 f"the schema registry {self._url} is not responding: {reason}"
             ) from error
+
+
+def _segment(name: str) -> str:
+    """Quote a path segment. A server may resolve plain dots, and then act on another resource."""
+    return "%2E" * len(name) if name in (".", "..") else quote(name, safe="")
 
 
 def _refused(error: HTTPError) -> RegistryError:

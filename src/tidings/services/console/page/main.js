@@ -6,6 +6,7 @@ import { about } from "./shared/api.js";
 import { ignoreRepeatedClicks } from "./shared/clicks.js";
 import { closeMenus, h, IS_READ_ONLY, say } from "./shared/dom.js";
 import { TIME_ZONE, zoneName } from "./shared/format.js";
+import { nameIn } from "./shared/names.js";
 import { go, walk } from "./shared/navigate.js";
 import { eraseOldCorrections } from "./topics/sending/old_accounts.js";
 
@@ -30,7 +31,7 @@ async function show() {
   // Whoever came here by keyboard goes on in the new page.
   if (document.activeElement === document.body) main.focus({ preventScroll: true });
   const segments = location.pathname.slice(ROOT.length + 1).split("/");
-  const [path, name, ...parts] = segments.map(decodeURIComponent);
+  const [path, name, ...parts] = segments.map(nameIn);
   const page = path === "" ? PAGES[0] : PAGES.find((each) => each.path === path);
   for (const link of document.querySelectorAll("header nav a")) {
     if (link.pathname === resolve(`/${page?.path}`)) link.setAttribute("aria-current", "page");

@@ -5,6 +5,7 @@ import { ask } from "../shared/changes.js";
 import { changing, editable, h } from "../shared/dom.js";
 import { count, duration, plural, rate } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
+import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
 import { limitedNote, onGroup, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
@@ -166,7 +167,7 @@ function lagLink(position) {
   const query = new URLSearchParams({ order: "offset", partition, offset });
   return h(
     "a",
-    { href: `/topics/${encodeURIComponent(topic)}?${query}`, title: `Show offset ${offset}` },
+    { href: `${pageOf("topics", topic)}?${query}`, title: `Show offset ${offset}` },
     uncommitted ? `${count(uncommitted)} without a commit` : count(lag),
   );
 }

@@ -3,13 +3,14 @@
 import { get, send } from "../shared/api.js";
 import { field, form, verdict } from "../shared/dialogs.js";
 import { choice, h, say } from "../shared/dom.js";
+import { pageOf, segment } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
 
 export const FORMATS = { AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
 
 const NAME_HINT = "by default, the topic name followed by -value or -key";
 
-export const subjectPath = (subject) => `registry/subjects/${encodeURIComponent(subject)}`;
+export const subjectPath = (subject) => `registry/subjects/${segment(subject)}`;
 
 const unlessMissing = (request) =>
   request.catch((error) => {
@@ -20,7 +21,7 @@ export function register(old) {
   let schemaType = old?.schemaType ?? "AVRO";
   const check = verdict(async () => {
     if (!subject() || !text.value) return [true, ""];
-    const path = `registry/compatibility/subjects/${encodeURIComponent(subject())}/versions`;
+    const path = `registry/compatibility/subjects/${segment(subject())}/versions`;
     const found = await send("POST", path, { verbose: true }, body());
     if (!found.is_compatible) return [false, (found.messages ?? []).join("\n")];
     const version = await versionOf();
@@ -74,7 +75,7 @@ export function register(old) {
       if (!known) await send("POST", `${subjectPath(subject())}/versions`, {}, body());
       const place = `version ${known ?? (await versionOf())} of ${subject()}`;
       say(known ? `Nothing was registered: this is already ${place}.` : `Registered ${place}.`);
-      go(`/schemas/${encodeURIComponent(subject())}`);
+      go(pageOf("schemas", subject()));
     },
   });
   dialog.classList.add("broad");

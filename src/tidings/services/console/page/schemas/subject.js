@@ -6,6 +6,7 @@ import { changing, choice, copy, editable, h, menu, say } from "../shared/dom.js
 import { plural } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
 import { pretty, prettyText } from "../shared/json.js";
+import { pageOf, segment } from "../shared/names.js";
 import { go, remember } from "../shared/navigate.js";
 import { link } from "../shared/table.js";
 import { changed, nearChanges } from "./difference.js";
@@ -115,9 +116,9 @@ export async function showSubject(main, signal, subject) {
 }
 
 function factsOf({ subject, id, schemaType = "AVRO", references = [] }) {
-  const topic = subject.match(/^(.+)-(?:key|value)$/)?.[1];
+  const topic = subject.match(/^(?!\.\.?-\w+$)([\w.-]+)-(?:key|value)$/)?.[1];
   const reference = ({ name, subject: other, version }) =>
-    h("a", { href: `/schemas/${encodeURIComponent(other)}?version=${version}` }, name);
+    h("a", { href: `${pageOf("schemas", other)}?version=${version}` }, name);
   return [
     `${FORMATS[schemaType] ?? schemaType} · id ${id}`,
     ...(topic ? [" · ", link("topics", topic, `records of ${topic}`)] : []),
@@ -137,7 +138,7 @@ function differences(before, after) {
   return h("pre", { class: "changes" }, lines.map(line));
 }
 
-const configPath = (subject) => `registry/config/${encodeURIComponent(subject)}`;
+const configPath = (subject) => `registry/config/${segment(subject)}`;
 
 /** The default compatibility level, and that of a subject. */
 async function levelsOf(subject, signal) {
@@ -192,6 +193,6 @@ function remove(subject, version) {
     title: version ? `Delete version ${version} of ${subject}?` : `Delete the subject ${subject}?`,
     action: "Delete",
     request,
-    onDone: () => go(isLast ? "/schemas" : `/schemas/${encodeURIComponent(subject)}`),
+    onDone: () => go(isLast ? "/schemas" : pageOf("schemas", subject)),
   });
 }

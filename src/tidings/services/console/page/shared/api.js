@@ -1,6 +1,7 @@
 // Talks to the server, which talks to the cluster.
 
 import { resolve } from "../root.js";
+import { segment } from "./names.js";
 
 const CHANGES = { "X-Tidings-Console": "1" };
 
@@ -133,4 +134,4 @@ export async function recordLine(topic, record) {
   return line;
 }
 
-export const topicPath = (topic, rest = "") => `topics/${encodeURIComponent(topic)}${rest}`;
+export const topicPath = (topic, rest = "") => `topics/${segment(topic)}${rest}`;

@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { count } from "./format.js";
+import { pageOf } from "./names.js";
 
 /** How many rows a list has at first: a browser is slow with many thousands. */
 const ROWS = 500;
@@ -123,5 +124,4 @@ function row(columns, item) {
   return h("tr", { class: item.rowClass }, cells);
 }
 
-export const link = (path, name, text = name) =>
-  h("a", { href: `/${path}/${encodeURIComponent(name)}` }, text);
+export const link = (path, name, text = name) => h("a", { href: pageOf(path, name) }, text);

@@ -1,6 +1,6 @@
 // Queries on topics: the editor, the fields of each topic, and the result as a table and a chart.
 
-import { get, lines } from "../shared/api.js";
+import { get, lines, topicPath } from "../shared/api.js";
 import { h, save, say } from "../shared/dom.js";
 import { clock, count, day, moment, plural } from "../shared/format.js";
 import { remember } from "../shared/navigate.js";
@@ -181,7 +181,7 @@ function names(topic, insert) {
     if (!event.target.open || fields.childElementCount) return;
     fields.append(h("li", {}, "…"));
     try {
-      const found = await get(`sql/topics/${encodeURIComponent(topic)}`);
+      const found = await get(`sql/${topicPath(topic)}`);
       fields.replaceChildren(
         ...Object.entries(found).map(([name, type]) =>
           h(

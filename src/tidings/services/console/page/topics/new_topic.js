@@ -4,6 +4,7 @@ import { get, send } from "../shared/api.js";
 import { configInput } from "../shared/configs.js";
 import { field, form, verdict } from "../shared/dialogs.js";
 import { choice, h } from "../shared/dom.js";
+import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
 
 /** Configs that have a place in the form; the others can be added. */
@@ -58,7 +59,7 @@ export async function createTopic() {
     action: "Create topic",
     async act() {
       await send("POST", "topics", {}, wanted(false));
-      go(`/topics/${encodeURIComponent(name.value.trim())}`);
+      go(pageOf("topics", name.value.trim()));
     },
   });
   dialog.addEventListener("edited", check.update);

@@ -5,6 +5,7 @@ import { ask } from "../shared/changes.js";
 import { field, form } from "../shared/dialogs.js";
 import { changing, choice, h, menu } from "../shared/dom.js";
 import { hourAgo, localTime, zoneName } from "../shared/format.js";
+import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
 import { onTopic } from "../shared/rights.js";
 import { produce } from "./sending/produce.js";
@@ -80,7 +81,7 @@ function deleteRecords(topic) {
         { before, ...flow },
       );
     },
-    onDone: () => go(`/topics/${encodeURIComponent(topic.name)}`),
+    onDone: () => go(pageOf("topics", topic.name)),
   });
 }
 
