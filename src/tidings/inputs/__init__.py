@@ -13,6 +13,7 @@ shows a valid form.
 - `deleting_configs`: the topic configs that can delete records, and which value deletes less.
 - `line_splitting`: the loops that split many lines, and their keys.
 - `lines`: the lines of a file or pipe, with any line endings.
+- `numbers`: partition counts and other whole numbers.
 - `paths`: files, folders and `memory:`.
 - `file_permissions`: files that other users of the machine must not read.
 - `float32`: numbers that a schema declares as 32-bit floats.

@@ -11,6 +11,7 @@ from tidings.cli.client_options import Brokers, broker_option, run_with_cluster
 from tidings.cli.completion import topic_argument
 from tidings.cli.output import say
 from tidings.cli.positions import position
+from tidings.cli.settings.values import PARTITION_COUNT
 from tidings.client.changes.alterations import Alteration
 from tidings.client.changes.purges import plan_purge
 from tidings.client.cluster import Cluster
@@ -20,9 +21,7 @@ from tidings.client.positions import Position
 
 @click.command()
 @topic_argument
-@click.option(
-    "--partitions", type=click.IntRange(min=1), help="The new total number of partitions."
-)
+@click.option("--partitions", type=PARTITION_COUNT, help="The new total number of partitions.")
 @change_options("retention.ms=7d")
 @click.option("--yes", is_flag=True, help="Do not ask before a change that deletes records.")
 @broker_option

@@ -17,6 +17,7 @@ from tidings.cli.client_options import (
 )
 from tidings.cli.completion import topic_argument
 from tidings.cli.output import say, say_json, say_table, warn
+from tidings.cli.settings.values import PARTITION_COUNT, ParsedValue
 from tidings.client import admin
 from tidings.client.changes.deletions import plan_topic_deletion
 from tidings.client.cluster import Cluster
@@ -24,6 +25,7 @@ from tidings.client.errors import BrokerRefused
 from tidings.client.record_counts import RecordCounts
 from tidings.client.topics import sizes as sizes_of
 from tidings.client.topics import summary
+from tidings.inputs.numbers import read_replica_count
 from tidings.inputs.quantities import counted
 
 
@@ -108,12 +110,12 @@ async def _records(
 @topic_argument
 @click.option(
     "--partitions",
-    type=click.IntRange(min=1),
+    type=PARTITION_COUNT,
     help="The partition count. Default: the broker's setting.",
 )
 @click.option(
     "--replicas",
-    type=click.IntRange(min=1),
+    type=ParsedValue("integer", read_replica_count),
     help="The replication factor. Default: the broker's setting.",
 )
 @click.option(

@@ -11,6 +11,7 @@ import click
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import read_address, read_addresses, read_host
+from tidings.inputs.numbers import read_partition_count
 from tidings.inputs.paths import MEMORY_URL, read_path, read_place, without_quotes
 from tidings.inputs.quantities import SECOND, read_duration, read_size
 from tidings.kafka_config.files import readable_path
@@ -139,6 +140,7 @@ class ParsedValue(click.ParamType):  # type: ignore[type-arg] # older versions o
 HOST = ParsedValue("host", read_host)
 ADDRESS = ParsedValue("host:port", read_address)
 BROKERS = ParsedValue("host:port,…", read_addresses)
+PARTITION_COUNT = ParsedValue("integer", read_partition_count)
 
 
 class FilePath(click.Path):

@@ -8,14 +8,16 @@ from tidings.client.changes import deletions, resets
 from tidings.client.changes.plan import Plan
 from tidings.client.cluster import Cluster
 from tidings.client.positions import AtOffset, AtTime, Position
+from tidings.inputs.numbers import INT64_MAX, read_whole_number
 from tidings.services.console.changes import Change
+from tidings.services.console.responses import TypedNumber
 
 
 class Reset(Change):
     """A reset of a group's offsets."""
 
     to: Literal["start", "end", "time", "offset", "by"]
-    value: int | None = None
+    value: TypedNumber | None = None
     """A timestamp in milliseconds since the epoch, an offset, or a number of records."""
     topic: str | None = None
     """None for all partitions of the topics in which the group has an offset."""
@@ -49,14 +51,13 @@ def _target(change: Reset) -> Position | resets.Shift:
             return "beginning"
         case "end", _:
             return "end"
-        case "time", int(time_ms):
-            return AtTime(time_ms)
-        case "offset", int(offset):
-            return AtOffset(offset)
-        case "by", int(records):
-            return resets.Shift(records)
-        case _:
+        case _, None:
             raise HTTPException(400, "Enter the time, the offset or the number of records.")
+        case "offset", offset:
+            return AtOffset(read_whole_number(str(offset), 0, INT64_MAX))
+        case kind, value:
+            number = read_whole_number(str(value), -INT64_MAX, INT64_MAX)
+            return AtTime(number) if kind == "time" else resets.Shift(number)
 
 
 async def deletion(cluster: Cluster, group: str, change: Deletion) -> Plan:

@@ -37,6 +37,10 @@ _FORBIDDEN = (
 )
 
 
+type TypedNumber = str | int | float
+"""A number in a request body. A form sends the user's text, for a parser of `tidings.inputs`."""
+
+
 class JsonResponse(Response):
     """A JSON response for anything that msgspec can encode."""
 

@@ -7,13 +7,16 @@ from tidings.client.changes.purges import plan_purge
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ConfigResourceType
 from tidings.client.positions import AtTime, Position
+from tidings.errors import InvalidRequest
+from tidings.inputs.numbers import read_partition_count
 from tidings.services.console.changes import Change
+from tidings.services.console.responses import TypedNumber
 
 
 class Alteration(Change):
     """New configs or more partitions. A config set to null is reset to its default."""
 
-    partitions: int | None = None
+    partitions: TypedNumber | None = None
     configs: dict[str, str | None] = {}  # noqa: RUF012 -- msgspec copies it
 
 
@@ -24,10 +27,19 @@ class Purge(Change):
     """Each partition keeps its first record at or after this time. None deletes all records."""
 
 
+def partition_count(typed: TypedNumber | None) -> int | None:
+    """Parse the partition count of a form, or raise InvalidRequest."""
+    try:
+        return None if typed is None else read_partition_count(str(typed))
+    except InvalidRequest as error:
+        raise InvalidRequest(f"Partitions: {error}") from error
+
+
 async def alteration(cluster: Cluster, name: str, change: Alteration) -> Plan:
     """Plan to change configs, and to add partitions."""
+    count = partition_count(change.partitions)
     request = alterations.Alteration(
-        ConfigResourceType.TOPIC, name, change.configs, change.partitions, doubts_units=True
+        ConfigResourceType.TOPIC, name, change.configs, count, doubts_units=True
     )
     return await alterations.plan_alteration(cluster, request)
 

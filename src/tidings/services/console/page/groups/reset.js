@@ -16,8 +16,8 @@ const TARGETS = [
 ];
 const VALUES = {
   time: ["datetime-local", `Time in ${zoneName()}`],
-  offset: ["number", "Offset"],
-  by: ["number", "Records (negative moves back)"],
+  offset: ["text", "Offset"],
+  by: ["text", "Records (negative moves back)"],
 };
 
 /** `preset` has the topic, and may have the partition, whose offsets are to be reset. */
@@ -28,7 +28,7 @@ export function resetOffsets(group, preset = {}) {
     partition: preset.partition ?? "",
     to: "end",
   };
-  const value = h("input", { name: "value" });
+  const value = h("input", { name: "value", autocomplete: "off" });
   const valueField = field("", value);
   const partitions = h("div", { class: "configs" });
 
@@ -61,7 +61,7 @@ export function resetOffsets(group, preset = {}) {
     to: wanted.to,
     topic: wanted.topic || null,
     partition: wanted.partition === "" ? null : Number(wanted.partition),
-    value: wanted.to === "time" ? new Date(value.value).getTime() : value.valueAsNumber,
+    value: wanted.to === "time" ? new Date(value.value).getTime() : value.value,
   });
 
   showPartitions();

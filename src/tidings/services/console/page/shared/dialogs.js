@@ -96,6 +96,10 @@ export function field(label, input, hint) {
   return h("label", { class: "field" }, h("span", {}, label), input, hint && h("small", {}, hint));
 }
 
+/** An input for a number, which the server parses. The browser's own would drop invalid text. */
+export const numberInput = (properties) =>
+  h("input", { inputmode: "numeric", autocomplete: "off", spellcheck: "false", ...properties });
+
 /**
  * A line that says whether the server would take what is typed; `update()` asks again.
  *

@@ -2,7 +2,7 @@
 
 import { send, topicPath } from "../shared/api.js";
 import { ask } from "../shared/changes.js";
-import { field, form } from "../shared/dialogs.js";
+import { field, form, numberInput } from "../shared/dialogs.js";
 import { changing, choice, h, menu } from "../shared/dom.js";
 import { hourAgo, localTime, zoneName } from "../shared/format.js";
 import { pageOf } from "../shared/names.js";
@@ -29,8 +29,7 @@ export function topicActions(topic) {
 }
 
 function addPartitions(topic) {
-  const least = topic.partitions.length + 1;
-  const wanted = h("input", { type: "number", min: least, value: least, required: true });
+  const wanted = numberInput({ value: topic.partitions.length + 1, required: true });
   form({
     title: "Add partitions",
     fields: [
@@ -44,8 +43,7 @@ function addPartitions(topic) {
     action: "Add",
     needs: onTopic("alter", topic.name),
     async act() {
-      const partitions = Number(wanted.value);
-      await send("PATCH", topicPath(topic.name), { id: topic.id }, { partitions });
+      await send("PATCH", topicPath(topic.name), { id: topic.id }, { partitions: wanted.value });
       go(location.href);
     },
   });
