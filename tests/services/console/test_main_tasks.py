@@ -51,7 +51,7 @@ def follow_a_new_topic(open_page, _console, address):
     page = open_page("/topics")
     page.click("New topic")
     page.type("dialog input", "news")
-    page.type("dialog [type=number]", "6")
+    page.type("dialog [inputmode=numeric]", "6")
     page.click("Create topic")
     page.click("Live")
     page.wait_for_text("Waiting for new records")

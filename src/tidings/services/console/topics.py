@@ -26,7 +26,7 @@ from tidings.services.console import topic_changes
 from tidings.services.console.cache import TimedCache
 from tidings.services.console.changes import Change, Planner, carry_out
 from tidings.services.console.configs import explained
-from tidings.services.console.responses import JsonResponse, body_of, number_of
+from tidings.services.console.responses import JsonResponse, TypedNumber, body_of, number_of
 from tidings.services.visitors import PerVisitor
 
 COUNT_MAX = 100
@@ -42,7 +42,7 @@ class NewTopic(msgspec.Struct, forbid_unknown_fields=True):
     """A topic to create."""
 
     name: str
-    partitions: int = BROKER_DEFAULT
+    partitions: TypedNumber | None = None
     replicas: int = BROKER_DEFAULT
     configs: dict[str, str] = {}
     """The topic configs. Values may have units, such as `7d`."""
@@ -87,7 +87,7 @@ def routes(pool: ConnectionPool) -> list[Route]:
                 await admin.create_topic(
                     cluster,
                     body.name,
-                    body.partitions,
+                    topic_changes.partition_count(body.partitions) or BROKER_DEFAULT,
                     body.replicas,
                     plain_configs(body.configs),
                     is_try=body.is_try,

@@ -2,7 +2,7 @@
 
 import { get, send } from "../shared/api.js";
 import { configInput } from "../shared/configs.js";
-import { field, form, verdict } from "../shared/dialogs.js";
+import { field, form, numberInput, verdict } from "../shared/dialogs.js";
 import { choice, h } from "../shared/dom.js";
 import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
@@ -19,12 +19,12 @@ export async function createTopic() {
     autocomplete: "off",
     spellcheck: "false",
   });
-  const partitions = h("input", { type: "number", min: 1, placeholder: "the broker’s default" });
+  const partitions = numberInput({ name: "partitions", placeholder: "the broker’s default" });
   const rows = h("div", { class: "configs" });
 
   const wanted = (isTry) => ({
     name: name.value.trim(),
-    partitions: Number(partitions.value) || -1,
+    partitions: partitions.value.trim() || null,
     configs: Object.fromEntries(
       [...inputs].map(([key, input]) => [key, input.value]).filter(([, value]) => value !== ""),
     ),
