@@ -13,6 +13,7 @@ from confluent_kafka import Producer
 from tidings.cli import main
 from tidings.client.security import ClientLogin, security_of_file
 from tidings.errors import InvalidRequest
+from tidings.image.tools import load_tool
 from tidings.inputs.properties import read_properties
 from tidings.testing import broker
 from tidings.testing.real_broker import RunningBroker
@@ -259,6 +260,16 @@ def test_deleting_a_user_warns_about_remaining_acls(tmp_path: Path) -> None:
 
         run_as_admin("users", "add", "bob", "--password-file", str(password))
         run_as_admin("acls", "add", "--principal", "bob", "--allow", "read", "--topic", "news")
-        assert "1 ACLs for bob remain" in run_as_admin("users", "delete", "bob")
+        assert "1 ACL will stay" in run_as_admin("users", "delete", "bob")
         output = run_as_admin("users", "add", "bob", "--password-file", str(password))
-        assert "1 existing ACLs apply to bob" in output
+        assert "bob already has 1 ACL" in output
+
+
+def test_deleting_a_user_warns_about_remaining_quotas() -> None:
+    with broker() as kafka:
+        run(kafka, "users", "add", "bob", stdin="x\nx\n")
+        limit = ["--alter", "--user", "bob", "--add-config", "producer_byte_rate=1MiB"]
+        CliRunner().invoke(load_tool("kafka-configs"), [*limit, "-b", kafka.bootstrap_servers])
+        assert "1 quota will stay" in run(kafka, "users", "delete", "bob").output
+        output = run(kafka, "users", "add", "bob", stdin="x\nx\n").output
+        assert "Quota of the user bob: producer_byte_rate 1 MiB a second" in output

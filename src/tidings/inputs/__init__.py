@@ -21,6 +21,7 @@ shows a valid form.
 - `quantities`: `64MiB`, `7d`.
 - `query_hints`: `/*+ types(value.total:double) */`.
 - `queues`: the configs that make a job queue.
+- `quotas`: `10MiB/s`.
 - `record_formats`: `key:long`.
 - `rows`: CSV, JSON and Parquet files.
 - `setting_keys`: `log.retention.ms` and `log-retention-ms`.

@@ -98,7 +98,7 @@ def test_kafka_configs_changes_topics_and_brokers(tool, kafka):
 def test_kafka_configs_changes_users_and_quotas(tool):
     tool("kafka-configs --alter --user ann --add-config SCRAM-SHA-512=[iterations=8192,password=a]")
     tool("kafka-configs --alter --user ann --add-config producer_byte_rate=1024")
-    tool("kafka-configs --alter --user ann --client app --add-config consumer_byte_rate=2048")
+    tool("kafka-configs --alter --user ann --client app --add-config consumer_byte_rate=2KiB/s")
     assert tool("kafka-configs --describe --entity-type users").splitlines() == [
         "Quota configs for user-principal 'ann' are producer_byte_rate=1024.0",
         "SCRAM credential configs for user-principal 'ann' are SCRAM-SHA-512",

@@ -1,5 +1,6 @@
 """`tidings users`: manages the SCRAM users of any Kafka cluster."""
 
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -14,12 +15,15 @@ from tidings.cli.client_options import (
 from tidings.cli.output import say, say_json, say_table
 from tidings.cli.settings.values import FilePath
 from tidings.client import users as client
-from tidings.client.acls import acls
+from tidings.client.changes.quotas import line_of
+from tidings.client.changes.users import HIDDEN_QUOTAS, MissingUser, plan_user_deletion, rules_of
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
 from tidings.inputs.config_files import read_config_text
-from tidings.protocol.security.acls import AclFilter
+from tidings.inputs.quantities import counted
 from tidings.protocol.security.principal import user
+
+_STAYS = "will stay, and apply to a new user with this name"
 
 
 @click.group()
@@ -92,20 +96,16 @@ def add(*, name: str, password_file: Path | None, broker: Brokers) -> None:
                 f"User {name} already exists. To change the password, run `{change}`."
             )
         await client.set_password(cluster, name, new)
-        if count := await _count_acls(cluster, name):
-            listing = cluster.commands.line("acls list", "--principal", user(name))
-            say(f"{count} existing ACLs apply to {name}: `{listing}`")
+        with suppress(BrokerRefused):  # The user has been added in any case.
+            rules = await rules_of(cluster, name)
+            if rules.acls:
+                listing = cluster.commands.line("acls list", "--principal", user(name))
+                say(f"{name} already has {counted(len(rules.acls), 'ACL')}: `{listing}`")
+            for quota in rules.quotas or ():
+                say(line_of(quota))
 
     new = _password(password_file, name)
     run_with_cluster(broker, act)
-
-
-async def _count_acls(cluster: Cluster, name: str) -> int:
-    """Return the number of ACLs for a user, or 0 if ACLs are disabled."""
-    try:
-        return len(await acls(cluster, AclFilter(principal=user(name))))
-    except BrokerRefused:
-        return 0
 
 
 @users.command()
@@ -131,16 +131,20 @@ def delete(*, name: str, broker: Brokers) -> None:
     """Delete user NAME, and close that user's connections."""
 
     async def act(cluster: Cluster) -> None:
-        by_name = await client.users(cluster)
-        if name not in by_name:
-            raise _unknown(cluster, name)
-        await client.delete_user(cluster, name, by_name[name])
-        if count := await _count_acls(cluster, name):
+        try:
+            plan = await plan_user_deletion(cluster, name)
+        except MissingUser:
+            raise _unknown(cluster, name) from None
+        await plan.follow()
+        acls, quotas = plan.rules
+        if acls:
             removal = cluster.commands.line("acls remove", "--principal", user(name))
-            say(
-                f"{count} ACLs for {name} remain, and will apply to a new user with that name: "
-                f"`{removal}` removes them"
-            )
+            say(f"{counted(len(acls), 'ACL')} {_STAYS}. To remove ACLs, run `{removal}`.")
+        if quotas:
+            remedy = "To remove quotas, use the console or kafka-configs."
+            say(f"{counted(len(quotas), 'quota')} {_STAYS}. {remedy}")
+        elif quotas is None:
+            say(HIDDEN_QUOTAS)
 
     run_with_cluster(broker, act)
 

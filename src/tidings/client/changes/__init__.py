@@ -10,5 +10,7 @@ the planner again, and follows the new plan only if its terms are the confirmed 
   `contents` reads a small topic for that.
 - `deletions` deletes topics, groups and committed offsets.
 - `queues` creates, alters and deletes queues.
-- `groups` has what the planners for groups share.
+- `quotas` sets and removes limits.
+- `users` deletes a user, with or without the user's ACLs and quotas.
+- `groups` and `acls` have what the planners for groups, and those for ACLs, share.
 """

@@ -9,6 +9,7 @@ import click
 from tidings.cli.output import say
 from tidings.client import admin, quotas, users
 from tidings.client.changes.alterations import Alteration, plan_alteration
+from tidings.client.changes.quotas import plan_quota_change
 from tidings.client.cluster import Cluster
 from tidings.client.configs import ALL_BROKERS, ConfigResourceType, describe_configs
 from tidings.image import health_check
@@ -170,12 +171,8 @@ async def _alter(cluster: Cluster, entity: Entity, changes: Changes) -> None:
             raise click.UsageError("Change the SCRAM credentials of one user, without quotas.")
         await _alter_credentials(cluster, name, changes)
     else:
-        try:
-            limits = {key: None if text is None else float(text) for key, text in changes.items()}
-        except ValueError:
-            raise click.UsageError("Each quota must be a number.") from None
         clients = {_QUOTA_TYPES[kind]: name or None for kind, name in entity.items()}
-        await quotas.change_quota(cluster, clients, limits)
+        await (await plan_quota_change(cluster, clients, changes, asks=False)).follow()
 
 
 def _passwords(changes: Changes) -> dict[Scram, tuple[str, int]]:

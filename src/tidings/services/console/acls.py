@@ -6,18 +6,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from functools import partial
 
 import msgspec
-from kio.schema.errors import ErrorCode
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
 from tidings.client import acls as client
 from tidings.client.acls import operations_on, principal_of, word
+from tidings.client.changes.acls import exactly, line_of, remove_each, stored_acls
 from tidings.client.changes.plan import Plan, nothing_to_do
 from tidings.client.cluster import Cluster
-from tidings.client.errors import BrokerRefused
 from tidings.client.search import Search
-from tidings.errors import InvalidRequest, TidingsError
+from tidings.errors import InvalidRequest
 from tidings.inputs.quantities import counted
 from tidings.protocol.security.acls import (
     ANYTHING,
@@ -125,49 +124,13 @@ async def _removal(cluster: Cluster, change: Rules) -> Plan:
     """Plan to remove the ACLs that make up some rules, and no others."""
     acls: list[Acl] = []
     for acl in itertools.chain.from_iterable(map(_acls_of, change.rules)):
-        acls += await client.acls(cluster, _exactly(acl))
+        acls += await client.acls(cluster, exactly(acl))
     if not acls:
         return nothing_to_do("These ACLs have already been removed.")
     denies = any(acl.permission is Permission.DENY for acl in acls)
     effect = "Other ACLs may then allow access." if denies else "Other ACLs may still allow access."
     words = [f"{counted(len(acls), 'ACL')} will be removed.", effect]
     return Plan(words, partial(remove_each, cluster, acls), acls, lines=[*map(line_of, acls)])
-
-
-async def remove_each(cluster: Cluster, acls: Sequence[Acl]) -> AsyncIterator[str]:
-    """Remove exactly these ACLs, and yield how many were removed, also before an error."""
-    count = 0
-    try:
-        for acl in acls:
-            count += len(await client.remove_acls(cluster, _exactly(acl)))
-    except BrokerRefused, TidingsError:
-        if count:
-            yield f"Removed {count:,} of {len(acls):,} ACLs."
-        raise
-    if acls:
-        yield f"Removed {counted(count, 'ACL')}."
-
-
-def _exactly(acl: Acl) -> AclFilter:
-    return AclFilter(*msgspec.structs.astuple(acl))
-
-
-def line_of(acl: Acl) -> str:
-    """Describe an ACL."""
-    verb = "may not" if acl.permission is Permission.DENY else "may"
-    name = acl.resource_name + "*" * (acl.pattern_type is PatternType.PREFIXED)
-    host = "" if acl.host == ANYTHING else f" from {acl.host}"
-    return f"{acl.principal} {verb} {word(acl.operation)} on {word(acl.resource_type)} {name}{host}"
-
-
-async def stored_acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl] | None:
-    """Return the matching ACLs, or None if authorization is disabled."""
-    try:
-        return await client.acls(cluster, acl_filter)
-    except BrokerRefused as refused:
-        if refused.code is ErrorCode.security_disabled:
-            return None
-        raise
 
 
 async def _rules(cluster: Cluster, acl_filter: AclFilter) -> list[Rule] | None:

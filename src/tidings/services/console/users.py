@@ -9,13 +9,10 @@ from starlette.routing import Route
 
 from tidings.client import users as client
 from tidings.client.changes.plan import Plan
+from tidings.client.changes.users import MissingUser, plan_user_deletion
 from tidings.client.cluster import Cluster
 from tidings.client.search import Search
-from tidings.inputs.quantities import counted
-from tidings.protocol.security.acls import AclFilter
-from tidings.protocol.security.principal import user
 from tidings.services.connection_pool import ConnectionPool
-from tidings.services.console.acls import line_of, remove_each, stored_acls
 from tidings.services.console.changes import Change, carry_out
 from tidings.services.console.responses import JsonResponse, body_of, number_of
 from tidings.services.visitors import visitor
@@ -36,6 +33,7 @@ class Deletion(Change):
 
     name: str
     with_acls: bool = False
+    with_quotas: bool = False
 
 
 def routes(pool: ConnectionPool) -> list[Route]:
@@ -91,23 +89,14 @@ async def _new_password(cluster: Cluster, change: NewPassword, *, is_new: bool) 
 
 
 async def _deletion(cluster: Cluster, change: Deletion) -> Plan:
-    name, mechanisms = change.name, (await client.users(cluster)).get(change.name)
-    if mechanisms is None:
-        raise HTTPException(404, f"User {name} does not exist.")
+    try:
+        plan = await plan_user_deletion(
+            cluster, change.name, with_acls=change.with_acls, with_quotas=change.with_quotas
+        )
+    except MissingUser as error:
+        raise HTTPException(404, str(error)) from error
     login, own = cluster.security.login, visitor.get().user
-    if name in (login and login.user, own and own.name):
+    if change.name in (login and login.user, own and own.name):
         # Brokers do not say who else is a super user.
         raise HTTPException(409, "You cannot delete your own user. Ask another administrator.")
-    own_acls = AclFilter(principal=user(name))
-    acls = (await stored_acls(cluster, own_acls) if change.with_acls else None) or []
-
-    async def act() -> AsyncIterator[str]:
-        await client.delete_user(cluster, name, mechanisms)
-        yield f"Deleted {name}."
-        async for sentence in remove_each(cluster, acls):
-            yield sentence
-
-    words = [f"{name} will be disconnected, and can no longer log in."]
-    if acls:
-        words.append(f"{counted(len(acls), 'ACL')} will be removed.")
-    return Plan(words, act, (mechanisms, acls), lines=[*map(line_of, acls)])
+    return plan

@@ -18,13 +18,13 @@ const LIMITS = [
     name: "producer_byte_rate",
     head: "Produce",
     text: bytes,
-    hint: "bytes per second, such as 10MiB",
+    hint: "bytes per second, such as 10MiB/s",
   },
   {
     name: "consumer_byte_rate",
     head: "Consume",
     text: bytes,
-    hint: "bytes per second, such as 10MiB",
+    hint: "bytes per second, such as 10MiB/s",
   },
   {
     name: "request_percentage",
@@ -42,7 +42,7 @@ const LIMITS = [
     name: "connection_creation_rate",
     head: "Connections",
     text: perSecond,
-    hint: "a second",
+    hint: "new connections per second",
     isOfAddress: true,
   },
 ];

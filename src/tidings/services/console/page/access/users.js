@@ -69,10 +69,12 @@ function setPassword(name) {
 
 function remove(name) {
   const withAcls = checkbox("Also remove the user’s ACLs", true);
+  const withQuotas = checkbox("Also remove the user’s quotas", true);
+  const wanted = () => ({ name, with_acls: withAcls.isOn(), with_quotas: withQuotas.isOn() });
   ask({
     title: `Delete the user ${name}?`,
-    fields: withAcls.element,
+    fields: [withAcls.element, withQuotas.element],
     action: "Delete user",
-    request: (flow) => send("DELETE", "users", {}, { name, with_acls: withAcls.isOn(), ...flow }),
+    request: (flow) => send("DELETE", "users", {}, { ...wanted(), ...flow }),
   });
 }
