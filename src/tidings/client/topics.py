@@ -240,6 +240,14 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
         raise refused
 
 
+async def check_purgeable(cluster: Cluster, topic: str) -> None:
+    """Raise the BrokerRefused that `delete_records` would, if the user may see the reason."""
+    for config in await all_configs(cluster, topic) or ():
+        if config.name == "cleanup.policy" and config.value == "compact":
+            cause = _explain_compaction(cluster, topic)
+            raise BrokerRefused(f"topic {topic}", ErrorCode.policy_violation, cause)
+
+
 def _explain_compaction(cluster: Cluster, topic: str) -> str:
     """Explain POLICY_VIOLATION, which DeleteRecords has no message for."""
     # The policy `delete` also turns retention on, which would delete the keys that should stay.

@@ -75,6 +75,7 @@ async def plan_offsets_deletion(
     Kafka's tool does not ask, and names the partitions of a consumer group: `unasked_partitions`.
 
     Raises:
+        ActiveGroup: The group's members keep the broker from deleting these offsets.
         BrokerRefused: The group does not exist.
     """
     numbers, is_share = unasked_partitions or (), False
@@ -88,13 +89,24 @@ async def plan_offsets_deletion(
 
     if unasked_partitions is not None:
         return Plan([], act)
-    is_share = (await admin.existing_group(cluster, group)).type == admin.SHARE
+    info = await admin.existing_group(cluster, group)
+    is_share = info.type == admin.SHARE
+    # Only a share group must be empty. Others may keep their members if those read other topics.
+    if info.members and (is_share or await _may_be_reading(cluster, group, topic)):
+        raise ActiveGroup(info)
     offsets = await group_details.group_offsets(cluster, group, only=topic, is_share=is_share)
     if not offsets:
         return nothing_to_do(f"{group} has no offsets in {topic}.")
     numbers = [offset.partition for offset in offsets]
     facts = committed_facts(offsets), is_share
     return Plan(_loss(offsets, is_share=is_share), act, facts, lines=[*map(line_of, offsets)])
+
+
+async def _may_be_reading(cluster: Cluster, group: str, topic: str) -> bool:
+    """Whether a group with members reads a topic. During a rebalance, it may be about to."""
+    details = await group_details.group_details(cluster, group)
+    assigned = (name for member in details.members for name, _ in member.partitions)
+    return details.state != "Stable" or topic in assigned
 
 
 def _loss(offsets: Sequence[GroupOffset], *, is_share: bool) -> list[str]:

@@ -36,6 +36,7 @@ async def plan_purge(
     firsts = {number: offset for number, offset in wanted.items() if offset > starts[number]}
     if not firsts:
         return nothing_to_do("There is nothing to delete.")
+    await topics.check_purgeable(cluster, name)
     keyed = [{(name, n): offset for n, offset in each.items()} for each in (starts, ends, wanted)]
     records = counted(await records_below(cluster, topic, *keyed), "record")
 

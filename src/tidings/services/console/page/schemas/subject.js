@@ -167,6 +167,20 @@ function levelChoice(subject, [ofAll, own]) {
   );
 }
 
+/** Throw if the registry would refuse to delete these versions, because others refer to them. */
+async function refuseIfReferenced(subject, versions) {
+  for (const version of versions) {
+    for (const id of await get(`${subjectPath(subject)}/versions/${version}/referencedby`)) {
+      const user = (await get(`registry/schemas/ids/${id}/versions`, { subject })).find(
+        (each) => each.subject !== subject || !versions.includes(each.version),
+      );
+      if (!user) continue;
+      const other = `version ${user.version} of ${user.subject}`;
+      throw new Error(`Version ${version} cannot be deleted, because ${other} refers to it.`);
+    }
+  }
+}
+
 /** The registry's API has no questions, so the page itself compares the versions. */
 function remove(subject, version) {
   const path = subjectPath(subject);
@@ -175,6 +189,7 @@ function remove(subject, version) {
     const versions = await get(`${path}/versions`);
     const lost = versions.filter((each) => each === (version ?? each));
     if (!lost.length) throw new Error("This version has already been deleted.");
+    await refuseIfReferenced(subject, lost);
     const words = [
       `${lost.length > 1 ? "Versions" : "Version"} ${lost.join(", ")} will be hidden from all lists.`,
       "Existing records can still be decoded, because the ids are kept.",
