@@ -221,7 +221,7 @@ async def groups(cluster: Cluster) -> dict[str, str]:
     return dict(sorted((await with_retries(find, _RETRIABLE)).items()))
 
 
-_DESCRIBED_BY = {
+DESCRIBED_BY = {
     CONSUMER: "consumer_group_describe",
     SHARE: "share_group_describe",
     STREAMS: "streams_group_describe",
@@ -237,7 +237,7 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
 
     async def find() -> GroupInfo:
         coordinator = await cluster.coordinator(group)
-        for described_type, module in _DESCRIBED_BY.items():
+        for described_type, module in DESCRIBED_BY.items():
             # Only a classic group can have an empty id, and the other APIs refuse it.
             if group and kind in ("", described_type) and coordinator.serves(module):
                 (description,) = (await coordinator.ask(module, group_ids=[group])).groups

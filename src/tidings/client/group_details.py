@@ -39,6 +39,7 @@ class ListedGroup(NamedTuple):
 class MemberDetails(NamedTuple):
     """A member of a group."""
 
+    member_id: str
     client_id: str
     host: str
     instance_id: str | None
@@ -136,28 +137,50 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
     except BrokerRefused as refused:
         if refused.code != ErrorCode.group_id_not_found:
             raise
-        description, is_share = await _share_description(cluster, group), True
+        description, kind = await _share_or_streams_description(cluster, group)
+        is_share = kind == admin.SHARE
     members = [
         MemberDetails(
+            member.member_id,
             member.client_id,
             member.client_host.removeprefix("/"),
             instance_id_of(member),
-            partitions_of(member),
+            _task_partitions(description, member)
+            if hasattr(description, "topology")
+            else partitions_of(member),
         )
         for member in description.members
     ]
     return GroupDetails(group, description.group_state, members, is_share)
 
 
-async def _share_description(cluster: Cluster, group: str) -> Entity:
+async def _share_or_streams_description(cluster: Cluster, group: str) -> tuple[Entity, str]:
+    """Return a group that `group_description` does not find, and its type."""
+    kind = (await admin.describe_group(cluster, group)).type
+    if kind not in (admin.SHARE, admin.STREAMS):
+        raise _missing(group)
     coordinator = await cluster.coordinator(group)
-    if not coordinator.serves("share_group_describe"):
-        raise _missing(group)
-    (description,) = (await coordinator.ask("share_group_describe", group_ids=[group])).groups
-    if description.error_code == ErrorCode.group_id_not_found:
-        raise _missing(group)
+    (description,) = (await coordinator.ask(admin.DESCRIBED_BY[kind], group_ids=[group])).groups
     check(f"group {group}", description.error_code, description.error_message)
-    return description
+    return description, kind
+
+
+def _task_partitions(description: Entity, member: Entity) -> list[PartitionKey]:
+    """Return the partitions that the active tasks of a streams group's member read."""
+    subtopologies = description.topology and description.topology.subtopologies
+    sources = {
+        each.subtopology_id: [
+            *each.source_topics,
+            *(topic.name for topic in each.repartition_source_topics),
+        ]
+        for each in subtopologies or ()
+    }
+    return [
+        (topic, number)
+        for tasks in member.assignment.active_tasks
+        for topic in sources.get(tasks.subtopology_id, ())
+        for number in tasks.partitions
+    ]
 
 
 async def group_description(cluster: Cluster, group: str) -> Entity:

@@ -10,11 +10,13 @@ import { go } from "../shared/navigate.js";
 import { limitedNote, onGroup, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
 import { chart } from "./chart.js";
-import { lagOf, stateOf } from "./groups.js";
+import { lagOf, some, stateOf } from "./groups.js";
 import { jobsPart } from "./jobs.js";
+import { membersPart, readersIn } from "./members.js";
 import { resetOffsets } from "./reset.js";
 
 const REFRESH_S = 5;
+const READERS_SHOWN = 3;
 
 export const showGroup = (main, signal, name) =>
   withRight(main, onGroup("describe", name), () => show(main, signal, name));
@@ -25,6 +27,7 @@ async function show(main, signal, name) {
   const body = h("section");
   const note = h("p", { class: "dim" });
   const jobs = jobsPart();
+  const members = membersPart();
   const lists = new Map();
   let group;
 
@@ -33,7 +36,9 @@ async function show(main, signal, name) {
     figures.replaceChildren(stateOf(group.state), ...factsOf(group).map((fact) => ` · ${fact}`));
     jobs.show(group.jobs);
     line.replaceChildren(chart(seriesOf(group.history), "Lag", { isLive: true }));
-    const byTopic = grouped(group.offsets);
+    members.show(group.members);
+    const readersOf = readersIn(group.members);
+    const byTopic = Map.groupBy(group.offsets, ({ topic }) => topic);
     for (const [topic, offsets] of byTopic) {
       if (!lists.has(topic)) {
         const list = offsetList((preset) => resetOffsets(group, preset));
@@ -51,22 +56,14 @@ async function show(main, signal, name) {
         );
         lists.set(topic, { list, element: h("div", {}, head, list.element) });
       }
-      lists
-        .get(topic)
-        .list.show(offsets.map((each) => ({ ...each, reader: readerOf(group, each) })));
+      lists.get(topic).list.show(offsets.map((each) => ({ ...each, readers: readersOf(each) })));
     }
-    const idle = group.members.filter((member) => !member.partitions.length).length;
     const shown = [...byTopic.keys()].map((topic) => lists.get(topic).element);
     // Moving an element would take the focus from its controls.
     if (shown.length !== body.children.length || shown.some((each) => each.parentNode !== body)) {
       body.replaceChildren(...shown);
     }
-    note.textContent = [
-      !byTopic.size && "The group has no committed offsets.",
-      idle && `${plural(idle, "member")} without a partition.`,
-    ]
-      .filter(Boolean)
-      .join(" ");
+    note.textContent = byTopic.size ? "" : "The group has no committed offsets.";
   };
 
   await keepFresh(signal, REFRESH_S, load);
@@ -90,6 +87,7 @@ async function show(main, signal, name) {
     line,
     body,
     note,
+    members.element,
   );
 }
 
@@ -120,12 +118,6 @@ function factsOf(group) {
   return facts;
 }
 
-function readerOf({ members }, { topic, partition }) {
-  const isIts = ([name, number]) => name === topic && number === partition;
-  const member = members.find(({ partitions }) => partitions.some(isIts));
-  return member ? `${member.client_id} at ${member.host}` : "none";
-}
-
 function offsetList(reset) {
   const committedOf = ({ topic, partition, committed }) =>
     editable(
@@ -153,8 +145,8 @@ function offsetList(reset) {
     {
       head: "Consumer",
       kind: "text dim",
-      cell: ({ reader }) => reader,
-      by: ({ reader }) => reader,
+      cell: ({ readers }) => (readers.length ? some(readers, READERS_SHOWN) : "none"),
+      by: ({ readers }) => readers[0] ?? null,
     },
   ]);
 }
@@ -170,15 +162,6 @@ function lagLink(position) {
     { href: `${pageOf("topics", topic)}?${query}`, title: `Show offset ${offset}` },
     uncommitted ? `${count(uncommitted)} without a commit` : count(lag),
   );
-}
-
-function grouped(offsets) {
-  const found = new Map();
-  for (const each of offsets) {
-    if (!found.has(each.topic)) found.set(each.topic, []);
-    found.get(each.topic).push(each);
-  }
-  return found;
 }
 
 function deleteOffsets({ group }, topic) {
