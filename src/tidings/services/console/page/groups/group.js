@@ -7,6 +7,7 @@ import { count, duration, plural, rate } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
 import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
+import { whilePresent } from "../shared/presence.js";
 import { limitedNote, onGroup, withRight } from "../shared/rights.js";
 import { link, table } from "../shared/table.js";
 import { chart } from "./chart.js";
@@ -66,7 +67,7 @@ async function show(main, signal, name) {
     note.textContent = byTopic.size ? "" : "The group has no committed offsets.";
   };
 
-  await keepFresh(signal, REFRESH_S, load);
+  await keepFresh(signal, REFRESH_S, whilePresent(main, "This group", load));
   main.append(
     h(
       "div",

@@ -12,10 +12,8 @@ const NAME_HINT = "by default, the topic name followed by -value or -key";
 
 export const subjectPath = (subject) => `registry/subjects/${segment(subject)}`;
 
-const unlessMissing = (request) =>
-  request.catch((error) => {
-    if (!error.isMissing) throw error;
-  });
+/** The query with which the registry's 404 becomes `null`. */
+export const IF_EXISTS = { if_exists: 1 };
 
 export function register(old) {
   let schemaType = old?.schemaType ?? "AVRO";
@@ -26,7 +24,7 @@ export function register(old) {
     if (!found.is_compatible) return [false, (found.messages ?? []).join("\n")];
     const version = await versionOf();
     if (version) return [true, `This is already version ${version} of ${subject()}.`];
-    const isTaken = !old && (await unlessMissing(get(`${subjectPath(subject())}/versions`)));
+    const isTaken = !old && (await get(`${subjectPath(subject())}/versions`, IF_EXISTS));
     return [
       true,
       isTaken
@@ -54,7 +52,7 @@ export function register(old) {
   const body = () => ({ schema: text.value, schemaType, references: old?.references });
 
   const versionOf = async () =>
-    (await unlessMissing(send("POST", subjectPath(subject()), {}, body())))?.version;
+    (await send("POST", subjectPath(subject()), IF_EXISTS, body()))?.version;
 
   const changeFormat = (value) => {
     schemaType = value;

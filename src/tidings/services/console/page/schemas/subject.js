@@ -7,10 +7,11 @@ import { plural } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
 import { pretty, prettyText } from "../shared/json.js";
 import { pageOf, segment } from "../shared/names.js";
-import { go, remember } from "../shared/navigate.js";
+import { changed, go, remember } from "../shared/navigate.js";
+import { whilePresent } from "../shared/presence.js";
 import { link } from "../shared/table.js";
-import { changed, nearChanges } from "./difference.js";
-import { FORMATS, register, subjectPath } from "./register.js";
+import { changed as changedLines, nearChanges } from "./difference.js";
+import { FORMATS, IF_EXISTS, register, subjectPath } from "./register.js";
 
 const LEVELS = [
   "BACKWARD",
@@ -35,18 +36,51 @@ export async function showSubject(main, signal, subject) {
   };
   const figures = h("p", { class: "figures" });
   const place = h("section");
+  const notice = h("p", { class: "notice", role: "status", hidden: true });
   const load = (version) => get(`${path}/versions/${version}`, {}, signal);
   let shown;
+  let drawn;
+  let newest = 0;
 
-  async function draw(changes = {}) {
-    Object.assign(wanted, changes);
+  /** Replace the wanted versions that no longer exist, and say so. */
+  function replaceMissing() {
+    const missing = [wanted.version, wanted.since].find((each) => each && !versions.includes(each));
+    if (!missing) return;
+    if (!versions.includes(wanted.version)) wanted.version = versions[0];
+    if (!versions.includes(wanted.since)) wanted.since = 0;
+    const fate = shown ? "has been deleted" : "has been deleted, or has never existed";
+    notice.textContent = `Version ${missing} ${fate}. This is version ${wanted.version}.`;
+    notice.hidden = false;
+  }
+
+  async function draw() {
+    newest += 1;
+    const mine = newest;
+    const found = await Promise.all([
+      get(`${path}/versions`, {}, signal),
+      levelsOf(subject, signal),
+    ]);
+    if (mine !== newest) return;
+    const followsLatest = wanted.version === (versions[0] ?? 0);
+    [versions, levels] = [found[0].reverse(), found[1]];
+    replaceMissing();
+    if (followsLatest && wanted.version !== versions[0]) {
+      wanted.version = versions[0];
+      notice.hidden = true;
+    }
     if (wanted.since === wanted.version) wanted.since = 0;
+    // After a permanent deletion, another schema can get the same version number.
+    const [after, before] = await Promise.all([
+      load(wanted.version),
+      wanted.since && load(wanted.since),
+    ]);
+    const state = JSON.stringify([versions, levels, after, before]);
+    if (mine !== newest || state === drawn || signal.aborted) return;
+    [shown, drawn] = [after, state];
     remember({
       version: wanted.version === versions[0] ? "" : wanted.version,
       since: wanted.since || "",
     });
-    shown = await load(wanted.version);
-    const before = wanted.since ? await load(wanted.since) : null;
     figures.replaceChildren(...factsOf(shown));
     place.replaceChildren(
       tools(),
@@ -54,11 +88,19 @@ export async function showSubject(main, signal, subject) {
     );
   }
 
+  const refresh = whilePresent(main, "This subject", draw);
+
+  function choose(changes) {
+    Object.assign(wanted, changes);
+    [notice.hidden, drawn] = [true, undefined];
+    return refresh();
+  }
+
   function tools() {
     const names = versions.map((each) => [each, `Version ${each}`]);
     const others = names.filter(([each]) => each !== wanted.version);
-    const pick = (value) => draw({ version: Number(value) });
-    const compare = (value) => draw({ since: Number(value) });
+    const pick = (value) => choose({ version: Number(value) });
+    const compare = (value) => choose({ since: Number(value) });
     return h(
       "div",
       { class: "tools" },
@@ -78,17 +120,8 @@ export async function showSubject(main, signal, subject) {
     );
   }
 
-  await keepFresh(signal, REFRESH_S, async () => {
-    const found = [
-      (await get(`${path}/versions`, {}, signal)).reverse(),
-      await levelsOf(subject, signal),
-    ];
-    if (JSON.stringify(found) === JSON.stringify([versions, levels])) return;
-    const showsLatest = wanted.version === (versions[0] ?? 0);
-    [versions, levels] = found;
-    await draw(showsLatest ? { version: versions[0] } : {});
-  });
-  const versionOnly = () => remove(subject, wanted.version);
+  await keepFresh(signal, REFRESH_S, refresh);
+  const versionOnly = () => remove(subject, shown.version);
   main.append(
     h(
       "div",
@@ -111,6 +144,7 @@ export async function showSubject(main, signal, subject) {
       ),
     ),
     figures,
+    notice,
     place,
   );
 }
@@ -131,7 +165,7 @@ const textOf = ({ schema, schemaType }) => (schemaType === "PROTOBUF" ? schema :
 const plain = ({ schema, schemaType }) => (schemaType === "PROTOBUF" ? schema : prettyText(schema));
 
 function differences(before, after) {
-  const lines = nearChanges(changed(plain(before), plain(after)));
+  const lines = nearChanges(changedLines(plain(before), plain(after)));
   if (lines.every(([kind]) => kind === "cut"))
     return h("p", {}, "Both versions have the same text.");
   const line = ([kind, text]) => h("span", { class: kind }, `${SIGNS[kind] ?? "  "}${text}\n`);
@@ -140,24 +174,30 @@ function differences(before, after) {
 
 const configPath = (subject) => `registry/config/${segment(subject)}`;
 
-/** The default compatibility level, and that of a subject. */
+/** The level that applies without one of the subject's own, and its own or "". */
 async function levelsOf(subject, signal) {
-  const found = await Promise.all([
-    get("registry/config", {}, signal),
-    get(configPath(subject), { defaultToGlobal: true }, signal),
+  const context = subject.match(/^:\.[^:]+:/)?.[0];
+  const effective = (path) => get(path, { defaultToGlobal: true }, signal);
+  const [usual, own] = await Promise.all([
+    effective(context ? configPath(context) : "registry/config"),
+    get(configPath(subject), IF_EXISTS, signal),
   ]);
-  return found.map((each) => each.compatibilityLevel);
+  // A registry may fill in a level for a subject that has only other settings.
+  const level =
+    own?.compatibilityLevel && (await effective(configPath(subject))).compatibilityLevel;
+  return [usual.compatibilityLevel, level ?? ""];
 }
 
 function levelChoice(subject, [ofAll, own]) {
   const config = configPath(subject);
   const levels = [["", `${ofAll} (default)`], ...LEVELS.map((each) => [each, each])];
   return editable(
-    choice("Compatibility", levels, own === ofAll ? "" : own, async (value) => {
+    choice("Compatibility", levels, own, async (value) => {
       try {
         if (value) await send("PUT", config, {}, { compatibility: value });
         else await send("DELETE", config);
         say(`New versions are checked for ${value || ofAll}`);
+        changed();
       } catch (error) {
         say(error.message, true);
         // The choice must show the level that applies.
