@@ -116,6 +116,7 @@ _TYPES = {
     "time": pa.types.is_timestamp,
     "boolean": pa.types.is_boolean,
     "date": pa.types.is_date,
+    "time of day": pa.types.is_time,
     "bytes": pa.types.is_binary,
     "list": pa.types.is_list,
     "map": pa.types.is_map,

@@ -1,10 +1,31 @@
 // Numbers, times and values, as people read them.
 
-const NUMBER = new Intl.NumberFormat("en");
-const SHORT = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+/** Return a function that formats numbers, with an exponent if they are outside [from, below). */
+export function numberFormat(options, from, below) {
+  const { maximumSignificantDigits } = options;
+  const plain = new Intl.NumberFormat("en", { signDisplay: "negative", ...options });
+  const scientific = new Intl.NumberFormat("en", {
+    notation: "scientific",
+    maximumSignificantDigits,
+  });
+  return (value) => {
+    const isExtreme = value !== 0 && (Math.abs(value) < from || Math.abs(value) >= below);
+    return (isExtreme ? scientific : plain).format(value);
+  };
+}
 
-export const count = (value) =>
-  value === null || value === undefined ? "–" : NUMBER.format(value);
+/** A format that rounds neither the digits before the point, nor a small number to zero. */
+const withDigits = (maximumSignificantDigits, maximumFractionDigits) =>
+  numberFormat(
+    { maximumSignificantDigits, maximumFractionDigits, roundingPriority: "morePrecision" },
+    1e-9,
+    2 ** 53,
+  );
+
+const precise = withDigits(6, 3);
+const short = withDigits(3, 0);
+
+export const count = (value) => (value === null || value === undefined ? "–" : precise(value));
 
 export const plural = (value, one, many = `${one}s`) =>
   `${count(value)} ${value === 1 ? one : many}`;
@@ -17,7 +38,7 @@ export function size(bytes) {
     bytes /= 1024;
     unit += 1;
   }
-  return `${SHORT.format(bytes)} ${units[unit]}`;
+  return `${short(bytes)} ${units[unit]}`;
 }
 
 export function rate(value) {
@@ -39,8 +60,7 @@ export function duration(ms) {
   return plural(Math.round((ms / one) * 10) / 10, unit);
 }
 
-export const milliseconds = (seconds) =>
-  seconds === null ? "–" : `${SHORT.format(seconds * 1000)} ms`;
+export const milliseconds = (seconds) => (seconds === null ? "–" : `${short(seconds * 1000)} ms`);
 
 const two = (value) => String(value).padStart(2, "0");
 
@@ -57,6 +77,9 @@ export const TIME_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** The minutes by which local time is ahead of UTC. */
 export const utcOffset = (ms = Date.now()) => -new Date(ms).getTimezoneOffset();
+
+/** The date and the time of day, such as ["2026-01-31", "12:00:00.000"], of a time in UTC. */
+export const utcParts = (ms) => new Date(ms).toISOString().slice(0, -1).split("T");
 
 /** The offset at a given time, such as `UTC+01:00`. */
 export function offsetName(ms) {

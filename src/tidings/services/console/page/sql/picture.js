@@ -4,6 +4,7 @@
 import { chart } from "../groups/chart.js";
 import { h, svg } from "../shared/dom.js";
 import { count, plural } from "../shared/format.js";
+import { axisOf, parseTime, TIME_TYPES } from "./times.js";
 
 const CHARTS_MAX = 3;
 const BARS_MAX = 30;
@@ -15,7 +16,7 @@ const CATEGORIES = ["text", "boolean"];
 export function picture(columns, rows) {
   const placesOf = (types) =>
     columns.flatMap(({ type }, place) => (types.includes(type) ? [place] : []));
-  const [numbers, [time], categories] = [["number"], ["time", "date"], CATEGORIES].map(placesOf);
+  const [numbers, [time], categories] = [["number"], TIME_TYPES, CATEGORIES].map(placesOf);
   // A query that shows records has a picture only by accident.
   const isOfRecords = columns.some(({ name }) => name === "offset");
   const hasAxis = time !== undefined || categories.length > 0;
@@ -34,7 +35,11 @@ export function picture(columns, rows) {
         notes,
       );
     const series = groups.map(([label, group]) => [label, points(group, time, place)]);
-    return lines(name, series, rows.length, notes);
+    const axis = axisOf(
+      columns[time].type,
+      rows.map((row) => row[time]),
+    );
+    return lines(name, series, axis, rows.length, notes);
   });
   const others = numbers.slice(CHARTS_MAX).map((place) => columns[place].name);
   if (others.length) notes.add(`Only the table shows ${others.join(", ")}.`);
@@ -44,13 +49,13 @@ export function picture(columns, rows) {
 function points(rows, time, place) {
   return rows
     .filter((row) => row[place] !== null)
-    .map((row) => [Date.parse(row[time]), Number(row[place])])
-    .filter(([at, value]) => !Number.isNaN(at) && Number.isFinite(value))
+    .map((row) => [parseTime(row[time])?.ms, Number(row[place])])
+    .filter(([at, value]) => Number.isFinite(at) && Number.isFinite(value))
     .sort(([one], [other]) => one - other);
 }
 
 /** One line for each of the largest series [label, points], on common axes. */
-function lines(name, series, rowCount, notes) {
+function lines(name, series, axis, rowCount, notes) {
   const drawable = series.filter(([, found]) => found.length);
   const missing = rowCount - drawable.reduce((sum, [, found]) => sum + found.length, 0);
   if (missing)
@@ -65,7 +70,8 @@ function lines(name, series, rowCount, notes) {
   const size = ([, found]) => found.reduce((sum, [, value]) => sum + Math.abs(value), 0);
   const shown = drawable.toSorted((one, other) => size(other) - size(one)).slice(0, SERIES_MAX);
   if (!shown.length) return "";
-  return chart(shown, shown.length === 1 && shown[0][0] ? `${name} of ${shown[0][0]}` : name);
+  const label = shown.length === 1 && shown[0][0] ? `${name} of ${shown[0][0]}` : name;
+  return chart(shown, label, { axis });
 }
 
 /** A bar for each [label, value]. Negative values extend to the left. */
@@ -73,7 +79,10 @@ function bars(name, items, notes) {
   if (items.length > BARS_MAX)
     notes.add(`The bars show the first ${BARS_MAX} of ${count(items.length)} rows.`);
   const shown = items.slice(0, BARS_MAX);
-  const lengthOf = (value) => (Number.isFinite(Number(value)) ? Number(value) : 0);
+  const finite = (value) => (Number.isFinite(Number(value)) ? Number(value) : 0);
+  const largest = Math.max(...shown.map(([, value]) => Math.abs(finite(value))));
+  // From -1 to 1, so that no difference or quotient overflows.
+  const lengthOf = (value) => finite(value) / (largest || 1);
   const lengths = shown.map(([, value]) => lengthOf(value));
   const lowest = Math.min(...lengths, 0);
   const scale = 100 / (Math.max(...lengths, 0) - lowest || 1);

@@ -2,11 +2,12 @@
 
 import { get, lines, topicPath } from "../shared/api.js";
 import { h, save, say } from "../shared/dom.js";
-import { clock, count, day, moment, plural } from "../shared/format.js";
+import { count, moment, plural } from "../shared/format.js";
 import { remember } from "../shared/navigate.js";
 import { limitedNote } from "../shared/rights.js";
 import { fixedTable } from "../shared/table.js";
 import { picture } from "./picture.js";
+import { TIME_TYPES, timeOrder, timestampText } from "./times.js";
 
 const EXAMPLE = "select * from TOPIC limit 100";
 
@@ -230,13 +231,12 @@ const quoted = (name) => (/^[a-z_]\w*$/i.test(name) ? name : `"${name.replaceAll
 function comparable(value, type) {
   if (value === null) return null;
   if (type === "number") return Number(value);
+  if (TIME_TYPES.includes(type)) return timeOrder(value);
   return typeof value === "object" ? JSON.stringify(value) : value;
 }
 
 function formatCell(value, type) {
   if (value === null) return "–";
-  const time = new Date(type === "time" ? value : Number.NaN);
-  // Values such as infinity stay as they are.
-  if (time.getFullYear() > 0) return h("time", { datetime: value }, `${day(time)} ${clock(time)}`);
+  if (type === "time") return h("time", { datetime: value }, timestampText(value));
   return typeof value === "object" ? JSON.stringify(value) : String(value);
 }
