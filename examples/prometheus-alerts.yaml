@@ -143,15 +143,12 @@ groups:
         annotations:
           summary: "The dead letters of {{ $labels.group }} cannot be written. The logs say why."
 
-      # An empty partition has no series, so the first letter is compared with 0.
+      # A queue's letters are purged once they have been sent back or discarded.
       - alert: TidingsDeadLetters
-        expr: >
-          max by (job, topic, partition) (tidings_partition_end_offset{topic=~"dlq[.].*"})
-          > (max by (job, topic, partition) (tidings_partition_end_offset offset 10m)
-             or 0 * max by (job, topic, partition) (tidings_partition_end_offset))
+        expr: max by (job, topic) (tidings_share_dead_letters) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.topic }} has new dead letters."
+          summary: "{{ $labels.topic }} has dead letters. Send them back, or discard them."
 
       - alert: TidingsTableBehind
         expr: max by (job, topic) (tidings_table_lag_seconds) > 3600

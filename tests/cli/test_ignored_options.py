@@ -204,7 +204,7 @@ REVIEWED = {
     "resend": """
         --partition --from --until --count --key --grep --where --to --failure-headers
         --partitioner --group --in-doubt --dry-run
-        --plain-json
+        --plain-json --again --newer-originals --discard
     """,
     "run": " ".join(
         [

@@ -57,8 +57,8 @@ SECTIONS = {
     },
     "resend": {
         COMMON: "grep where dry-run yes broker help",
-        "Selection": "partition from until count key",
-        "Delivery": "to failure-headers partitioner plain-json group in-doubt",
+        "Selection": "partition from until count key again discard",
+        "Delivery": "to failure-headers partitioner plain-json newer-originals group in-doubt",
         "TLS and authentication": _SECURITY,
     },
     "sql": {

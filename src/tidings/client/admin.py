@@ -352,16 +352,14 @@ def _group_commits(group: str, result: Entity) -> GroupCommits:
     return GroupCommits(group, ErrorCode(error_code), dict(sorted(by_partition.items())), pending)
 
 
-async def commit(
-    cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int], *, metadata: str = ""
-) -> None:
+async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int, int]) -> None:
     """Commit offsets for a group without joining it.
 
     Raises:
         BrokerRefused: The group has members.
     """
     partitions = [
-        {"partition_index": number, "committed_offset": offset, "committed_metadata": metadata}
+        {"partition_index": number, "committed_offset": offset, "committed_metadata": ""}
         for number, offset in offsets.items()
     ]
 

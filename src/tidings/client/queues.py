@@ -10,9 +10,10 @@ from tidings.client.configs import ConfigResourceType, describe_all_configs, des
 from tidings.client.errors import BrokerRefused
 from tidings.client.share_status import share_status
 from tidings.errors import InvalidRequest
-from tidings.inputs.queues import OwnConfigs, Queue, is_queue
+from tidings.inputs.queues import LETTER_PREFIX, LETTER_TOPIC, OwnConfigs, Queue, is_queue
 from tidings.inputs.topic_configs import RETENTION_GROUPS
 from tidings.protocol.share_status import ShareStatus
+from tidings.topics.names import name_refusal
 
 
 class QueueNames(NamedTuple):
@@ -76,6 +77,20 @@ async def check_queue(cluster: Cluster, name: str) -> None:
         reason = " The topic of that name is an ordinary topic." if configs else ""
         listing = cluster.commands.line("queues list")
         raise NoQueue(f"There is no queue {name}.{reason} See `{listing}`.")
+
+
+async def queue_of_letters(cluster: Cluster, topic: str) -> str | None:
+    """Return the queue whose own dead-letter topic this is, if any.
+
+    Raises:
+        BrokerRefused: The user may not know.
+    """
+    queue = Queue(topic.removeprefix(LETTER_PREFIX))
+    if queue.letter_topic != topic or name_refusal(queue.name):
+        return None
+    found = await own_configs(cluster, queue)
+    is_own = found.group.get(LETTER_TOPIC) == topic and is_queue(queue.name, found.topic or {})
+    return queue.name if is_own else None
 
 
 async def job_states(cluster: Cluster, name: str) -> ShareStatus:

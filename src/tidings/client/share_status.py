@@ -20,15 +20,29 @@ async def share_status(cluster: Cluster, group: str) -> ShareStatus | None:
     """Return the state of a share group's jobs; None from Kafka, and from Tidings before 0.8.0.
 
     A group without start offsets has no partitions. If a leader does not answer, the result is not
-    complete.
+    complete. The letters that were sent back or discarded do not count, if the user may read their
+    account.
 
     Raises:
         BrokerRefused: The user may not describe the group.
         Unavailable: The first broker did not respond.
     """
     status = await _ask(cluster.first, group)
-    if status is None or status.is_complete:
-        return status
+    if status is not None and not status.is_complete:
+        status = await _completed(cluster, group, status)
+    if status is not None and status.letter_topic and status.letter_count:
+        from tidings.client.resending.account import done_count  # noqa: PLC0415 -- slow to import
+
+        origins = {each.topic for each in status.partitions}
+        with suppress(BrokerRefused):
+            done = await done_count(cluster, status.letter_topic, origins)
+            status = msgspec.structs.replace(
+                status, letter_count=max(status.letter_count - done, 0)
+            )
+    return status
+
+
+async def _completed(cluster: Cluster, group: str, status: ShareStatus) -> ShareStatus:
     # The first broker decides which partitions the user may see. For a client inside a broker, it
     # is the only one that knows the user's address.
     partitions = {(each.topic, each.partition): each for each in status.partitions}
@@ -55,7 +69,9 @@ async def share_status(cluster: Cluster, group: str) -> ShareStatus | None:
         async with asyncio.timeout(LEADER_TIMEOUT_S), asyncio.TaskGroup() as tasks:
             for node_id in leaders:
                 tasks.create_task(add_answer_of(node_id))
-    return ShareStatus(list(partitions.values()), longest(jobs), status.letter_count)
+    return msgspec.structs.replace(
+        status, partitions=[*partitions.values()], running_jobs=longest(jobs)
+    )
 
 
 async def _ask(broker: Connection, group: str) -> ShareStatus | None:

@@ -61,8 +61,10 @@ class ShareStatus(msgspec.Struct, frozen=True):
 
     partitions: list[PartitionStatus]
     running_jobs: list[RunningJob]
+    letter_topic: str | None
+    """The group's dead-letter topic; None without one that the client may see."""
     letter_count: int | None
-    """The records in the group's dead-letter topic; None without one that the client may see."""
+    """The records in that topic."""
 
     @property
     def is_complete(self) -> bool:

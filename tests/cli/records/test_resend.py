@@ -7,10 +7,14 @@ from random import Random
 
 import pytest
 from confluent_kafka import Producer
+from kafka import KafkaConsumer, OffsetAndMetadata, TopicPartition
 
 from tests import ROOT
-from tidings.client import admin
-from tidings.client.loading import resend_plan, resender
+from tests.support.dead_letters import spring_place
+from tidings.client.resending import account, sender, steps
+from tidings.client.resending.account import LetterAccount
+from tidings.client.resending.entries import TOPIC
+from tidings.client.topics import summary_of
 from tidings.embedded import NewRecord
 
 pytestmark = pytest.mark.real
@@ -44,10 +48,6 @@ def numbers(kafka, topic="payments"):
     return [int(record.value) for record in kafka.records(topic)]
 
 
-def position(kafka):
-    return kafka.committed("tidings-resend-dead", "dead").get(0)
-
-
 def test_each_letter_goes_to_its_origin_after_a_preview(run, kafka):
     kafka.append("dead", [letter(0), letter(1, "shipments", "NoStock"), letter(2)], partition=0)
     preview = run("resend", "dead", stdin="n\n", status=1).stdout
@@ -57,7 +57,7 @@ def test_each_letter_goes_to_its_origin_after_a_preview(run, kafka):
     ]
     assert "Every group that reads payments, shipments will see these records again" in preview
     run("resend", "dead", "--dry-run")
-    assert (numbers(kafka), position(kafka)) == ([], None)
+    assert (numbers(kafka), TOPIC in run("topics", "list").stdout) == ([], False)
     assert "3 letters sent" in run("resend", "dead", stdin="y\n").stderr
     assert (numbers(kafka), numbers(kafka, "shipments")) == ([0, 2], [1])
     record = kafka.records("payments")[0]
@@ -75,19 +75,19 @@ def test_command_of_the_guide_sends_only_the_matches(run, kafka):
     assert numbers(kafka) == [0]
 
 
-def test_position_stays_before_an_unsent_letter_and_no_letter_is_sent_twice(run, kafka):
+def test_later_selections_leave_out_exactly_the_sent_letters(run, kafka):
     reasons = ["Early", "Late", "Early", "Early", "Late", "Early"]
     kafka.append("dead", [letter(n, reason=why) for n, why in enumerate(reasons)], partition=0)
     run("resend", "dead", "--grep", "early", "--yes")
-    assert (numbers(kafka), position(kafka)) == ([0, 2, 3, 5], 1)
+    assert numbers(kafka) == [0, 2, 3, 5]
     run("resend", "dead", "--count", "1", "--yes")
-    assert (numbers(kafka), position(kafka)) == ([0, 2, 3, 5, 1], 4)
+    assert numbers(kafka) == [0, 2, 3, 5, 1]
     kafka.append("dead", [letter(6)], partition=0)
     run("resend", "dead", "--yes")
-    assert (numbers(kafka), position(kafka)) == ([0, 2, 3, 5, 1, 4, 6], 7)
+    assert numbers(kafka) == [0, 2, 3, 5, 1, 4, 6]
 
 
-def test_position_passes_markers_and_aborted_letters(run, kafka):
+def test_aborted_letters_are_not_sent(run, kafka):
     settings = {"bootstrap.servers": kafka.bootstrap_servers, "transactional.id": "a"}
     producer = Producer(settings | {"log_level": 0})
     producer.init_transactions()
@@ -97,15 +97,14 @@ def test_position_passes_markers_and_aborted_letters(run, kafka):
         producer.flush()
         (producer.abort_transaction if number == 1 else producer.commit_transaction)()
     run("resend", "dead", "--yes")
-    assert (numbers(kafka), position(kafka)) == ([0, 2], 5)
+    assert numbers(kafka) == [0, 2]
 
 
-def test_selection_that_the_commit_cannot_hold_is_refused_before_anything_is_sent(run, kafka):
+def test_scattered_selection_is_remembered(run, kafka):
     kafka.append("dead", [letter(n, reason="ab"[n % 2] * 3) for n in range(3000)], partition=0)
-    assert "too many separate" in run("resend", "dead", "--grep", "bbb", "--yes", status=1).stderr
-    assert numbers(kafka) == []
+    run("resend", "dead", "--grep", "bbb", "--yes")
     run("resend", "dead", "--yes")
-    assert numbers(kafka) == list(range(3000))
+    assert numbers(kafka) == [*range(1, 3000, 2), *range(0, 3000, 2)]
 
 
 def test_letters_that_cannot_be_sent_are_named_and_stay(run, kafka):
@@ -113,14 +112,15 @@ def test_letters_that_cannot_be_sent_are_named_and_stay(run, kafka):
     bad = [NewRecord(b"0"), letter(1, "gone"), letter(2, "prices", key=None)]
     kafka.append("dead", [*bad, letter(3), letter(4, "prices")], partition=0)
     error = run("resend", "dead", "--yes", status=1).stderr
-    for part in ("offset 0 is skipped: its origin", "gone does not exist", "3 letters cannot be"):
+    for part in ("offset 0 is left out: its origin", "gone does not exist", "3 letters cannot be"):
         assert part in error
-    assert (numbers(kafka), numbers(kafka, "prices"), position(kafka)) == ([3], [4], 0)
+    assert (numbers(kafka), numbers(kafka, "prices")) == ([3], [4])
     kafka.create_topic("gone")
     run("topics", "alter", "prices", "--config", "cleanup.policy=delete")
     run("resend", "dead", "--to", "shipments", "--yes")
     found = [numbers(kafka, topic) for topic in ("shipments", "gone", "prices", "payments")]
-    assert (found, position(kafka)) == ([[0], [1], [4, 2], [3]], 5)
+    assert found == [[0], [1], [4, 2], [3]]
+    assert "0 letters sent" in run("resend", "dead", "--yes").stderr
 
 
 def test_letter_of_a_share_group_is_completed_from_its_original(run, kafka):
@@ -131,7 +131,7 @@ def test_letter_of_a_share_group_is_completed_from_its_original(run, kafka):
     kafka.append(
         "dead", [share_letter(0), share_letter(1, b"1"), share_letter(2), copy], partition=0
     )
-    assert "offset 0 is skipped: it has no copy" in run("resend", "dead", "--yes", status=1).stderr
+    assert "offset 0 is left out: it has no copy" in run("resend", "dead", "--yes", status=1).stderr
     assert [(r.partition, r.key, r.value, [*r.headers]) for r in kafka.records("payments")[2:]] == [
         (0, None, b"1", []),
         (0, b"key", b"2", [("job", b"2")]),
@@ -157,22 +157,160 @@ def test_pipe_refuses_letters_of_another_origin_and_without_a_copy(run, kafka):
     assert numbers(kafka) == [0]
 
 
+# The account --------------------------------------------------------------------------------------
+
+
+def test_again_includes_sent_and_discarded_letters(run, kafka):
+    kafka.append("dead", [letter(0), letter(1, reason="Hopeless"), letter(2)], partition=0)
+    result = run("resend", "dead", "--grep", "hopeless", "--discard", stdin="y\n")
+    assert "stay in the topic" in result.stdout
+    assert "1 letter discarded" in result.stderr
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0, 2]
+    run("resend", "dead", "--again", "--yes")
+    assert numbers(kafka) == [0, 2, 0, 1, 2]
+
+
+def spring_letter(value, offset, group):
+    place = spring_place("kafka_dlt-original-", b"payments", partition=0)
+    place[2] = (place[2][0], offset.to_bytes(8))
+    return NewRecord(value, b"key", [*place, ("kafka_dlt-original-consumer-group", group)])
+
+
+def test_letters_of_one_job_go_back_once(run, kafka):
+    kafka.append("dead", [spring_letter(b"0", 0, b"a"), spring_letter(b"0", 0, b"b")], partition=0)
+    kafka.append("dead", [spring_letter(b"0", 0, b"c"), spring_letter(b"0", 1, b"c")], partition=1)
+    error = run("resend", "dead", "--yes").stderr
+    assert "2 letters sent\n2 letters counted as sent" in error
+    kafka.append("dead", [spring_letter(b"0", 1, b"late")], partition=0)
+    assert "0 letters sent" in run("resend", "dead", "--yes").stderr
+    assert numbers(kafka) == [0, 0]
+
+
+def test_discarding_one_letter_of_a_job_leaves_the_other_open(run, kafka):
+    kafka.append("dead", [spring_letter(b"0", 0, b"a"), spring_letter(b"0", 0, b"b")], partition=0)
+    run("resend", "dead", "--discard", "--count", "1", "--yes")
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0]
+
+
+def test_job_stays_sent_for_its_other_letter_after_the_first_is_deleted(run, kafka):
+    for number in (0, 1):
+        kafka.append("dead", [spring_letter(b"0", 0, b"%d" % number)], partition=number)
+    run("resend", "dead", "--partition", "0", "--yes")
+    run("topics", "purge", "dead", "--partition", "0", "--before", "end", "--yes")
+    for _ in range(2):
+        run("resend", "dead", "--yes")
+        assert (numbers(kafka), len(entries(kafka))) == ([0], 1)
+    run("topics", "purge", "dead", "--before", "end", "--yes")
+    run("resend", "dead", "--yes")
+    assert entries(kafka) == {}
+
+
+def entries(kafka):
+    newest = {record.key: record.value for record in kafka.records(TOPIC)}
+    return {key: json.loads(value) for key, value in newest.items() if value}
+
+
+@pytest.mark.parametrize("has_ids", [True, False])
+def test_topic_that_is_created_again_starts_afresh(run, kafka, monkeypatch, has_ids):
+    if not has_ids:
+        monkeypatch.setattr(account, "summary_of", lambda t: summary_of(t)._replace(topic_id=None))
+    for numbers_of_run in ([0, 1], [2, 3, 4], [5]):
+        kafka.append("dead", [*map(letter, numbers_of_run)], partition=0)
+        for _ in range(2):
+            run("resend", "dead", "--yes")
+        run("topics", "delete", "dead", "--yes")
+        kafka.create_topic("dead", partitions=2)
+    assert (numbers(kafka), len(entries(kafka))) == ([*range(6)], 1)
+
+
+def test_account_holds_for_letters_that_were_copied_to_another_cluster(run, kafka):
+    kafka.append("dead", [letter(0), letter(1)], partition=0)
+    run("resend", "dead", "--count", "1", "--yes")
+    ((key, entry),) = entries(kafka).items()
+    entry["source"] = {"cluster_id": "other", "topic_id": "other"}
+    kafka.append(TOPIC, [NewRecord(json.dumps(entry).encode(), key)])
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0, 1]
+
+
+def test_account_that_retention_would_delete_is_refused(run, kafka):
+    kafka.create_topic(TOPIC)
+    kafka.append("dead", [letter(0)], partition=0)
+    remedy = re.search("`tidings (.*)`", run("resend", "dead", "--yes", status=1).stderr)[1]
+    assert numbers(kafka) == []
+    run(*shlex.split(remedy), "--yes")
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0]
+
+
+@pytest.mark.parametrize("options", [[], ["--group", "mine"]])
+def test_letters_that_the_last_release_has_sent_stay_sent(run, kafka, options):
+    kafka.append("dead", [letter(n) for n in range(8)], partition=0)
+    group = options[-1] if options else "tidings-resend-dead"
+    # Version 0.7.0 has sent 0, 1, 3 and 4, and was killed while it sent 6.
+    attempt = [[7, 0, 0], 1_700_000_000_000, 1, {"payments": [2, "murmur2_random"]}, True, None]
+    metadata = json.dumps({"sent": [1, 2], "step": [4, 1], "attempt": attempt})
+    consumer = KafkaConsumer(bootstrap_servers=kafka.bootstrap_servers, group_id=group)
+    consumer.commit({TopicPartition("dead", 0): OffsetAndMetadata(2, metadata, -1)})
+    consumer.close()
+    preview = run("resend", "dead", *options, stdin="n\n", status=1)
+    assert preview.stdout.split()[3:5] == ["payments", "4"], preview.output
+    run("groups", "delete", group)
+    assert "offsets 6 of partition 0" in run("resend", "dead", "--yes", status=1).stderr
+    assert numbers(kafka) == [2, 5, 7]
+    run("resend", "dead", "--yes", "--in-doubt", "send")
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [2, 5, 7, 6]
+
+
+def test_queue_is_purged_up_to_its_first_open_letter(run, kafka):
+    def dead_and_left():
+        described = json.loads(run("queues", "describe", "jobs", "--json").stdout)
+        return described["dead"], numbers(kafka, "dlq.jobs")
+
+    run("queues", "create", "jobs")
+    reasons = ["Early", "Late", "Early", "Hopeless", "Late"]
+    kafka.append("dlq.jobs", [letter(n, "jobs", why) for n, why in enumerate(reasons)])
+    run("resend", "dlq.jobs", "--grep", "early", "--yes")
+    assert dead_and_left() == (3, [1, 2, 3, 4])
+    assert (
+        "jobs are then lost"
+        in run("resend", "dlq.jobs", "--grep", "hopeless", "--discard", "--yes").stdout
+    )
+    assert dead_and_left() == (2, [1, 2, 3, 4])
+    run("resend", "dlq.jobs", "--count", "1", "--yes")
+    assert dead_and_left() == (1, [4])
+    run("resend", "dlq.jobs", "--yes")
+    assert (dead_and_left(), numbers(kafka, "jobs")) == ((0, []), [0, 2, 1, 4])
+    assert entries(kafka) == {}
+
+
+def test_letters_of_an_ordinary_topic_are_not_purged(run, kafka):
+    kafka.create_topic("dlq.payments")
+    kafka.append("dlq.payments", [letter(0)])
+    run("resend", "dlq.payments", "--yes")
+    assert (numbers(kafka), numbers(kafka, "dlq.payments")) == ([0], [0])
+
+
 # Interruptions ------------------------------------------------------------------------------------
 
 
-def killed_at_commit(run, monkeypatch, number, *, is_stored):
-    """Run the command until its nth commit. Odd commits record a step, and even ones end it."""
-    commit, calls = admin.commit, []
+def killed_at_write(run, monkeypatch, number, *, is_stored):
+    """Run the command until its nth write. Odd writes claim a step, and even ones end it."""
+    write, calls = LetterAccount.write, []
 
-    async def commit_or_die(*arguments, **options):
-        calls.append(None)
+    async def write_or_die(self, cluster, changes):
+        calls.extend([changes] if changes else [])
         if len(calls) < number or is_stored:
-            await commit(*arguments, **options)
+            await write(self, cluster, changes)
         if len(calls) == number:
             raise SystemExit(137)
 
+    monkeypatch.setattr(sender, "PATIENCE_MS", 0)
     with monkeypatch.context() as patch:
-        patch.setattr(admin, "commit", commit_or_die)
+        patch.setattr(LetterAccount, "write", write_or_die)
         run("resend", "dead", "--yes", status=137)
 
 
@@ -181,34 +319,34 @@ def killed_at_commit(run, monkeypatch, number, *, is_stored):
 def test_each_letter_arrives_once_wherever_the_command_dies(
     run, kafka, monkeypatch, number, is_stored
 ):
-    monkeypatch.setattr(resend_plan, "RESEND_RECORDS", 7)
-    topics = Random(1).choices(["payments", "shipments"], k=20)
+    monkeypatch.setattr(steps, "RESEND_RECORDS", 7)
+    topics = Random(1).choices(["payments", "shipments"], k=30)
     kafka.append("dead", [letter(n, topic) for n, topic in enumerate(topics)], partition=0)
-    killed_at_commit(run, monkeypatch, number, is_stored=is_stored)
+    killed_at_write(run, monkeypatch, number, is_stored=is_stored)
+    killed_at_write(run, monkeypatch, 2, is_stored=False)
     run("resend", "dead", "--yes")
-    assert sorted(numbers(kafka) + numbers(kafka, "shipments")) == list(range(20))
+    assert sorted(numbers(kafka) + numbers(kafka, "shipments")) == list(range(30))
+    assert {entry["state"] for entry in entries(kafka).values()} == {"sent"}
 
 
-@pytest.mark.parametrize(("choice", "expected"), [("skip", [0, 1]), ("send", [0, 1, 0, 1])])
-def test_old_step_is_named_and_the_user_decides(run, kafka, monkeypatch, choice, expected):
+@pytest.mark.parametrize(("choice", "again"), [("skip", []), ("send", [0, 1])])
+def test_old_step_is_named_and_the_user_decides(run, kafka, monkeypatch, choice, again):
     kafka.append("dead", [letter(0), letter(1)], partition=0)
-    killed_at_commit(run, monkeypatch, 2, is_stored=False)
-    monkeypatch.setattr(resender, "REPEAT_MS_MAX", -1)
+    killed_at_write(run, monkeypatch, 2, is_stored=False)
+    monkeypatch.setattr(sender, "REPEAT_MS_MAX", -1)
+    kafka.append("dead", [letter(2)], partition=0)
     error = run("resend", "dead", "--yes", status=1).stderr
     assert "may have sent offsets 0 to 1 of partition 0" in error
-    run("resend", "dead", "--yes", "--in-doubt", choice)
-    assert (numbers(kafka), position(kafka)) == (expected, 2)
+    run("resend", "dead", "--yes", "--in-doubt", choice, "--count", "1")
+    assert "may have sent offsets 1 of" in run("resend", "dead", "--yes", status=1).stderr
+    for _ in range(2):
+        run("resend", "dead", "--yes", "--in-doubt", choice)
+    assert numbers(kafka) == [0, 1, 2, *again]
 
 
 def test_step_that_has_lost_a_letter_is_not_repeated(run, kafka, monkeypatch):
     kafka.append("dead", [letter(0), letter(1)], partition=0)
-    killed_at_commit(run, monkeypatch, 2, is_stored=False)
+    killed_at_write(run, monkeypatch, 2, is_stored=False)
     run("topics", "purge", "dead", "--partition", "0", "--before", "1", "--yes")
     assert "--in-doubt" in run("resend", "dead", "--yes", status=1).stderr
     assert numbers(kafka) == [0, 1]
-
-
-def test_group_is_listed_with_the_unsent_letters_as_its_lag(run, kafka):
-    kafka.append("dead", [letter(n) for n in range(5)], partition=0)
-    run("resend", "dead", "--count", "2", "--yes")
-    assert [row["lag"] for row in json.loads(run("groups", "list", "--json").stdout)] == [3]

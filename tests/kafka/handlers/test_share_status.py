@@ -32,7 +32,7 @@ async def test_client_sees_only_the_group_and_topics_that_it_may_describe():
         await append(broker, b"job")
         assert await status_of(broker, ALICE) is ErrorCode.group_authorization_failed
         await allow(broker, Operation.DESCRIBE, ResourceType.GROUP, "a")
-        assert await status_of(broker, ALICE) == ShareStatus([], [], None)
+        assert await status_of(broker, ALICE) == ShareStatus([], [], None, None)
         await allow(broker, Operation.DESCRIBE, ResourceType.TOPIC, "a")
         status = await status_of(broker, ALICE)
         assert (status.waiting, status.letter_count) == (1, None)

@@ -45,7 +45,7 @@ SERIES = {
     "TidingsJobsFail": ("tidings_share_rejected_records_total", "2x20", "0x9 1x10"),
     "TidingsJobsDeleted": ("tidings_share_deleted_records_total", "2x20", "0x9 1x10"),
     "TidingsLettersWait": ("tidings_share_failed_records", "0x9 1x1 0x9", "1x20"),
-    "TidingsDeadLetters": ('tidings_partition_end_offset{topic="dlq.jobs"}', "3x20", "_x5 1x15"),
+    "TidingsDeadLetters": ("tidings_share_dead_letters", "3x5 0x14", "3x20"),
     "TidingsTableBehind": ("tidings_table_lag_seconds", "60x20", "4000x20"),
     "TidingsTableValuesDoNotFit": ("tidings_table_raw_rows", "0x20", "3x20"),
     "TidingsTableWritesFail": ("tidings_table_failures_total", "0x2 1x17", "0+1x20"),

@@ -175,7 +175,7 @@ def test_record_is_produced_from_fields_or_copied_from_offset(
         "headers": [["h", {"text": "1"}], ["n", {}]],
     }
     console.send("POST", path, record)
-    console.resend("letters", "letters", [[[0, 0, 0]]], edited={}, copies=["value", "headers"])
+    console.resend("letters", "letters", [(0, [[0, 0]])], edited={}, copies=["value", "headers"])
     first, second = kafka.records("letters")
     assert (first.key, first.value, first.headers) == (
         b"k",
@@ -457,7 +457,7 @@ def test_avro_values_are_decoded_searched_and_produced(
     other, _, quince = console.lines("fruits", find="")[0]
     assert other["value"]["kind"] == "hex"
     # An unchanged value is copied without re-encoding.
-    step = [[0, quince["offset"], quince["offset"]]]
+    step = (0, [[quince["offset"], quince["offset"]]])
     console.resend("fruits", "fruits", [step], edited={}, copies=["key", "value"])
     assert kafka.records("fruits")[-1].value == values[0]
     # An edited value is encoded with the schema.

@@ -179,27 +179,6 @@ def test_page_says_that_rights_may_hide_something(browser):
         producer.abort_transaction()
 
 
-def test_sent_marks_belong_to_one_address_and_one_destination(browser, console, kafka):
-    dead, orders = new_topic(kafka, 2), new_topic(kafka)
-    page = visit(browser, console, f"/topics/{dead}")
-    page.click("Send all records to…")
-    page.wait_for_text(f"and only at {console.url.removeprefix('http://')}.")
-    page.type("dialog [name=to]", orders)
-    page.wait_for_text(f"2 records will be sent to {orders}.")
-    page.click("Send")
-    page.wait_for_text("2 of 2 records sent")
-    page = visit(browser, console, f"/topics/{dead}")
-    page.wait_for_text(f"2 records sent to {orders}")
-    console.send("DELETE", f"topics/{orders}")
-    kafka.create_topic(orders)
-    page.click("Send all records to…")
-    page.type("dialog [name=to]", orders)
-    page.wait_for_text(f"2 records will be sent to {orders}.")
-    page.click("Send")
-    page.wait_for_text("2 of 2 records sent")
-    assert len(kafka.records(orders)) == 2
-
-
 def test_list_keeps_its_pages_after_a_letter_is_sent_and_the_form_fits_a_phone(
     browser, console, kafka
 ):

@@ -2,30 +2,27 @@
 
 import json
 import re
-import subprocess
 import sys
-import threading
 import urllib.error
 import urllib.request
-from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import count
-from random import Random
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 
 from tests.support.dead_letters import HEADERS
 from tests.support.servers.console_pages import Page
 from tests.support.servers.consoles import CSRF_HEADER, Console, running_console
-from tests.support.servers.ports import free_port
-from tests.support.sweeps import sample
 from tidings.cli import main
+from tidings.client.resending import sender
+from tidings.client.resending.entries import TOPIC
+from tidings.client.resending.sender import Sender
 from tidings.embedded import NewRecord
 from tidings.inputs.rows.formats import ROW_FORMATS
 from tidings.testing import broker
@@ -36,6 +33,7 @@ pytestmark = pytest.mark.real
 COMPACTED = {"cleanup.policy": "compact"}
 RETRIED = HEADERS["Spring's retry topics"]
 OWN = [("trace", b"1")]
+FIRST = {"partition": 0, "spans": [[0, 0]], "sending": "a"}
 
 _numbers = count()
 
@@ -105,27 +103,17 @@ def write_with_librdkafka(kafka, topic, keys):
 # The requests -----------------------------------------------------------------------------------
 
 
-def test_step_is_stored_once_however_often_and_wherever_its_request_arrives(kafka, console):
+@pytest.mark.parametrize("again", [False, True])
+def test_step_is_stored_once_however_often_and_wherever_its_request_arrives(kafka, console, again):
     dead = new_topic(kafka, numbered(4000, keyless=range(0, 4000, 7)))
     orders = new_topic(kafka, partitions=3)
-    producer, bodies = console.send("POST", f"topics/{orders}/producer"), []
     with (
         running_console("--broker", kafka.bootstrap_servers) as other,
         ThreadPoolExecutor() as pool,
     ):
-
-        def post(target, body):
-            return target.send("POST", f"topics/{dead}/resend", body, to=orders)
-
-        for ranges in console.steps(dead):
-            bodies.append({"ranges": ranges, "producer": producer})
-            first, *others = pool.map(post, [console, other, console], [bodies[-1]] * 3)
-            assert others == [first, first]
-            producer = first["producer"]
-        # The broker has forgotten the first batches, so their fate cannot be confirmed.
-        assert post(other, bodies[0])["runs"] == [[0, 0, 499, "possibly sent"]]
-        for body in bodies:
-            post(console, body)
+        post = partial(Console.resend, topic=dead, to=orders, sending="same", again=again)
+        first, *others = pool.map(post, [console, other, console])
+        assert others == [first, first] == [post(other)] * 2
     assert stored(kafka, orders) == list(range(4000))
 
 
@@ -141,7 +129,7 @@ def send_value(kafka, console, way, topic, value, **query):
         query["format"] = "records"
     elif way == "resend":
         path = f"{new_topic(kafka, [NewRecord(value and value.encode(), b'key-1')])}/resend"
-        body, query["to"] = {"ranges": [[0, 0, 0]], "producer": None}, topic
+        body, query["to"] = FIRST, topic
     return console.request(f"/api/topics/{path}", query, method="POST", body=body)[0]
 
 
@@ -234,30 +222,52 @@ def test_upload_keeps_an_expired_timestamp_only_with_the_override(kafka, console
     assert [record.timestamp_ms == 5000 for record in kafka.records(orders)] == [False, True]
 
 
-def test_step_with_a_deleted_record_sends_nothing(kafka, console):
+def test_step_names_its_deleted_records_and_sends_the_others(kafka, console):
     dead, orders = new_topic(kafka, numbered(5)), new_topic(kafka)
-    (ranges,) = console.steps(dead)
     console.send("DELETE", f"topics/{dead}/records")
     kafka.append(dead, numbered(1))
-    body = {"ranges": [*ranges, [0, 5, 5]], "producer": None}
-    answer = console.send("POST", f"topics/{dead}/resend", body, to=orders)
-    assert answer["runs"] == [[0, 0, 4, "deleted before sending"], [0, 5, 5, "not sent"]]
-    assert kafka.records(orders) == []
+    runs = console.resend(dead, orders, [(0, [[0, 5]])])
+    assert runs == [[0, 0, 4, "deleted before sending"], [0, 5, 5, "sent"]]
+    assert stored(kafka, orders) == [0]
 
 
 def test_step_is_refused_if_a_topic_has_changed_or_is_missing(kafka, console):
     dead, orders = new_topic(kafka, numbered(1)), new_topic(kafka)
-    body = {"ranges": [[0, 0, 0]], "producer": console.send("POST", f"topics/{orders}/producer")}
 
-    def status_of(**query):
-        return console.request(f"/api/topics/{dead}/resend", query, method="POST", body=body)[0]
+    def status_of(path, body=FIRST, **query):
+        return console.request(f"/api/topics/{dead}/{path}", query, method="POST", body=body)[0]
 
-    assert status_of(to=orders, id=console.get(f"topics/{orders}")["id"]) == 409
-    console.send("PATCH", f"topics/{orders}", {"partitions": 2})
-    assert (status_of(to=orders), status_of(to="misspelled")) == (409, 404)
-    assert console.request("/api/topics/misspelled/producer", method="POST")[0] == 404
-    assert kafka.records(orders) == []
+    other_id = console.get(f"topics/{orders}")["id"]
+    assert {status_of(each, to=orders, id=other_id) for each in ("resend", "discard")} == {409}
+    assert status_of("resend", to="misspelled") == 404
+    assert status_of("resend", FIRST | {"spans": [[0, 500]]}, to=orders) == 400
+    assert (kafka.records(orders), console.get(f"topics/{dead}/account")["totals"]) == ([], [])
     assert console.request("/api/topics/misspelled")[0] == 404
+
+
+def resend_command(kafka, topic, *options):
+    arguments = ["resend", topic, "--yes", *options, "--broker", kafka.bootstrap_servers]
+    result = CliRunner().invoke(main, arguments)
+    assert result.exit_code == 0, result.output
+
+
+def test_console_and_command_share_one_account(kafka, console):
+    orders, other = new_topic(kafka), new_topic(kafka)
+    dead = new_topic(kafka, [letter_from(orders, value=b"%d" % n) for n in range(5)])
+    console.resend(dead, orders, [(0, [[0, 0]])])
+    console.resend(dead, orders, [(0, [[1, 1]])], edited={"value": {"text": "10"}}, copies=["key"])
+    console.resend(dead, other, [(0, [[2, 2]])])
+    console.send("POST", f"topics/{dead}/discard", FIRST | {"spans": [[0, 0], [3, 3]]})
+    resend_command(kafka, dead, "--count", "1")
+    assert stored(kafka, orders) == [0, 2, 10]
+    runs = console.resend(dead, orders)
+    assert runs == [[0, 0, 3, "already sent or discarded"], [0, 4, 4, "sent"]]
+    totals = console.get(f"topics/{dead}/account")["totals"]
+    assert {(each["state"], each["to"]): each["count"] for each in totals} == {
+        ("sent", orders): 4,
+        ("sent", other): 1,
+        ("discarded", ""): 1,
+    }
 
 
 def upload(console, topic, text, query=""):
@@ -373,7 +383,7 @@ def test_forms_act_once_however_often_they_are_submitted(kafka, console, browser
 
 @pytest.mark.extended
 @pytest.mark.parametrize("interruption", ["stop", "reload"])
-def test_interrupted_sending_keeps_its_account_and_continues(kafka, console, browser, interruption):
+def test_interrupted_sending_continues(kafka, console, browser, interruption):
     dead, orders = new_topic(kafka, numbered(1700)), new_topic(kafka, partitions=3)
     page = send_all(browser, console, dead, orders)
     hold_answers_after(page, 1)
@@ -383,54 +393,57 @@ def test_interrupted_sending_keeps_its_account_and_continues(kafka, console, bro
         page.click("Stop")
         browser.run("release()")
         page.wait_for_text("Stopped.")
-    kafka.append(dead, [b"-1"])
-    page = send_all(browser, console, dead, orders)
-    page.wait_for_text("701 records will be sent")
-    page.click("Cancel")
-    page.click("Continue…")
-    page.wait_for_text(
-        "offsets 0 to 999: 1,000 records sent"
-        if interruption == "stop"
-        else "offsets 500 to 999: 500 records possibly sent"
-    )
-    page.click("Continue")
-    page.wait_for_text("offsets 0 to 1699: 1,700 records sent")
+        page.wait_for_text("offsets 0 to 999: 1,000 records sent")
+        kafka.append(dead, [b"-1"])
+        page.click("Continue")
+        page.wait_for_text("offsets 0 to 1699: 1,700 records sent")
+    else:
+        page = send_all(browser, console, dead, orders)
+        page.wait_for_text("700 records will be sent")
+        page.click("Send")
+        page.wait_for_text("offsets 1000 to 1699: 700 records sent")
     assert stored(kafka, orders) == list(range(1700))
 
 
+def interrupt_step(kafka, dead, orders, *, is_old):
+    """Leave the first record of a topic in doubt, as a killed command does."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Sender, "_deliver_claimed", lambda *_: sys.exit(137))
+        if is_old:
+            patch.setattr(sender, "SystemClock", lambda: SimpleNamespace(now_ms=lambda: 1))
+        options = ["--to", orders, "--count", "1", "--yes", "--broker", kafka.bootstrap_servers]
+        assert CliRunner().invoke(main, ["resend", dead, *options]).exit_code == 137
+
+
 @pytest.mark.extended
-@pytest.mark.parametrize("repeats", [False, True])
-def test_doubt_that_cannot_be_settled_is_left_to_the_user(kafka, console, browser, repeats):
-    dead, orders = new_topic(kafka, numbered(700)), new_topic(kafka)
+@pytest.mark.parametrize(("is_old", "repeats"), [(False, False), (True, False), (True, True)])
+def test_step_in_doubt_is_completed_or_left_to_the_user(kafka, console, browser, is_old, repeats):
+    dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
+    interrupt_step(kafka, dead, orders, is_old=is_old)
     page = send_all(browser, console, dead, orders)
-    hold_answers_after(page, 0)
-    page.click("Send")
-    page.wait_for("window.isHeld")
-    page = Page(browser, f"{console.url}/topics/{dead}")
-    browser.run("{ const now = Date.now; Date.now = () => now() + 3_600_000; }")
-    page.click("Continue…")
+    page.wait_for_text(f"1 record possibly sent to {orders} (Partition 0, offset 0).")
+    wait_for_marks(page, [0], ".badge:not(.sent)")
     if repeats:
-        page.click_label("Send the possibly sent records again, which may store them twice")
-    page.click("Continue")
-    page.wait_for_text("to 699: ")
-    assert stored(kafka, orders) == sorted([*range(700), *range(500 * repeats)])
-    assert (
-        "0 to 499: 500 records possibly sent" in browser.run("document.body.innerText")
-    ) != repeats
+        page.click_label("Send again what was possibly sent")
+    page.click("Send")
+    page.wait_for_text("to 2: ")
+    stays = is_old and not repeats
+    assert stored(kafka, orders) == [0, 1, 2][stays:]
+    assert ("offset 0: 1 record possibly sent" in browser.run("document.body.innerText")) == stays
+    wait_for_marks(page, [0, 1, 2][stays:])
 
 
 @pytest.mark.extended
-def test_refused_record_is_named_and_the_rest_can_be_sent(kafka, console, browser):
+def test_refused_records_are_named_and_stay_open(kafka, console, browser):
     dead = new_topic(kafka, numbered(900, keyless=(177, 600)))
     orders = new_topic(kafka, partitions=3, configs=COMPACTED)
     page = send_all(browser, console, dead, orders)
     page.click("Send")
-    page.wait_for_text("partition 0, offset 177: ")
-    page.click_label("Go on without the records that the topic refuses")
-    page.click("Continue")
     page.wait_for_text(f"898 of 900 records sent to {orders}. 2 refused.")
     page.wait_for_text("Partition 0, offset 600: 1 record refused")
+    page.wait_for_text("partition 0, offset 177 is skipped: ")
     assert stored(kafka, orders) == [n for n in range(900) if n not in (177, 600)]
+    send_all(browser, console, dead, orders).wait_for_text("2 records will be sent")
 
 
 @pytest.mark.extended
@@ -520,13 +533,6 @@ def test_failed_upload_continues_where_it_stopped(kafka, console, browser):
 
 # The second sending -----------------------------------------------------------------------------
 
-STORAGE = """(async () => {
-  const resultOf = (request) => new Promise((go) => request.onsuccess = () => go(request.result));
-  const database = await resultOf(indexedDB.open("tidings"));
-  const ledgers = await resultOf(database.transaction("ledgers").objectStore("ledgers").getAll());
-  return JSON.stringify([ledgers, { ...localStorage }, { ...sessionStorage }]);
-})()"""
-
 
 def wait_for_marks(page, offsets, kind=".sent"):
     rows = f"[...document.querySelectorAll('.row:has({kind}) .offset')]"
@@ -554,11 +560,10 @@ def test_second_sending_leaves_out_exactly_the_sent_records(kafka, console, brow
     page.click("Send")
     page.wait_for_text("28 of 28 records sent")
     page = send_all(browser, console, dead, orders)
-    assert not browser.run("Boolean(document.querySelector('.notice'))")
     page.click("Send")
     page.wait_for_text("Nothing is left to send")
     assert stored(kafka, orders) == list(range(31))
-    page.click_label("Send again what was already sent")
+    page.click_label("Send again what was already sent or discarded")
     page.click("Send")
     page.wait_for_text("31 of 31 records sent")
     assert stored(kafka, orders) == sorted([*range(31)] * 2)
@@ -566,8 +571,8 @@ def test_second_sending_leaves_out_exactly_the_sent_records(kafka, console, brow
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("change", ["destination", "recreation", "forget"])
-def test_sent_offsets_hold_only_for_their_topics_until_forgotten(kafka, console, browser, change):
+@pytest.mark.parametrize("change", ["destination", "recreation"])
+def test_sent_offsets_hold_only_for_their_topics(kafka, console, browser, change):
     dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
     page = send_all(browser, console, dead, orders)
     page.click("Send")
@@ -575,15 +580,22 @@ def test_sent_offsets_hold_only_for_their_topics_until_forgotten(kafka, console,
     wait_for_marks(page, range(3))
     if change == "destination":
         orders = new_topic(kafka)
-    elif change == "recreation":
+    else:
         console.send("DELETE", f"topics/{dead}")
         kafka.create_topic(dead)
         kafka.append(dead, numbered(3))
-    else:
-        page.click("Forget…")
-        page.click("Forget")
-        wait_for_marks(page, [])
     send_all(browser, console, dead, orders).wait_for_text("3 records will be sent")
+
+
+@pytest.mark.extended
+def test_open_page_sees_what_a_command_sends_and_does_not_repeat_it(kafka, console, browser):
+    dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
+    page = send_all(browser, console, dead, orders)
+    resend_command(kafka, dead, "--to", orders, "--count", "2")
+    wait_for_marks(page, [0, 1])
+    page.click("Send")
+    page.wait_for_text(f"1 of 3 records sent to {orders}. 2 already sent or discarded.")
+    assert stored(kafka, orders) == [0, 1, 2]
 
 
 @pytest.mark.extended
@@ -595,60 +607,52 @@ def test_two_tabs_that_send_at_once_store_each_record_once(kafka, console, brows
     page.wait_for("window.isHeld")
     with browser.other_tab():
         other = send_all(browser, console, dead, orders)
-        other.wait_for_text("500 records were possibly sent")
+        other.wait_for_text("500 records were already sent")
         other.click("Send")
         other.wait_for_text("700 of 700 records sent")
-    wait_for_marks(page, range(1150, 1200))
     browser.run("release()")
-    page.wait_for_text("700 left to another sending")
+    page.wait_for_text("700 already sent or discarded")
     assert stored(kafka, orders) == list(range(1200))
 
 
 @pytest.mark.extended
-def test_lost_request_is_not_repeated_after_another_sending(kafka, console, browser):
-    dead, orders = new_topic(kafka, numbered(3)), new_topic(kafka)
-    page = send_all(browser, console, dead, orders)
+def test_correction_whose_answer_is_lost_is_stored_once(kafka, console, browser):
+    orders = new_topic(kafka)
+    page = open_correction(browser, console, new_topic(kafka, [letter_from(orders)]), orders)
+    page.type("textarea[name=value]", "424242")
     browser.run("""{
       const original = fetch;
-      window.fetch = (url, more) => original(url.replace("/resend", "/producer"), more)
-        .then((response) => url.includes("/resend") ? Promise.reject(TypeError()) : response);
+      window.fetch = (url, more) => original(url, more).then((response) => {
+        if (!url.includes("/resend")) return response;
+        window.fetch = original;
+        throw TypeError();
+      });
     }""")
     page.click("Send")
-    page.wait_for_text("not responding")
-    page = send_all(browser, console, dead, orders)
-    page.click_label("Send again what was possibly sent")
-    for label in ("Send", "Close", "Continue…", "Continue", "Close"):
-        page.click(label)
-    page.wait_for("!document.querySelector('.notice')")
-    assert stored(kafka, orders) == [0, 1, 2]
+    page.wait_for_text("1 record possibly sent")
+    page.click("Continue")
+    page.wait_for_text("Record stored")
+    assert stored(kafka, orders) == [424242]
+    assert not any(b"424242" in (each.value or b"") for each in kafka.records(TOPIC))
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("is_corrected", [False, True])
-def test_interrupted_record_leaves_no_content_in_the_browser(kafka, console, browser, is_corrected):
+def test_discarded_letters_are_marked_and_left_out(kafka, console, browser):
     orders = new_topic(kafka)
-    dead = new_topic(kafka, [letter_from(orders, b"secret", b"secret")])
-    page = open_correction(browser, console, dead, orders)
-    assert browser.run("document.querySelector('.row .reason').textContent").endswith("no stock")
-    if is_corrected:
-        page.type("textarea[name=value]", "corrected secret")
-    hold_answers_after(page, 0)
+    dead = new_topic(kafka, [letter_from(orders, b"key-%d" % n, b"%d" % n) for n in range(4)])
+    page = open_first(browser, console, dead)
+    page.click("Discard…")
+    page.click("Discard")
+    wait_for_marks(page, [3], ".badge")
+    page = Page(browser, f"{console.url}/topics/{dead}?find=key-1")
+    page.click("Discard all that match…")
+    page.wait_for_text("1 letter will be discarded.")
+    page.click("Discard")
+    page.wait_for_text("2 records discarded.")
+    page = send_all(browser, console, dead, orders)
     page.click("Send")
-    page.wait_for("window.isHeld")
-    storage = browser.run(STORAGE)
-    assert orders in storage
-    assert not re.search("secret|trace", storage)
-    page = Page(browser, f"{console.url}/topics/{dead}")
-    if is_corrected:
-        page.wait_for_text("edit the record again")
-        page.click("Dismiss")
-        page.wait_for("!document.querySelector('.notice')")
-        wait_for_marks(page, [0], ".badge:not(.sent)")
-    else:
-        page.click("Continue…")
-        page.click("Continue")
-        wait_for_marks(page, [0])
-    assert [list(record.headers) for record in kafka.records(orders)] == [OWN]
+    page.wait_for_text("2 of 2 records sent")
+    assert stored(kafka, orders) == [0, 2]
 
 
 @pytest.mark.extended
@@ -715,148 +719,3 @@ def test_dialog_sends_a_doubtful_tombstone_only_with_a_chosen_partitioner(kafka,
     page.click("Send")
     page.wait_for_text("The tombstone could miss its key")
     assert len(kafka.records(orders)) == 30
-
-
-@pytest.mark.extended
-def test_accounts_of_version_0_5_are_taken_over(kafka, console, browser):
-    dead, orders = new_topic(kafka, numbered(12)), new_topic(kafka)
-    query = {"id": console.get(f"topics/{dead}")["id"], "to": orders, "partitioner": "murmur2"}
-    common = {"topic": dead, "query": query, "options": {}, "startedMs": 0, "total": 2}
-    common |= {"producer": None, "producerMs": 0, "request": None}
-    common |= {"stepCount": 1, "nextStep": 1, "finished": [], "current": []}
-    edited = {"edited": {"value": {"text": "secret"}}}
-    accounts = {
-        "exact": {"finished": [[0, 0, 1, "sent", 2]]},
-        "gaps": {"finished": [[0, 2, 4, "sent", 2]]},
-        "stopped": {"finished": [[0, 5, 7, "sent", 2]], "stepCount": 2, "total": 4},
-        "edited": {"topic": "other", "options": edited, "request": edited},
-    }
-    items = {f"sending/{name}": common | more | {"id": name} for name, more in accounts.items()}
-    items["steps/stopped"] = [[[0, 5, 5], [0, 7, 7]], [[0, 9, 10]]]
-    Page(browser, console.url)
-    for key, item in items.items():
-        browser.run(f"localStorage.setItem('tidings/{key}', JSON.stringify({json.dumps(item)}))")
-    page = Page(browser, f"{console.url}/topics/{dead}")
-    wait_for_marks(page, [0, 1, 5, 7])
-    wait_for_marks(page, [2, 3, 4], ".badge:not(.sent)")
-    assert "secret" not in browser.run(STORAGE)
-    page.click("Continue…")
-    page.click("Continue")
-    page.wait_for_text("4 of 4 records sent")
-    assert stored(kafka, orders) == [9, 10]
-
-
-# Kills at random moments ------------------------------------------------------------------------
-
-LETTERS = 15_000
-INTERRUPTIONS = 6
-
-
-class Server:
-    """A command that can be killed, and started again on the same ports."""
-
-    def __init__(self, *arguments):
-        self._command = [sys.executable, "-m", "tidings", *map(str, arguments)]
-        self._start()
-
-    def _start(self):
-        self._process = subprocess.Popen(self._command, stdout=subprocess.PIPE, text=True)
-        assert self._process.stdout.readline()
-
-    def kill(self):
-        with self._process:
-            self._process.kill()
-
-    def restart(self):
-        self.kill()
-        self._start()
-
-
-def values_of(address, topic, partitions):
-    consumer = Consumer({"bootstrap.servers": address, "group.id": "g", "enable.partition.eof": 1})
-    consumer.assign([TopicPartition(topic, number, 0) for number in range(partitions)])
-    values, ended = [], set()
-    while len(ended) < partitions:
-        for message in consumer.consume(10_000, 0.1):
-            if message.error():
-                ended.add(message.partition())
-            else:
-                values.append(message.value().decode())
-    consumer.close()
-    return values
-
-
-def write_letters(address, has_ended):
-    """Write new letters that match the search until the sending has ended."""
-    producer = Producer({"bootstrap.servers": address, "log_level": 0})
-    while not has_ended.wait(0.02):
-        with suppress(BufferError):
-            producer.produce("dead", b"selected late")
-    producer.purge()
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", range(sample(1, sweep=6)))
-def test_each_record_arrives_once_or_is_named_despite_kills(browser, tmp_path, seed):
-    rng, port, console_port = Random(seed), free_port(), free_port()
-    address, has_ended = f"127.0.0.1:{port}", threading.Event()
-    only_kafka = ["--no-console", "--no-schema-registry", "--no-tables"]
-    topics = ["--topic", "dead:2", "--topic", "orders:3"]
-    with ExitStack() as stack:
-        servers = {}
-        for name, *arguments in (
-            ("serve", "--port", port, "--data", tmp_path, *only_kafka, *topics),
-            ("console", "--port", console_port, "--broker", address),
-        ):
-            servers[name] = Server(name, *arguments)
-            stack.callback(servers[name].kill)
-        producer, selected = Producer({"bootstrap.servers": address}), []
-        for number in range(LETTERS):
-            partition, offset = number % 2, number // 2
-            value = f"{'selected' if rng.random() < 0.8 else 'other'} {partition} {offset}"
-            key = None if number % 5 == 0 else value
-            producer.produce("dead", value, key, partition=partition)
-            selected += [value] * value.startswith("selected")
-        assert producer.flush(60) == 0
-        url = f"http://127.0.0.1:{console_port}/topics/dead?find=selected"
-        page = Page(browser, url)
-        page.click("Send all that match to…")
-        page.type("dialog input[name=to]", "orders")
-        page.wait_for_text(f"{len(selected):,} records will be sent to orders.")
-        stack.enter_context(ThreadPoolExecutor()).submit(write_letters, address, has_ended)
-        stack.callback(has_ended.set)
-        page.click("Send")
-        victims = [*servers, "page"] * (INTERRUPTIONS // 3)
-        for victim in rng.sample(victims, len(victims)):
-            continue_until(page, rng.randint(1, 2))
-            has_ended.wait(rng.uniform(0, 0.05))
-            if victim != "page":
-                servers[victim].restart()
-            if victim == "page" or rng.random() < 0.5:
-                page = Page(browser, url)
-                page.wait_for("(document.querySelector('.notice button').click(), true)")
-        continue_until(page, LETTERS)
-        account = browser.run("document.querySelector('dialog pre').textContent")
-        arrivals = Counter(values_of(address, "orders", 3))
-    doubts = {
-        f"selected {partition} {offset}"
-        for partition, first, last in re.findall(
-            r"Partition (\d), offsets? (\d+)(?: to (\d+))?: .* possibly sent", account
-        )
-        for offset in range(int(first), int(last or first) + 1)
-    }
-    assert arrivals.keys() <= set(selected)
-    assert {value for value in selected if arrivals[value] != 1} <= doubts, account
-    assert max(arrivals.values()) == 1
-    assert len(doubts) < len(selected) / 2, account
-
-
-def continue_until(page, steps):
-    """Click Continue as needed, until some more steps have been sent, or all of them."""
-    summary = "document.querySelector('dialog [role=status]').textContent.split(' ')[0]"
-    page.browser.run("window.totals = new Set()")
-    page.wait_for(f"""(() => {{
-      const go = document.querySelector("dialog [type=submit]");
-      if (!go.disabled && !go.hidden) go.click();
-      return go.hidden || totals.add({summary}).size > {steps};
-    }})()""")

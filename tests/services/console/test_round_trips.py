@@ -169,10 +169,10 @@ def test_dead_letters_return_to_their_partitions_with_the_current_time(kafka, co
     ]
     dead = new_topic(kafka, letters)
     if route == "console":
-        (counted,) = console.preview(dead)
-        assert (counted["count"], counted["topics"]) == (5, [[origin, 4], ["other", 1]])
+        (step,), summary = console.preview(dead)
+        assert (step["open"], summary["topics"]) == (5, [[origin, 4], ["other", 1]])
         kafka.append(dead, [b"arrived after the count"])
-        console.resend(dead, origin, [counted["step"]])
+        console.resend(dead, origin, [(0, step["spans"])])
     else:
         lines = run(kafka, "consume", dead, "--json").stdout
         run(kafka, "produce", origin, "--json", "--resend", "--any-origin", stdin=lines)

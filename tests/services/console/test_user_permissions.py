@@ -88,9 +88,8 @@ TASKS = [
     ),
     Task("see or change configs", ["brokers", "configs"]),
     Task("see or change configs", ["brokers", "alter", "--config", "num.partitions=2"]),
-    Task(
-        "consume", ["resend", "{topic}", "--group", "{group}", "--dry-run"], is_reader_allowed=True
-    ),
+    Task("consume", ["resend", "{topic}", "--to", "{topic}", "--dry-run"], is_reader_allowed=True),
+    Task("send dead letters back", ["resend", "{topic}", "--to", "{topic}", "--yes"]),
     Task("see a group and its offsets", ["groups", "describe", "{group}"], is_reader_allowed=True),
     Task(
         "see a group and its offsets",
@@ -125,6 +124,7 @@ LIST_COMMANDS = [
 """Commands that any authenticated user may run, with filtered results."""
 
 ACL = {"principal": "reader", "resource": "topic", "name": "news"}
+STEP = {"partition": 0, "spans": [[0, 0]], "sending": "a"}
 
 ENDPOINTS: list[tuple[str, str, object]] = [
     ("GET", "/api/about", None),
@@ -148,13 +148,12 @@ ENDPOINTS: list[tuple[str, str, object]] = [
     ("POST", "/api/topics/{topic}/records", {"value": {"text": "x"}}),
     ("GET", "/api/topics/{topic}/records/{partition:int}/{offset:int}", None),
     ("GET", "/api/topics/{topic}/resend", None),
-    (
-        "POST",
-        "/api/topics/{topic}/resend?to=hidden-plans",
-        {"ranges": [[0, 0, 0]], "producer": None},
-    ),
+    ("POST", "/api/topics/{topic}/resend?to=hidden-plans", STEP),
+    ("GET", "/api/topics/{topic}/discard", None),
+    ("POST", "/api/topics/{topic}/discard", STEP),
+    ("GET", "/api/topics/{topic}/account?letters=0.0", None),
+    ("POST", "/api/topics/{topic}/account", None),
     ("GET", "/api/topics/{topic}/partitioning", None),
-    ("POST", "/api/topics/{topic}/producer", None),
     ("GET", "/api/groups", None),
     ("GET", "/api/topics/{topic}/groups", None),
     ("GET", "/api/group?id={group}", None),
@@ -471,19 +470,17 @@ def test_authorization_error_page_names_missing_acl(server: Server, browser: Bro
         page.wait_for_text(f"--principal reader --allow {right} {option}")
 
 
-@pytest.mark.extended
-def test_next_user_of_a_browser_sees_no_earlier_sending(server: Server, browser: Browser) -> None:
-    topic = json.loads(server.console.request("/api/topics/news", headers=headers_of("admin"))[1])
-    account = {"id": "a", "topic": "news", "query": {"id": topic["id"], "to": "hidden-plans"}}
-    account |= {"options": {}, "finished": [[0, 0, 0, "sent", 1]], "current": []}
-    Page(browser, url_for(server, "admin", "/"))
-    browser.run(f"localStorage['tidings/sending/a'] = JSON.stringify({json.dumps(account)})")
-    # The account is first in the form of version 0.5.0, and then in the administrator's ledger.
+def test_account_is_shown_only_to_users_who_may_read_it(server: Server) -> None:
+    def request(user, path, **more):
+        query = {"to": "hidden-plans"}
+        return server.console.request(
+            f"/api/topics/news/{path}", query, headers=headers_of(user), **more
+        )
+
+    assert request("admin", "resend", method="POST", body=STEP)[0] == 200
     for user in ("reader", "admin", "reader"):
-        page = Page(browser, url_for(server, user, "/topics/news"))
-        page.wait_for_text(f"{user} at ")
-        page.wait_for("Boolean(document.querySelector('.tools'))")
-        assert ("hidden-plans" in browser.run("document.body.innerText")) == (user == "admin")
+        for path in ("account", "resend"):
+            assert (b"hidden-plans" in request(user, path)[1]) == (user == "admin")
 
 
 @pytest.mark.extended

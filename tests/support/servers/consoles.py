@@ -11,11 +11,14 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import count
 from typing import Any
 from urllib.parse import quote, urlencode
 
 WAIT_TIMEOUT_S = 60.0
 CSRF_HEADER = {"X-Tidings-Console": "1"}
+
+_sendings = count()
 
 
 class Console:
@@ -79,26 +82,26 @@ class Console:
         ask()
         return ask
 
-    def preview(self, topic: str, **query: object) -> list[dict[str, Any]]:
-        """Return the lines that describe the steps in which the matches of a search are resent."""
-        *lines, end = map(
+    def preview(self, topic: str, **query: object) -> tuple[list[Any], dict[str, Any]]:
+        """Return the steps in which the matches of a search are resent, and their summary."""
+        *steps, summary = map(
             json.loads, self.request(f"/api/topics/{topic}/resend", query)[1].splitlines()
         )
-        assert end == {"is_complete": True}
-        return lines
+        assert summary.get("is_complete"), summary
+        return steps, summary
 
     def steps(self, topic: str, **query: object) -> list[Any]:
-        """Return the offset ranges of those steps."""
-        return [line["step"] for line in self.preview(topic, **query)]
+        """Return the partition and the spans of each step."""
+        return [(step["partition"], step["spans"]) for step in self.preview(topic, **query)[0]]
 
     def resend(self, topic: str, to: str, steps: list[Any] | None = None, **options: object) -> Any:
         """Send steps as the page does, by default those of all records. Return the outcomes."""
-        producer, runs = self.send("POST", f"topics/{to}/producer"), []
-        for ranges in self.steps(topic) if steps is None else steps:
-            body = {"ranges": ranges, "producer": producer, **options}
+        runs, options = [], {"sending": str(next(_sendings))} | options
+        for partition, spans in self.steps(topic) if steps is None else steps:
+            body = {"partition": partition, "spans": spans, **options}
             answer = self.send("POST", f"topics/{topic}/resend", body, to=to)
             assert "error" not in answer, answer
-            producer, runs = answer["producer"], runs + answer["runs"]
+            runs += answer["runs"]
         return runs
 
     def _checked_json(self, response: tuple[int, bytes]) -> Any:

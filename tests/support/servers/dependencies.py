@@ -142,6 +142,24 @@ def software_jars() -> Path:
     return cached_build("software-jars", [recipe, source], build)
 
 
+def spring_letters() -> Path:
+    """Return a folder with Spring for Apache Kafka, and a program that writes its dead letters.
+
+    Raises:
+        Missing: As for `software_jars`.
+    """
+    find_program("java")
+    recipe, source = (
+        CLIENTS / "spring_letters" / each for each in ("pom.xml", "SpringLetters.java")
+    )
+
+    def build(folder: Path) -> None:
+        _copy_jars(recipe, folder)
+        _compile_java([source], folder, folder)
+
+    return cached_build("spring-letters", [recipe, source], build)
+
+
 def software_packages(name: str, interpreter: str) -> Path:
     """Return a folder with a Python framework for Kafka and its dependencies.
 

@@ -1,8 +1,11 @@
 """`tidings resend`: sends dead letters back to their origins."""
 
-from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from functools import partial
+from typing import Final, Literal
 
 import click
 
@@ -14,34 +17,51 @@ from tidings.cli.output import progress_bar, say, say_table, show_progress, warn
 from tidings.cli.records.produce_destination import KEEP, REMOVE
 from tidings.cli.records.selection_options import selection_options
 from tidings.cli.settings.values import Word
-from tidings.client import admin
 from tidings.client.cluster import Cluster
-from tidings.client.consumer import ConsumedRecord, columns_with, consume
-from tidings.client.loading.dead_letters import Failure, failure_of, outgoing_of, resent
-from tidings.client.loading.guard import Choices, Guard, Voice
+from tidings.client.consumer import columns_with
+from tidings.client.loading.guard import Choices, Voice
 from tidings.client.loading.key_placement import Partitioning
-from tidings.client.loading.resend_ledger import Attempt, includes
-from tidings.client.loading.resend_plan import ResendPlan, destination_of
-from tidings.client.loading.resender import Resender, route_of
-from tidings.client.loading.target import Target
+from tidings.client.loading.letters import Letter
+from tidings.client.loading.source_offsets import REFUSED
 from tidings.client.marked_reader import MarkedReader
 from tidings.client.positions import Position, range_between
 from tidings.client.record_filter import RecordFilter
+from tidings.client.resending.account import AccountForbidden, LetterAccount, account_of
+from tidings.client.resending.entries import DISCARDED, IN_DOUBT, SENT
+from tidings.client.resending.offset_set import OffsetSet, size_of, spans_of
+from tidings.client.resending.plan import ResendPlan
+from tidings.client.resending.sender import (
+    CLOSED,
+    DELETED,
+    LEFT_OUT,
+    SAME_JOB,
+    Outcomes,
+    Sender,
+    Sending,
+)
+from tidings.client.resending.steps import Step, read_letters
+from tidings.client.resending.upkeep import describe_discarding, tidy_up
 from tidings.client.schemas import RegisteredSchemas
 from tidings.client.topic_source import ClusterSource
-from tidings.clock import SystemClock
-from tidings.errors import InvalidRequest
+from tidings.errors import Indeterminate, InvalidRequest
 from tidings.inputs.conditions.tree import Condition
 from tidings.inputs.quantities import counted
 from tidings.inputs.times import ALL_TIMES
 from tidings.protocol.batches.partitioning import PARTITIONER_NAMES
-from tidings.protocol.batches.records import NO_PRODUCER
 from tidings.system import extras
 
 NAMED_MAX = 20
 """The number of unsent letters that get a warning of their own."""
 
-SEND, SKIP = "send", "skip"
+SEND: Final = "send"
+SKIP: Final = "skip"
+
+_OTHER_OUTCOMES = {
+    SAME_JOB: "counted as sent, since another letter has the same job",
+    CLOSED: "sent or discarded by another run, which may have been interrupted",
+    DISCARDED: "discarded",
+    DELETED: "deleted meanwhile",
+}
 
 
 @click.command(cls=CommandBySection)
@@ -73,8 +93,16 @@ SEND, SKIP = "send", "skip"
 @click.option(
     "-g",
     "--group",
-    help="The group that remembers the sent letters. Default: tidings-resend-TOPIC.",
+    help="The group in which version 0.7.0 has noted the sent letters. Default: "
+    "tidings-resend-TOPIC.",
 )
+@click.option("--again", is_flag=True, help="Include the letters that were sent or discarded.")
+@click.option(
+    "--newer-originals",
+    is_flag=True,
+    help="For a letter without a copy, also send an original that is newer than the letter.",
+)
+@click.option("--discard", is_flag=True, help="Mark the letters as dealt with, and send none.")
 @click.option(
     "--in-doubt",
     type=Word([SEND, SKIP]),
@@ -98,16 +126,22 @@ def resend(  # noqa: PLR0913 -- one for each option
     partitioner: str | None,
     plain_json: bool,
     group: str | None,
-    in_doubt: str | None,
+    again: bool,
+    newer_originals: bool,
+    discard: bool,
+    in_doubt: Literal["send", "skip"] | None,
     dry_run: bool,
     yes: bool,
     broker: Brokers,
 ) -> None:
     """Send the dead letters in TOPIC back to the topics from which they came.
 
-    The command shows the counts by origin and reason, and asks for confirmation. It remembers what
-    it has sent, so running it again continues. It exits with 1 if a selected letter stays unsent.
+    The command shows the counts by origin and reason, and asks for confirmation. The cluster keeps
+    an account of the sent letters, so running it again continues. It exits with 1 if a selected
+    letter stays unsent.
     """
+    if discard and (again or in_doubt):
+        raise click.UsageError("--discard sends nothing, so it takes no --again or --in-doubt.")
     schemas = RegisteredSchemas()
     try:
         selection = RecordFilter(
@@ -115,193 +149,211 @@ def resend(  # noqa: PLR0913 -- one for each option
         )
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    unsent = _Unsent()
+    sending = Sending(
+        removes_headers=failure_headers == REMOVE,
+        again=again,
+        in_doubt=in_doubt,
+        takes_newer=newer_originals,
+    )
+    choices = Choices(
+        Partitioning(partitioner) if partitioner else None, allows_plain_json=plain_json
+    )
 
     async def act(cluster: Cluster) -> None:
         leaders = await cluster.leaders(topic, partition=partitions)
-        resender = Resender(cluster, topic, group or f"tidings-resend-{topic}", unsent.report)
-        await resender.open(leaders)
-        for number in leaders:
-            if resender.ledgers[number].attempt:
-                await _end_interruption(resender, number, in_doubt, is_preview=dry_run)
-        reader = _Letters(cluster, topic, leaders, resender, schemas, selection)
-        partitioning = Partitioning(partitioner) if partitioner else None
-        guards = _Guards(cluster, Choices(partitioning, allows_plain_json=plain_json))
-        letters = reader.selected(start, stop)
-        plan = await _plan(cluster, letters, count, fallback, unsent, guards=guards)
+        account = await account_of(cluster, topic, group)
+        run = _Run(cluster, account, sending, is_single=count == 1 and not discard)
+        await run.open(is_preview=dry_run)
+        voice = Voice(partial(say, err=True), warn)
+        plan = ResendPlan(cluster, account.tally, sending, fallback, choices, voice, run.leave_out)
+        reader = _Letters(cluster, account, leaders, schemas, selection)
+        async for letter in reader.selected(start, stop, skips_done=not again):
+            await (plan.discard if discard else plan.add)(letter)
+            if plan.size == count:
+                break
         for warning in selection.warnings():
             warn(warning)
-        routes = {name: route_of(guard) for name, guard in guards.items()}
-        now_ms, removes = SystemClock().now_ms(), failure_headers == REMOVE
-        attempt = Attempt(NO_PRODUCER, now_ms, 0, routes, removes, fallback)
-        for number, steps in plan.steps.items():
-            resender.check_fit(number, steps, attempt)
-        total = _preview(plan)
-        if dry_run:
-            return
-        if total and not yes:
-            confirm(f"Send {counted(total, 'letter')}?")
-            await cluster.reconnect()  # The broker may have closed the idle connections.
-        try:
-            for number, steps in plan.steps.items():
-                for step in steps:
-                    await resender.send(number, step, attempt, guards)
-                    show_progress(progress_bar(resender.sent_count, total))
-        finally:
-            show_progress("")
-            say(f"{counted(resender.sent_count, 'letter')} sent", err=True)
+        await _preview(cluster, topic, plan, is_discarding=discard)
+        if not dry_run:
+            if plan.size and not yes:
+                confirm(f"{'Discard' if discard else 'Send'} {counted(plan.size, 'letter')}?")
+                await cluster.reconnect()  # The broker may have closed the idle connections.
+            await run.follow(plan, is_discarding=discard)
+        run.check()
 
     run_with_cluster(broker, act)
-    if unsent.count:
-        raise click.ClickException(f"{counted(unsent.count, 'letter')} cannot be sent.")
 
 
-class _Unsent:
-    """Counts the selected letters that stay unsent."""
+class _Run:
+    """Follows a plan, and tells the user what has become of its letters."""
 
-    def __init__(self) -> None:
-        self.count = 0
+    def __init__(
+        self, cluster: Cluster, account: LetterAccount, sending: Sending, *, is_single: bool
+    ) -> None:
+        self._cluster = cluster
+        self._account = account
+        self._sending = sending
+        self._is_single = is_single
+        self._counts: Counter[str] = Counter()
+        self._doubts: list[tuple[str, Step]] = []
+        self._named = 0
 
-    def report(self, message: str) -> None:
-        self.count += 1
-        if self.count <= NAMED_MAX:
+    async def open(self, *, is_preview: bool) -> None:
+        """Read the account. Save what it has taken over, because the old group will expire."""
+        try:
+            await self._account.refresh(self._cluster)
+            if not is_preview:
+                await self._account.write(self._cluster, {})
+        except AccountForbidden as forbidden:
+            if not (is_preview or self._is_single):
+                raise click.ClickException(
+                    f"{forbidden}. Without the account, --count 1 sends a single letter."
+                ) from forbidden
+            warn(f"the selection may include letters that were sent. {forbidden}.")
+
+    def leave_out(self, message: str) -> None:
+        """Name a letter that does not enter the plan."""
+        self._counts[LEFT_OUT] += 1
+        self._name(message)
+
+    def _name(self, message: str) -> None:
+        self._named += 1
+        if self._named <= NAMED_MAX:
             warn(message)
 
+    async def follow(self, plan: ResendPlan, *, is_discarding: bool) -> None:
+        """Send or discard all steps, and tidy up."""
+        try:
+            await self._take(plan.steps(), plan, self._sending, is_discarding=is_discarding)
+            doubts, self._doubts = self._doubts, []
+            for _, step in doubts:
+                self._name(_describe_doubt(step))
+            if doubts and self._sending.in_doubt is None and is_interactive():
+                question = "Send them again, or skip them?"
+                choice = click.prompt(question, type=click.Choice([SEND, SKIP]), err=True)
+                await self._cluster.reconnect()
+                del self._counts[IN_DOUBT]
+                await self._take(
+                    doubts, plan, replace(self._sending, in_doubt=SEND if choice == SEND else SKIP)
+                )
+        finally:
+            show_progress("")
+            if self._counts[SENT] or not is_discarding:
+                say(f"{counted(self._counts[SENT], 'letter')} sent", err=True)
+            for outcome, words in _OTHER_OUTCOMES.items():
+                if self._counts[outcome]:
+                    say(f"{counted(self._counts[outcome], 'letter')} {words}", err=True)
+        with suppress(AccountForbidden):  # The user has been told, unless there was nothing to do.
+            for note in await tidy_up(self._cluster, self._account):
+                say(note, err=True)
 
-async def _end_interruption(
-    resender: Resender, number: int, choice: str | None, *, is_preview: bool
-) -> None:
-    """Complete the step that an earlier run has left in a partition, or let the user decide."""
-    spans = ", ".join(
-        f"{each[0]} to {each[-1]}" if each[1:] else str(each[0])
-        for each in resender.ledgers[number].step
-    )
-    doubt = f"an interrupted run may have sent offsets {spans} of partition {number}."
-    if is_preview:
-        warn(doubt)
-    elif await resender.repeat(number):
-        say(f"Completed the interrupted step of partition {number}.", err=True)
-    else:
-        warn(doubt)
-        if choice is None and not is_interactive():
-            raise click.ClickException(
-                f"Add --in-doubt {SEND} to send those letters again, or --in-doubt {SKIP}."
+    async def _take(
+        self,
+        steps: Iterable[tuple[str, Step]],
+        plan: ResendPlan,
+        sending: Sending,
+        *,
+        is_discarding: bool = False,
+    ) -> None:
+        sender = Sender(self._cluster, self._account, sending, self._name)
+        done = 0
+        for to, step in steps:
+            outcomes: Outcomes = {}
+            try:
+                if is_discarding:
+                    await sender.discard(step, outcomes)
+                elif not self._is_single:
+                    await sender.send(step, plan.guards[to], outcomes)
+                elif warning := await sender.send_single(step, plan.guards[to], outcomes):
+                    warn(warning)
+            except Indeterminate as error:
+                raise Indeterminate(f"{error}. Run the command again to continue.") from error
+            finally:
+                self._counts.update(outcomes.values())
+            if spans := spans_of(n for n, outcome in outcomes.items() if outcome == IN_DOUBT):
+                self._doubts.append((to, Step(step.partition, spans)))
+            done += size_of(step.spans)
+            show_progress(progress_bar(min(done, plan.size), plan.size))
+
+    def check(self) -> None:
+        """Raise ClickException if a selected letter stays unsent."""
+        problems = []
+        if unsent := self._counts[LEFT_OUT] + self._counts[REFUSED]:
+            problems.append(f"{counted(unsent, 'letter')} cannot be sent.")
+        if doubts := self._counts[IN_DOUBT]:
+            problems.append(
+                f"{counted(doubts, 'letter')} may have been sent. Add --in-doubt {SEND} to send "
+                f"such letters again, or --in-doubt {SKIP}."
             )
-        choice = choice or click.prompt(
-            "Send them again, or skip them?", type=click.Choice([SEND, SKIP]), err=True
-        )
-        await resender.settle(number, counts_as_sent=choice == SKIP)
+        if problems:
+            raise click.ClickException(" ".join(problems))
+
+
+def _describe_doubt(step: Step) -> str:
+    spans = ", ".join(
+        f"{first} to {last}" if first < last else str(first) for first, last in step.spans
+    )
+    return f"an interrupted run may have sent offsets {spans} of partition {step.partition}."
 
 
 @dataclass
 class _Letters:
-    """Reads the letters that were not sent yet."""
+    """Reads the letters that the user has selected."""
 
     cluster: Cluster
-    topic: str
+    account: LetterAccount
     leaders: dict[int, int]
-    resender: Resender
     schemas: RegisteredSchemas
     selection: RecordFilter
 
     async def selected(
-        self, start: Position, stop: Position
-    ) -> AsyncIterator[tuple[ConsumedRecord, int]]:
-        """Yield each match, with the offset after the letter before it."""
-        cluster, topic, leaders, selection = self.cluster, self.topic, self.leaders, self.selection
+        self, start: Position, stop: Position, *, skips_done: bool
+    ) -> AsyncGenerator[Letter]:
+        """Yield each match. With `skips_done`, need not read the letters that have gone back."""
+        cluster, topic, leaders = self.cluster, self.account.topic, self.leaders
         tails = await MarkedReader(cluster, topic, leaders).take_snapshot()
         ends = {number: tail.stop for number, tail in tails.items()}
         spans, times = await range_between(cluster, topic, leaders, (start, stop), ends)
         if times != ALL_TIMES:
-            selection.times = dict.fromkeys(leaders, times)
-        if selection.reads_content:
-            selection.use_configs(await ClusterSource(cluster).column_configs(topic))
-        await self._pass_deleted(ends)
-        ledgers = self.resender.ledgers
-        stops = {number: min(span.stop, tails[number].start) for number, span in spans.items()}
-        for number, span in spans.items():
-            if stops[number] < span.stop:
-                warn(f"partition {number} is read only up to its open transaction.")
-        after = {
-            number: max(span.start, ledgers[number].position) for number, span in spans.items()
-        }
-        async for letter in consume(cluster, topic, leaders, dict(after), stops, committed=True):
-            number, offset = letter.partition, letter.offset
-            from_offset, after[number] = after[number], offset + 1
-            if not includes(ledgers[number].sent, offset) and await self._matches(letter):
-                yield letter, from_offset
-
-    async def _pass_deleted(self, ends: Mapping[int, int]) -> None:
-        starts = await admin.offsets(self.cluster, self.topic, self.leaders, admin.EARLIEST)
-        for number, ledger in self.resender.ledgers.items():
-            if max([ledger.position, *(each.stop for each in ledger.sent)]) > ends[number]:
-                raise click.ClickException(
-                    f"The group remembers letters beyond the end of partition {number}. Choose "
-                    "another --group."
-                )
-            self.resender.ledgers[number] = ledger.with_sent([range(starts[number])])
-
-    async def _matches(self, letter: ConsumedRecord) -> bool:
+            self.selection.times = dict.fromkeys(leaders, times)
         if self.selection.reads_content:
+            self.selection.use_configs(await ClusterSource(cluster).column_configs(topic))
+        stable = {n: range(span.start, min(span.stop, tails[n].start)) for n, span in spans.items()}
+        for number, span in spans.items():
+            if stable[number].stop < span.stop:
+                warn(f"partition {number} is read only up to its open transaction.")
+        done = {n: self.account.tally.done(n) if skips_done else OffsetSet() for n in spans}
+        async for letters in read_letters(cluster, topic, leaders, stable, done):
+            await self._prepare_schemas(letters)
+            for letter in letters:
+                if self.selection.keep(letter.record) is not None:
+                    yield letter
+
+    async def _prepare_schemas(self, letters: list[Letter]) -> None:
+        if self.selection.reads_content:
+            columns = columns_with([letter.record for letter in letters])
             try:
-                origins = self.selection.origins.values()
-                await self.schemas.prepare_all(self.cluster, origins, columns_with([letter]))
+                await self.schemas.prepare_all(
+                    self.cluster, self.selection.origins.values(), columns
+                )
             except ImportError as error:
                 feature = "Filtering records that have a schema"
                 raise InvalidRequest(extras.REGISTRY.missing_message(feature)) from error
-        return self.selection.keep(letter) is not None
 
 
-async def _plan(
-    cluster: Cluster,
-    letters: AsyncIterator[tuple[ConsumedRecord, int]],
-    count: int | None,
-    fallback: str | None,
-    unsent: _Unsent,
-    *,
-    guards: _Guards,
-) -> ResendPlan:
-    plan, existing, planned = ResendPlan(), await admin.topics(cluster), 0
-    async for letter, from_offset in letters:
-        failure = failure_of(letter.fields.headers)
-        topic = destination_of(failure, fallback)
-        skipped = f"partition {letter.partition}, offset {letter.offset} is skipped"
-        if topic is None:
-            origins = " or ".join(failure.topics) or "unknown"
-            unsent.report(f"{skipped}: its origin is {origins}. Name its topic with --to.")
-        elif topic not in existing:
-            unsent.report(f"{skipped}: the topic {topic} does not exist.")
-        else:
-            await guards.check(letter, failure, topic)
-            plan.add(letter, failure, from_offset, topic)
-            if (planned := planned + 1) == count:
-                break
-    return plan
-
-
-class _Guards(dict[str, Guard]):
-    """The guard of each destination."""
-
-    def __init__(self, cluster: Cluster, choices: Choices) -> None:
-        super().__init__()
-        self._cluster = cluster
-        self._choices = choices
-
-    async def check(self, letter: ConsumedRecord, failure: Failure, topic: str) -> None:
-        """Raise InvalidRequest if a letter must not go to a topic."""
-        if topic not in self:
-            target = Target(self._cluster, topic, await self._cluster.leaders(topic))
-            self[topic] = Guard(target, self._choices, voice=Voice(partial(say, err=True), warn))
-        guard = self[topic]
-        record = resent(outgoing_of(letter), topic, guard.target.partition_count, failure=failure)
-        await guard.check([record])
-
-
-def _preview(plan: ResendPlan) -> int:
-    """Print the counts, and return their total."""
-    if plan.counts:
-        rows = ((topic, count, reason) for (topic, reason), count in sorted(plan.counts.items()))
-        say_table(("ORIGIN", "LETTERS", "REASON"), rows)
-        topics = dict.fromkeys(topic for topic, _ in sorted(plan.counts))
-        say(f"Every group that reads {', '.join(topics)} will see these records again.")
-    return plan.counts.total()
+async def _preview(cluster: Cluster, topic: str, plan: ResendPlan, *, is_discarding: bool) -> None:
+    if not plan.counts:
+        return
+    rows = ((origin, count, reason) for (origin, reason), count in sorted(plan.counts.items()))
+    say_table(("ORIGIN", "LETTERS", "REASON"), rows)
+    if is_discarding:
+        say(await describe_discarding(cluster, topic))
+    else:
+        say(
+            f"Every group that reads {', '.join(sorted(plan.guards))} will see these records again."
+        )
+    if plan.doubt_count:
+        warn(
+            f"another run is sending {plan.doubt_count:,} of these letters, or was interrupted "
+            "while it sent them."
+        )

@@ -12,5 +12,4 @@
 - `dead_letters` decides how a record is sent again.
 - `letters` gives each dead letter its job, from the original record if necessary. A
   `letter_filter` searches those jobs.
-- `resender` sends the steps of a `resend_plan`, and records them in a `resend_ledger`.
 """

@@ -31,7 +31,6 @@ async def describe_share_status(broker: Broker, context: Context, group_id: str)
             jobs = longest([*jobs, *running_jobs(broker, each)])
             await asyncio.sleep(0)
     letters = broker.group_configs.of(group_id).dead_letter_topic
-    may_count = bool(letters) and context.allows_silently(DESCRIBE_TOPIC, letters)
-    return ShareStatus(
-        list(statuses.values()), jobs, letter_count(broker, letters) if may_count else None
-    )
+    if letters and context.allows_silently(DESCRIBE_TOPIC, letters):
+        return ShareStatus(list(statuses.values()), jobs, letters, letter_count(broker, letters))
+    return ShareStatus(list(statuses.values()), jobs, None, None)

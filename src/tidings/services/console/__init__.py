@@ -10,8 +10,8 @@
   such changes for the planners of `tidings.client.changes`.
 - `live` reads new records. `record_views` formats the records that a search selects, and `content`
   renders their keys and values. `schema_decoding` decodes keys and values that have a schema.
-- `producer` sends one record, `upload` sends the rows of a file, and `resending` sends
-  existing records again. `guarding` reads the user's choices for all three.
+- `producer` sends one record, `upload` sends the rows of a file, and `resending` sends or
+  discards existing records. `guarding` reads the user's choices for all three.
 - `cache` caches slow results. `group_lag` reads a group's lag, and `lag_history` samples it while
   the console is open.
 - `responses` has helpers for requests and responses.

@@ -247,15 +247,16 @@ async def _count_for_resending(
 ) -> AsyncIterator[Line]:
     await check_id(cluster, request)
     spans = await _stable_spans(cluster, request)
-    async for line in resending.preview(_matches(cluster, schemas, request, spans, _for_resending)):
+    letters = _matches(cluster, schemas, request, spans, _for_resending)
+    async for line in resending.preview(cluster, request, letters):
         yield line
 
 
 def _for_resending(
     _schemas: Schemas, _topic: str, _formats: RecordFormats, letter: Letter
-) -> resending.Letter | None:
+) -> Letter | None:
     """Leave out the records of aborted and open transactions, whatever the search asks for."""
-    return None if letter.record.transaction else resending.letter_of(letter.record)
+    return None if letter.record.transaction else letter
 
 
 async def _stable_spans(cluster: Cluster, request: Request) -> dict[int, range]:

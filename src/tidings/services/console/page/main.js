@@ -8,7 +8,6 @@ import { closeMenus, h, IS_READ_ONLY, say } from "./shared/dom.js";
 import { TIME_ZONE, zoneName } from "./shared/format.js";
 import { nameIn } from "./shared/names.js";
 import { go, walk } from "./shared/navigate.js";
-import { eraseOldCorrections } from "./topics/sending/old_accounts.js";
 
 const RETRY_MS = 2000;
 
@@ -111,4 +110,3 @@ about().then(
   () => {},
 );
 show();
-eraseOldCorrections();

@@ -5,6 +5,7 @@ import { changing, copy, h } from "../../shared/dom.js";
 import { count, fullTime, moment, size } from "../../shared/format.js";
 import { inBlocks, pretty } from "../../shared/json.js";
 import { sendRecord } from "../sending/produce.js";
+import { discard } from "../sending/resend.js";
 import { decodedNumber, failureSummary, shortReason } from "./failure.js";
 import { around, firstLine, marked } from "./marks.js";
 
@@ -116,6 +117,8 @@ function actions(record, topic) {
     "p",
     { class: "buttons" },
     !record.transaction && sendButton("Send to…", false, record.failure && "primary"),
+    record.failure &&
+      changing(h("button", { onclick: () => discard(topic, { record }) }, "Discard…")),
     sendButton("Produce again…", true),
     !record.missing && h("button", { onclick: () => copy(record.value.text) }, "Copy value"),
     h("button", { onclick: async () => copy(await recordLine(topic.name, record)) }, "Copy record"),

@@ -3,7 +3,7 @@
 import { changing, choice, h } from "../../shared/dom.js";
 import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "../../shared/format.js";
 import { settled } from "../../shared/navigate.js";
-import { resend } from "../sending/resend.js";
+import { discard, resend } from "../sending/resend.js";
 import { downloads } from "./downloads.js";
 import { fieldList } from "./fields.js";
 
@@ -101,9 +101,13 @@ export function recordTools(topic, wanted, { change, live, shown }) {
   );
 
   const send = changing(h("button", { onclick: () => resend(topic, askedOf(wanted)) }));
+  const giveUp = changing(
+    h("button", { hidden: true, onclick: () => discard(topic, { query: askedOf(wanted) }) }),
+  );
 
   function fit() {
     send.textContent = `Send ${selectionOf(wanted).toLowerCase()} to…`;
+    giveUp.textContent = `Discard ${selectionOf(wanted).toLowerCase()}…`;
     where.hidden = !wanted.find;
     time.hidden = wanted.order !== "time";
     offset.hidden = wanted.order !== "offset";
@@ -133,6 +137,7 @@ export function recordTools(topic, wanted, { change, live, shown }) {
         { class: "end" },
         live,
         send,
+        giveUp,
         downloads(topic, {
           selection: () => selectionOf(wanted),
           query: () => ({ ...askedOf(wanted), id: topic.id }),
@@ -145,6 +150,7 @@ export function recordTools(topic, wanted, { change, live, shown }) {
     learn(records) {
       fields.learn(records);
       if (records.some((each) => each.transaction)) committed.hidden = false;
+      if (records.some((each) => each.failure)) giveUp.hidden = false;
     },
   };
 }

@@ -4,7 +4,7 @@ import { h } from "../../shared/dom.js";
 import { count, moment, plural } from "../../shared/format.js";
 import { remember } from "../../shared/navigate.js";
 import { onTopic, reasonOf } from "../../shared/rights.js";
-import { ledgerNotices } from "../sending/notices.js";
+import { accountNotice } from "../sending/notices.js";
 import { follow } from "./live.js";
 import { originalNote } from "./original.js";
 import { recordList } from "./record_list.js";
@@ -159,8 +159,7 @@ export async function showRecords(place, signal, topic) {
 
   const onProduced = ({ detail }) => detail === topic.name && !isLive && start();
   document.addEventListener("produced", onProduced, { signal });
-  const notices = await ledgerNotices(topic, signal, list.mark);
-  if (signal.aborted) return;
+  const notices = accountNotice(topic, signal, list);
   place.append(notices, tools.element, note, progress, list.element, more);
   start();
   return () => {

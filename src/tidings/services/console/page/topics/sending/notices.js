@@ -1,84 +1,83 @@
-// What the page of a topic shows of its ledger: unfinished sendings, and which records were sent.
+// What the page of a topic shows of the cluster's account: which records were sent or discarded.
 
-import { form } from "../../shared/dialogs.js";
-import { changing, h } from "../../shared/dom.js";
-import { moment, plural } from "../../shared/format.js";
-import { sendingForm, summaryOf } from "./account.js";
-import {
-  checkDestination,
-  IN_DOUBT,
-  offsetsOf,
-  REMEMBERED,
-  SENT,
-  update,
-  watch,
-} from "./ledger.js";
-import { adoptOldAccounts } from "./old_accounts.js";
-import { has, sizeOf } from "./ranges.js";
-import { dismiss, lacksCorrection } from "./sendings.js";
+import { get, topicPath } from "../../shared/api.js";
+import { h } from "../../shared/dom.js";
+import { plural } from "../../shared/format.js";
+import { describePlace } from "./sending_form.js";
+import { DISCARDED, IN_DOUBT } from "./sendings.js";
 
-/**
- * Return the lines above the records, which stay current until `signal` is aborted.
- *
- * After each change, `onMarks` gets a function that returns the marks of a record.
- */
-export async function ledgerNotices(topic, signal, onMarks) {
-  const element = h("div", {});
-  const checked = new Set();
-  await adoptOldAccounts(topic);
-  await watch(topic, signal, (ledger) => {
-    const sendings = [...ledger.sendings.values()];
-    const names = new Set([
-      ...ledger.destinations.keys(),
-      ...sendings.map(({ query }) => query.to),
-    ]);
-    for (const to of names) {
-      // A destination that cannot be described keeps its marks.
-      if (!checked.has(to)) checkDestination(topic, to).catch(() => {});
-      checked.add(to);
+const REFRESH_MS = 3000;
+
+/** The number of records whose marks one request asks for. Its address must stay short. */
+const MARKS_MAX = 100;
+
+const letterOf = ({ partition, offset, job_id: jobId }) =>
+  [partition.toString(16), offset.toString(16), jobId ?? []].flat().join(".");
+
+/** The account of a topic. Its `marks` have the states and destinations of each of `records`. */
+export const accountOf = ({ name, id }, records) =>
+  get(topicPath(name, "/account"), { id, letters: records.map(letterOf).join() });
+
+const wordsOf = (state, to) =>
+  state === DISCARDED ? state : `${state} ${to ? `to ${to}` : "back"}`;
+
+/** Return the line above the records. It and the marks in `list` stay current until `signal`. */
+export function accountNotice({ name, id }, signal, list) {
+  const element = h("p", { class: "totals", hidden: true });
+  let [version, marks] = [undefined, new Map()];
+  let [isReading, isStale, isOver, hasTotals] = [false, false, false, false];
+
+  function marksOf(record) {
+    if (hasTotals && !marks.has(letterOf(record))) queueMicrotask(refresh);
+    return (marks.get(letterOf(record)) ?? []).map(([state, to]) => ({
+      words: wordsOf(state, to),
+      isCertain: state !== IN_DOUBT,
+    }));
+  }
+
+  async function read() {
+    const account = await accountOf({ name, id }, []);
+    [isOver, hasTotals] = [Boolean(account.problem), account.totals.length > 0];
+    const known = account.version === version ? marks : new Map();
+    const unknown = list.records().filter((record) => !known.has(letterOf(record)));
+    const isMarked = hasTotals || marks.size > 0;
+    for (let start = 0; isMarked && start < unknown.length; start += MARKS_MAX) {
+      const some = unknown.slice(start, start + MARKS_MAX);
+      const found = await accountOf({ name, id }, some);
+      for (const [index, record] of some.entries()) known.set(letterOf(record), found.marks[index]);
     }
-    const sets = [...names].flatMap((to) => {
-      const { sent, inDoubt } = offsetsOf(ledger, to);
-      return [
-        { offsets: sent, words: `${SENT} to ${to}`, isCertain: true },
-        { offsets: inDoubt, words: `${IN_DOUBT} to ${to}`, isCertain: false },
-      ].filter(({ offsets }) => offsets.length);
-    });
-    onMarks(({ partition, offset }) => sets.filter((set) => has(set.offsets, partition, offset)));
-    if (document.querySelector("dialog.sending[open]")) return;
-    const notices = sendings.map((sending) => notice(topic, sending));
-    element.replaceChildren(...notices, sets.length ? totals(topic, sets) : "");
-  });
-  return changing(element);
+    [version, marks] = [account.version, known];
+    const text = account.totals.map(describeTotal).join(" ");
+    if (element.textContent !== text) element.textContent = text;
+    element.hidden = !text;
+    if (isMarked && unknown.length) list.mark(marksOf);
+  }
+
+  async function refresh() {
+    isStale = isReading;
+    if (isReading || isOver || signal.aborted) return;
+    isReading = true;
+    // The page says by itself if the console is away, or if the topic has changed.
+    const hasRead = await read().then(
+      () => true,
+      (error) => {
+        isOver = !error.isPassing;
+        return false;
+      },
+    );
+    isReading = false;
+    if (isStale && hasRead) refresh();
+  }
+
+  const timer = setInterval(() => document.hidden || refresh(), REFRESH_MS);
+  signal.addEventListener("abort", () => clearInterval(timer));
+  document.addEventListener("accounted", refresh, { signal });
+  list.mark(marksOf);
+  refresh();
+  return element;
 }
 
-function notice(topic, sending) {
-  const title = `Sent from ${topic.name}`;
-  const open = () => sendingForm({ topic, title, action: "Continue", sending });
-  return h(
-    "p",
-    { class: "notice" },
-    h("span", { role: "status" }, `${moment(sending.startedMs, false)}: ${summaryOf(sending)}`),
-    h("button", { onclick: open }, lacksCorrection(sending) ? "Show" : "Continue…"),
-    h("button", { class: "quiet", onclick: () => dismiss(topic, sending) }, "Dismiss"),
-  );
-}
-
-function totals(topic, sets) {
-  const counts = sets.map(({ offsets, words }) => `${plural(sizeOf(offsets), "record")} ${words}`);
-  const forget = () =>
-    form({
-      title: `Forget what was sent from ${topic.name}?`,
-      fields: h("p", {}, "The next sending will include these records again."),
-      action: "Forget",
-      isDangerous: true,
-      keep: "Keep it",
-      act: () => update(topic, (ledger) => ledger.destinations.clear()),
-    });
-  return h(
-    "p",
-    { class: "totals" },
-    `${counts.join(", ")}. ${REMEMBERED} `,
-    h("button", { class: "quiet", onclick: forget }, "Forget…"),
-  );
+function describeTotal({ state, to, count, ranges }) {
+  const places = ranges.length ? ` (${ranges.map(describePlace).join("; ")})` : "";
+  return `${plural(count, "record")} ${wordsOf(state, to)}${places}.`;
 }

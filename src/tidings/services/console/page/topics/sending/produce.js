@@ -5,12 +5,13 @@ import { field, form } from "../../shared/dialogs.js";
 import { choice, h, say } from "../../shared/dom.js";
 import { produced } from "../../shared/navigate.js";
 import { onTopic } from "../../shared/rights.js";
-import { sendingForm } from "./account.js";
 import { contentInput } from "./content_input.js";
 import { headerRemoval, partitionerChoice, topicInput } from "./destination.js";
 import { headerLines } from "./header_lines.js";
-import { repetitionChoice } from "./repetition.js";
-import { begin } from "./sendings.js";
+import { accountOf } from "./notices.js";
+import { NOTHING_LEFT, repetitionChoice } from "./repetition.js";
+import { sendingForm } from "./sending_form.js";
+import { begin, DISCARDED, IN_DOUBT, SENT } from "./sendings.js";
 
 export async function produce(topic) {
   const known = await get(topicPath(topic, "/schemas"));
@@ -32,13 +33,14 @@ export async function produce(topic) {
 }
 
 /** Send a record back to where it came from, or, with `isCopy`, to its own topic as it is. */
-export async function sendRecord(topic, record, isCopy) {
+export async function sendRecord({ name, id }, record, isCopy) {
+  const topic = { name, id };
   // What the list shows is for reading. Only this line has the exact bytes.
   const inputs = recordInputs({}, record, JSON.parse(await recordLine(topic.name, record)));
   const { topics = [], indexes = [] } = record.failure ?? {};
-  const step = [[record.partition, record.offset, record.offset]];
-  const closing = new AbortController();
-  const repetition = repetitionChoice(topic, closing.signal);
+  const step = { partition: record.partition, spans: [[record.offset, record.offset]] };
+  const { marks, problem } = await accountOf(topic, [record]);
+  const repetition = repetitionChoice();
   // Producing a record to its own topic again is meant to repeat it.
   const isOwnCopy = () => isCopy && destination.value() === topic.name;
   const destination = topicInput(
@@ -46,13 +48,19 @@ export async function sendRecord(topic, record, isCopy) {
       inputs.partitioner.use(to);
       offerSchemas(to).catch(() => {}); // The user is still typing. `start` reports the error.
     },
-    () => repetition.use(destination.value(), isOwnCopy() ? [] : step),
+    () => repetition.use(destination.value(), states(), isOwnCopy() ? undefined : problem),
   );
+  function states() {
+    const holds = ([, to]) => !isOwnCopy() && ["", destination.value()].includes(to);
+    const marked = marks[0].filter(holds).map(([state]) => state);
+    const job = record.missing ? "missing" : record.doubt ? "doubtful" : "open";
+    return { [[SENT, DISCARDED, IN_DOUBT].find((state) => marked.includes(state)) ?? job]: 1 };
+  }
   async function offerSchemas(to) {
     const schemas = await get(topicPath(to, "/schemas"));
     if (to === destination.value()) inputs.offer(to, schemas);
   }
-  /** A record without a correction needs no content, so its sending survives a reload. */
+  /** A record without a correction needs no content, so anybody can complete its sending. */
   function changes() {
     const [edited, copies] = [inputs.entered(), inputs.copies()];
     const isSame =
@@ -67,7 +75,6 @@ export async function sendRecord(topic, record, isCopy) {
   if (!isCopy) remove();
   destination.suggest(isCopy ? [topic.name] : topics);
   const dialog = sendingForm({
-    topic,
     title: isCopy ? "Produce again" : "Send to a topic",
     fields: [
       destination.element,
@@ -82,15 +89,15 @@ export async function sendRecord(topic, record, isCopy) {
       const choices = { ...given, ...(await inputs.partitioner.query(to)) };
       if (inputs.dropsSchema()) choices.plain_json = 1;
       await offerSchemas(to);
-      const repeats = { again: repetition.again(), isCopy: isOwnCopy() };
-      return begin(topic, [step], { to, choices, ...repeats, ...changes() });
+      if (!repetition.needs(states())) throw new Error(NOTHING_LEFT);
+      const options = { ...repetition.options(), is_single: true, is_copy: isOwnCopy() };
+      return begin(topic, [step], { total: 1, to, choices, ...options, ...changes() });
     },
-    onSent(sending) {
+    onDone(sending) {
       dialog.close();
       say(`Record stored in ${sending.query.to}`);
     },
   });
-  dialog.addEventListener("close", () => closing.abort());
 }
 
 /** The inputs for the parts of a record and for its partition. `known` are the topic's schemas. */

@@ -1,20 +1,31 @@
-// Tells the user which of the chosen records were sent before, and offers to send them again.
+// Tells the user which of the chosen records would be left out, and offers to send them too.
 
 import { checkbox, h } from "../../shared/dom.js";
 import { plural } from "../../shared/format.js";
-import { settled } from "../../shared/navigate.js";
-import { checkDestination, offsetsOf, REMEMBERED, watch } from "./ledger.js";
-import { sizeOf, split } from "./ranges.js";
+import { DISCARDED, IN_DOUBT, SENT } from "./sendings.js";
+
+/** The option that includes the records in a state, and what the page says of them. */
+const STATES = {
+  [SENT]: ["again", "was", (to) => `already sent to ${to}`, "will arrive twice"],
+  [DISCARDED]: ["again", "was", () => "discarded", "will be sent"],
+  [IN_DOUBT]: ["repeats_doubts", "was", (to) => `possibly sent to ${to}`, "may arrive twice"],
+  doubtful: ["takes_newer", "has", () => "a newer original", "will be sent"],
+  missing: [undefined, "has", () => "no job"],
+};
+
+const PLURALS = { was: "were", has: "have" };
 
 /**
- * `use(to, ranges)` names the destination and the records. `onchange(count)` learns how many of
- * the records would be sent, and `again()` returns the user's choices.
+ * `use(to, counts, problem)` gives the destination, the number of records in each state, and the
+ * right that the user lacks, if any. `onchange()` follows each change of `total()`, the number of
+ * records to send. `options()` returns the user's choices.
  */
-export function repetitionChoice(topic, signal, onchange) {
-  let [ledger, to, ranges] = [undefined, "", undefined];
+export function repetitionChoice(onchange) {
+  let [to, counts, problem] = ["", {}, undefined];
   const boxes = {
-    sent: checkbox("Send again what was already sent", false, show),
-    inDoubt: checkbox("Send again what was possibly sent", false, show),
+    again: checkbox("Send again what was already sent or discarded", false, show),
+    repeats_doubts: checkbox("Send again what was possibly sent", false, show),
+    takes_newer: checkbox("Send the originals that are newer than their letters", false, show),
   };
   const fact = h("span", {});
   const element = h(
@@ -23,40 +34,40 @@ export function repetitionChoice(topic, signal, onchange) {
     fact,
     Object.values(boxes).map((box) => box.element),
   );
-  // The user may still be typing. The start of the sending reports the error.
-  const checkSoon = settled(() => to && checkDestination(topic, to).catch(() => {}));
+  const includes = (state) => state === "open" || Boolean(boxes[STATES[state][0]]?.isOn());
 
   function show() {
-    if (!ledger || !ranges) return;
-    const sets = offsetsOf(ledger, to);
-    const facts = [];
-    let total = sizeOf(ranges);
-    for (const [name, box] of Object.entries(boxes)) {
-      const size = sizeOf(split(ranges, sets[name]).inside);
-      box.element.hidden = !size;
-      if (!box.isOn()) total -= size;
-      const records = plural(size, "record was", "records were");
-      const [adverb, risk] = name === "sent" ? ["already", "will"] : ["possibly", "may"];
-      const fate = box.isOn() ? `${risk} arrive twice` : "will be left out";
-      if (size) facts.push(`${records} ${adverb} sent to ${to}, and ${fate}.`);
+    const facts = problem ? [problem] : [];
+    for (const box of Object.values(boxes)) box.element.hidden = true;
+    for (const [state, [option, verb, describe, risk]] of Object.entries(STATES)) {
+      if (!counts[state]) continue;
+      if (option) boxes[option].element.hidden = false;
+      const usual = state === IN_DOUBT ? "will not be stored twice" : "will be left out";
+      const records = plural(counts[state], `record ${verb}`, `records ${PLURALS[verb]}`);
+      facts.push(`${records} ${describe(to)}, and ${includes(state) ? risk : usual}.`);
     }
     fact.textContent = facts.join(" ");
     element.hidden = !facts.length;
-    onchange?.(total);
+    onchange?.();
   }
 
-  watch(topic, signal, (current) => {
-    ledger = current;
-    show();
-  });
   return {
-    element: [element, h("small", { class: "dim" }, REMEMBERED)],
-    use(newTo, newRanges) {
-      checkSoon();
+    element,
+    use(newTo, newCounts, newProblem) {
       if (newTo !== to) for (const box of Object.values(boxes)) box.set(false);
-      [to, ranges] = [newTo, newRanges];
+      [to, counts, problem] = [newTo, newCounts, newProblem];
       show();
     },
-    again: () => ({ sent: boxes.sent.isOn(), inDoubt: boxes.inDoubt.isOn() }),
+    /** Whether the server has anything to send or to name in a step with these counts. */
+    needs: (some) =>
+      Object.keys(some).some((state) => includes(state) || ![SENT, DISCARDED].includes(state)),
+    total: () =>
+      Object.entries(counts)
+        .filter(([state]) => includes(state) || state === IN_DOUBT)
+        .reduce((sum, [, size]) => sum + size, 0),
+    options: () =>
+      Object.fromEntries(Object.entries(boxes).map(([name, box]) => [name, box.isOn()])),
   };
 }
+
+export const NOTHING_LEFT = "Nothing is left to send, unless you choose “Send again”.";

@@ -1,46 +1,83 @@
-// Sends the matches of a search to a topic, such as dead letters to the topic that they came from.
+// Sends or discards the matches of a search, such as the dead letters of one failure.
 
-import { lines, topicPath } from "../../shared/api.js";
-import { h } from "../../shared/dom.js";
+import { get, lines, topicPath } from "../../shared/api.js";
+import { h, say } from "../../shared/dom.js";
 import { count, plural } from "../../shared/format.js";
-import { sendingForm } from "./account.js";
 import { headerRemoval, partitionerChoice, topicInput } from "./destination.js";
-import { repetitionChoice } from "./repetition.js";
-import { begin } from "./sendings.js";
+import { NOTHING_LEFT, repetitionChoice } from "./repetition.js";
+import { sendingForm } from "./sending_form.js";
+import { begin, tidyUp } from "./sendings.js";
+
+const NOT_COUNTED = "The records have not been counted yet.";
+
+/**
+ * Count the matches of a search while a dialog is open, and show the progress in `summary`.
+ *
+ * Return the `steps`, with what the server has found in all of them, or nothing after a failure.
+ */
+async function countMatches(topic, query, dialog, summary) {
+  const closing = new AbortController();
+  dialog.addEventListener("close", () => closing.abort());
+  const [path, steps] = [topicPath(topic.name, "/resend"), []];
+  let total = 0;
+  try {
+    for await (const some of lines(path, { ...query, id: topic.id }, closing.signal)) {
+      for (const line of some) {
+        if (line.is_complete) return { ...line, steps };
+        steps.push(line);
+        for (const size of Object.values(line.states[""])) total += size;
+      }
+      summary.textContent = `Counting… ${plural(total, "record")}`;
+    }
+    throw new Error("The connection ended before all records were counted.");
+  } catch (error) {
+    summary.textContent = error.message;
+  }
+}
 
 /** Count the matches of a search, and send them once the user agrees. */
-export async function resend(topic, query) {
+export async function resend({ name, id }, query) {
+  const topic = { name, id };
   const partitioner = partitionerChoice();
   const destination = topicInput(partitioner.use, compare);
   const removal = headerRemoval(true);
   const summary = h("p", { class: "verdict" }, "Counting…");
-  const closing = new AbortController();
-  const repetition = repetitionChoice(topic, closing.signal, describe);
-  const steps = [];
-  let found = { count: 0, topics: [], headers: [] };
-  let isCounted = false;
+  const repetition = repetitionChoice(describe);
+  let found;
+
+  const statesOf = ({ states }) =>
+    states[Object.hasOwn(states, destination.value()) ? destination.value() : ""];
 
   function compare() {
-    if (isCounted) repetition.use(destination.value(), steps.flat());
+    if (!found) return;
+    const counts = {};
+    for (const [state, size] of found.steps.flatMap((step) => Object.entries(statesOf(step)))) {
+      counts[state] = (counts[state] ?? 0) + size;
+    }
+    repetition.use(destination.value(), counts, found.problem);
   }
 
-  function describe(total) {
+  function describe() {
     const to = destination.value();
-    const words = [`${plural(total, "record")} will be sent${to ? ` to ${to}` : ""}.`];
-    for (const [name, named] of found.topics) {
-      if (name !== to) words.push(`${count(named)} came from ${name}.`);
+    const words = [`${plural(repetition.total(), "record")} will be sent${to ? ` to ${to}` : ""}.`];
+    for (const [origin, named] of found.topics) {
+      if (origin !== to) words.push(`${count(named)} came from ${origin}.`);
     }
     summary.textContent = words.join(" ");
   }
 
   async function start(choices) {
-    if (!isCounted) throw new Error("The records have not been counted yet.");
+    if (!found) throw new Error(NOT_COUNTED);
+    if (!found.steps.length) throw new Error("There are no records to send.");
     const to = destination.value();
+    const steps = found.steps.filter((step) => repetition.needs(statesOf(step)));
+    if (!steps.length) throw new Error([NOTHING_LEFT, ...(await tidyUp(topic))].join(" "));
     return begin(topic, steps, {
+      total: repetition.total(),
       to,
       choices: { ...choices, ...(await partitioner.query(to)) },
-      again: repetition.again(),
       removes_headers: removal.isOn(),
+      ...repetition.options(),
     });
   }
 
@@ -48,7 +85,6 @@ export async function resend(topic, query) {
     "Records keep their key and value, and get the current time. " +
     "Those of aborted and open transactions are left out.";
   const dialog = sendingForm({
-    topic,
     title: "Send to a topic",
     fields: [
       destination.element,
@@ -61,24 +97,36 @@ export async function resend(topic, query) {
     action: "Send",
     start,
   });
-  dialog.addEventListener("close", () => closing.abort());
-
-  try {
-    for await (const some of lines(topicPath(topic.name, "/resend"), query, closing.signal)) {
-      for (const line of some) {
-        isCounted = Boolean(line.is_complete);
-        if (isCounted) break;
-        found = line;
-        steps.push(line.step);
-      }
-      summary.textContent = `Counting… ${plural(found.count, "record")}`;
-    }
-    if (!isCounted) throw new Error("The connection ended before all records were counted.");
-  } catch (error) {
-    summary.textContent = error.message;
-    return;
-  }
+  found = await countMatches(topic, query, dialog, summary);
+  if (!found) return;
   removal.list(found.headers);
-  destination.suggest(found.topics.map(([name]) => name));
+  destination.suggest(found.topics.map(([origin]) => origin));
   compare();
+}
+
+/** Discard one `record`, or else the matches of a search, once the user agrees. */
+export async function discard({ name, id }, { record, query }) {
+  const topic = { name, id };
+  const consequence = await get(topicPath(name, "/discard"));
+  const summary = h("p", { class: "verdict" }, "Counting…");
+  let steps;
+  const total = () => steps.reduce((sum, { open }) => sum + open, 0);
+  const dialog = sendingForm({
+    title: `Discard letters of ${name}?`,
+    fields: [h("p", {}, consequence), summary],
+    action: "Discard",
+    isDangerous: true,
+    start() {
+      if (!steps) throw new Error(NOT_COUNTED);
+      return begin(topic, steps, { total: total() });
+    },
+    onDone() {
+      dialog.close();
+      say(`${plural(total(), "letter")} discarded`);
+    },
+  });
+  steps = record
+    ? [{ partition: record.partition, spans: [[record.offset, record.offset]], open: 1 }]
+    : (await countMatches(topic, query, dialog, summary))?.steps.filter(({ open }) => open);
+  if (steps) summary.textContent = `${plural(total(), "letter")} will be discarded.`;
 }
