@@ -8,6 +8,7 @@ from unittest.mock import patch
 
 from click.testing import CliRunner
 
+from tests.support.cli.defaults import with_defaults
 from tidings.cli import main
 from tidings.cli.applications import search_launcher
 from tidings.cli.applications.trouble.command import trouble
@@ -61,12 +62,15 @@ def refusal(words: Sequence[str]) -> str:
 def refused_remedies(words: Sequence[str], output: str) -> dict[str, str]:
     """Add each option in an output to the arguments that caused it, and return the errors."""
     flags = {name for p in trouble.params if getattr(p, "is_flag", False) for name in p.opts}
+    lists = {name for p in trouble.params if p.multiple for name in p.opts}
     advice = re.sub(r"(?m)^ *(tidings trouble|Try) .*", "", output)
     options = dict.fromkeys(re.findall(r"(?<![\w-])--[a-z][a-z-]+", advice))
     assert options, output
     errors = {}
     for option in options:
         word = option if option in flags else f"{option}={_VALUES.get(option, 2)}"
-        if error := refusal([word, *words]):
+        # A user changes an option that has one value, and does not add it again.
+        kept = words if option in lists else with_defaults(words, [word])[:-1]
+        if error := refusal([word, *kept]):
             errors[option] = error
     return errors
