@@ -121,7 +121,7 @@ def test_long_value_of_an_old_row_is_refused(page, console, kafka, topic):
     assert not page.browser.run("Boolean(document.querySelector('.details, [aria-expanded=true]'))")
 
 
-@pytest.mark.parametrize("action", ["Send", "Upload"])
+@pytest.mark.parametrize("action", ["Send", "Send all", "Produce", "Upload"])
 @pytest.mark.extended
 def test_open_form_is_refused_each_time(page, console, kafka, topic, action):
     kafka.create_topic(destination := f"{topic}-copy")
@@ -129,6 +129,13 @@ def test_open_form_is_refused_each_time(page, console, kafka, topic, action):
         page.browser.run(f"{ROWS}[0].click()")
         page.click("Send to…")
         page.type("dialog input[name=to]", destination)
+    elif action == "Send all":
+        page.click("Send all records to…")
+        page.type("dialog input[name=to]", destination)
+        page.wait_for_text(f"will be sent to {destination}.")
+    elif action == "Produce":
+        page.click("Produce")
+        page.type("textarea[name=value]", "1")
     else:
         page.click("⋯")
         page.click("Upload a file…")

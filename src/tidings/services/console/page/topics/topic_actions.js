@@ -17,7 +17,7 @@ export function topicActions(topic) {
     h(
       "div",
       { class: "actions" },
-      h("button", { class: "primary", onclick: () => produce(topic.name) }, "Produce"),
+      h("button", { class: "primary", onclick: () => produce(topic) }, "Produce"),
       menu("More actions", "⋯", [
         h("button", { onclick: () => upload(topic) }, "Upload a file…"),
         h("button", { onclick: () => addPartitions(topic) }, "Add partitions…"),

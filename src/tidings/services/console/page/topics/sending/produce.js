@@ -13,7 +13,7 @@ import { NOTHING_LEFT, repetitionChoice } from "./repetition.js";
 import { sendingForm } from "./sending_form.js";
 import { begin, DISCARDED, IN_DOUBT, SENT } from "./sendings.js";
 
-export async function produce(topic) {
+export async function produce({ name: topic, id }) {
   const known = await get(topicPath(topic, "/schemas"));
   const inputs = recordInputs(known);
   inputs.partitioner.use(topic);
@@ -25,7 +25,7 @@ export async function produce(topic) {
     doubt: "The record may have been stored. Look for it first, or it may be stored twice.",
     async act() {
       const query = await inputs.partitioner.query(topic);
-      await send("POST", topicPath(topic, "/records"), query, inputs.entered());
+      await send("POST", topicPath(topic, "/records"), { ...query, id }, inputs.entered());
       say("Record stored");
       produced(topic);
     },
