@@ -76,6 +76,18 @@ def test_subject_is_registered_reloaded_configured_and_deleted(browser, setup):
         page.wait_for_text(f"Deleted 1 version of {name}.")
 
 
+def test_record_links_to_its_subject(browser):
+    with secured_or_open(has_acls=False) as (kafka, console, _):
+        topic = new_topic(kafka)
+        register(browser, console, "..")
+        value = {"text": "7", "subject": "..", "version": 1}
+        console.send("POST", f"topics/{topic}/records", {"value": value})
+        page = visit(browser, console, f"/topics/{topic}")
+        page.wait_for("(document.querySelector('.row').click(), true)")
+        page.wait_for("(document.querySelector('.details dd a').click(), true)")
+        assert_shows(page, "..", "Avro · id")
+
+
 def test_users_client_ids_and_transactions_are_changed_by_name(browser, setup):
     kafka, console = setup
     topic = new_topic(kafka)

@@ -4,6 +4,7 @@ import { get, recordLine, topicPath, url } from "../../shared/api.js";
 import { changing, copy, h } from "../../shared/dom.js";
 import { count, fullTime, moment, size } from "../../shared/format.js";
 import { inBlocks, pretty } from "../../shared/json.js";
+import { pageOf } from "../../shared/names.js";
 import { sendRecord } from "../sending/produce.js";
 import { discard } from "../sending/resend.js";
 import { decodedNumber, failureSummary, shortReason } from "./failure.js";
@@ -150,7 +151,7 @@ const code = (content) => h("code", { class: kindOf(content) }, textOf(content))
 
 function schemaOf({ schema, subject, version }) {
   if (!subject) return schema;
-  return h("a", { href: `/schemas/${encodeURIComponent(subject)}?version=${version}` }, schema);
+  return h("a", { href: `${pageOf("schemas", subject)}?version=${version}` }, schema);
 }
 
 function body(value) {
