@@ -1,4 +1,4 @@
-"""The page of a subject or group shows what is stored, also after a change elsewhere."""
+"""The page of a topic, subject or group shows what is stored, also after a change elsewhere."""
 
 import pytest
 
@@ -60,6 +60,16 @@ def test_deleted_subject_gives_way_to_a_notice(browser, setup):
         "whole",
         "This subject has been deleted.",
     ]
+
+
+def test_deleted_topic_gives_way_to_a_notice(browser, setup):
+    kafka, console = setup
+    topic = new_topic(kafka, 3)
+    page = visit(browser, console, f"/topics/{topic}")
+    page.wait_for_text("As of")
+    console.send("DELETE", f"topics/{topic}")
+    page.wait_for_text("This topic has been deleted.")
+    assert "Produce" not in page.text()
 
 
 def test_deleted_group_gives_way_to_a_notice_until_it_returns(browser, setup):

@@ -1,4 +1,4 @@
-// Pages whose group or subject is deleted while they are open.
+// Pages whose topic, group or subject is deleted while they are open.
 
 import { h } from "./dom.js";
 

@@ -9,6 +9,7 @@ import { count, duration, plural, rate, size } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
 import { go } from "../shared/navigate.js";
 import { partLinks } from "../shared/parts.js";
+import { whilePresent } from "../shared/presence.js";
 import { limitedNote, onTopic, withRight } from "../shared/rights.js";
 import { table } from "../shared/table.js";
 import { showTable } from "./iceberg.js";
@@ -60,13 +61,14 @@ async function show(main, signal, name, path) {
   figures.textContent = factsOf(topic);
   const refresh = await part.show(place, signal, topic);
   let isFirst = true;
-  await keepFresh(signal, REFRESH_S, async () => {
+  const load = whilePresent(main, "This topic", async () => {
     if (!isFirst) await topic.load();
     isFirst = false;
     if (topic.isReplaced) return;
     figures.textContent = factsOf(topic);
     await refresh?.();
   });
+  await keepFresh(signal, REFRESH_S, load);
 }
 
 function replacementNotice(name) {
