@@ -17,6 +17,7 @@ from tidings.cli.client_options import (
 )
 from tidings.cli.completion import queue_argument
 from tidings.cli.output import say, say_json, say_table, warn
+from tidings.cli.settings.values import PARTITION_COUNT
 from tidings.client import admin
 from tidings.client.changes.queues import plan_creation, plan_queue_alteration, plan_queue_deletion
 from tidings.client.cluster import Cluster
@@ -37,7 +38,7 @@ def _sizing_options[Command: Callable[..., object]](command: Command) -> Command
     )
     partitions = click.option(
         "--partitions",
-        type=click.IntRange(min=1),
+        type=PARTITION_COUNT,
         help="The partition count. With one, the default, any idle worker gets the next job.",
     )
     return per_poll(partitions(command))
