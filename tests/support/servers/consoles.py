@@ -132,7 +132,8 @@ def reverse_proxy(url: str, prefix: str, *, strips: bool) -> Iterator[str]:
                     upstream.request("GET", self.path, headers={"X-Forwarded-Prefix": prefix})
                 response = upstream.getresponse()
                 self.send_response(response.status)
-                self.send_header("Content-Type", response.headers["Content-Type"])
+                for name in ("Content-Type", "Cache-Control"):
+                    self.send_header(name, response.headers[name])
                 self.end_headers()
                 self.wfile.write(response.read())
 
