@@ -2,6 +2,7 @@
 
 import { h } from "../shared/dom.js";
 import { count, duration } from "../shared/format.js";
+import { pageOf } from "../shared/names.js";
 import { table } from "../shared/table.js";
 
 const COLUMNS = [
@@ -44,6 +45,6 @@ function workerOf({ client_id, host }) {
 
 function jobLink({ topic, partition, offset }) {
   const query = new URLSearchParams({ order: "offset", partition, offset });
-  const href = `/topics/${encodeURIComponent(topic)}?${query}`;
+  const href = `${pageOf("topics", topic)}?${query}`;
   return h("a", { href }, `${topic}, partition ${partition}, offset ${offset}`);
 }

@@ -7,6 +7,7 @@ import { showConfigs } from "../shared/configs.js";
 import { h } from "../shared/dom.js";
 import { count, duration, plural, rate, size } from "../shared/format.js";
 import { keepFresh } from "../shared/freshness.js";
+import { pageOf } from "../shared/names.js";
 import { go } from "../shared/navigate.js";
 import { partLinks } from "../shared/parts.js";
 import { whilePresent } from "../shared/presence.js";
@@ -50,7 +51,7 @@ async function show(main, signal, name, path) {
   };
   const figures = h("p", { class: "figures" });
   const place = h("section");
-  const base = `/topics/${encodeURIComponent(name)}`;
+  const base = pageOf("topics", name);
   main.append(
     h("div", { class: "title" }, h("h1", {}, name), topicActions(topic)),
     notice,
@@ -124,8 +125,7 @@ async function showReaders(place, signal, topic) {
 }
 
 async function showPartitions(place, _signal, topic) {
-  const address = ({ partition }) =>
-    `/topics/${encodeURIComponent(topic.name)}?partition=${partition}`;
+  const address = ({ partition }) => `${pageOf("topics", topic.name)}?partition=${partition}`;
   const column = (head, value, cell = count) => ({
     head,
     cell: (each) => cell(value(each)),

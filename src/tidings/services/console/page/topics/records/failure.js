@@ -2,6 +2,7 @@
 
 import { h } from "../../shared/dom.js";
 import { count, fullTime, plural } from "../../shared/format.js";
+import { pageOf } from "../../shared/names.js";
 import { originalQuery } from "./original.js";
 
 const REASON_CHARACTERS_MAX = 200;
@@ -49,7 +50,7 @@ function placeOf(origin, letterMs) {
   const query = originalQuery(origin, letterMs);
   const isExact = partition !== undefined && offset !== undefined;
   return [
-    h("a", { href: `/topics/${encodeURIComponent(topic)}${isExact ? `?${query}` : ""}` }, topic),
+    h("a", { href: `${pageOf("topics", topic)}${isExact ? `?${query}` : ""}` }, topic),
     partition !== undefined && `, partition ${partition}`,
     offset !== undefined && `, offset ${count(offset)}`,
     ms !== undefined && `, written ${fullTime(ms)}`,

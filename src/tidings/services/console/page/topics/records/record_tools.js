@@ -1,5 +1,6 @@
 // The tools above the records of a topic: what to find, where to begin, and downloads.
 
+import { numberInput } from "../../shared/dialogs.js";
 import { changing, choice, h } from "../../shared/dom.js";
 import { hourAgo, localTime, TIME_ZONE, utcOffset, zoneName } from "../../shared/format.js";
 import { settled } from "../../shared/navigate.js";
@@ -78,9 +79,7 @@ export function recordTools(topic, wanted, { change, live, shown }) {
     value: wanted.time && localTime(Number(wanted.time)),
     onchange: () => change({ time: time.value ? new Date(time.value).getTime() : "" }),
   });
-  const offset = h("input", {
-    type: "number",
-    min: 0,
+  const offset = numberInput({
     placeholder: "Offset",
     "aria-label": "From this offset",
     value: wanted.offset,
