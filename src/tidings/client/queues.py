@@ -88,9 +88,15 @@ async def queue_of_letters(cluster: Cluster, topic: str) -> str | None:
     queue = Queue(topic.removeprefix(LETTER_PREFIX))
     if queue.letter_topic != topic or name_refusal(queue.name):
         return None
-    found = await own_configs(cluster, queue)
-    is_own = found.group.get(LETTER_TOPIC) == topic and is_queue(queue.name, found.topic or {})
-    return queue.name if is_own else None
+    try:
+        await check_queue(
+            cluster, queue.name
+        )  # Older Kafka brokers cannot describe a group's configs.
+    except NoQueue:
+        return None
+    return (
+        queue.name if (await own_configs(cluster, queue)).group.get(LETTER_TOPIC) == topic else None
+    )
 
 
 async def job_states(cluster: Cluster, name: str) -> ShareStatus:
