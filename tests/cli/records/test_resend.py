@@ -3,6 +3,8 @@
 import json
 import re
 import shlex
+from contextlib import nullcontext
+from functools import partial
 from random import Random
 
 import pytest
@@ -11,6 +13,7 @@ from kafka import KafkaConsumer, OffsetAndMetadata, TopicPartition
 
 from tests import ROOT
 from tests.support.dead_letters import spring_place
+from tidings.client.loading.loader import Loader
 from tidings.client.resending import account, sender, steps
 from tidings.client.resending.account import LetterAccount
 from tidings.client.resending.entries import TOPIC
@@ -287,6 +290,14 @@ def test_queue_is_purged_up_to_its_first_open_letter(run, kafka):
     assert entries(kafka) == {}
 
 
+def test_queue_does_not_count_another_letter_of_a_job_that_has_gone_back(run, kafka):
+    run("queues", "create", "payments", "--yes")
+    twins = [spring_letter(b"0", 0, group) for group in (b"first", b"second")]
+    kafka.append("dlq.payments", [twins[0], letter(1), twins[1]])
+    run("resend", "dlq.payments", "--count", "1", "--yes")
+    assert json.loads(run("queues", "describe", "payments", "--json").stdout)["dead"] == 1
+
+
 def test_letters_of_an_ordinary_topic_are_not_purged(run, kafka):
     kafka.create_topic("dlq.payments")
     kafka.append("dlq.payments", [letter(0)])
@@ -349,4 +360,41 @@ def test_step_that_has_lost_a_letter_is_not_repeated(run, kafka, monkeypatch):
     killed_at_write(run, monkeypatch, 2, is_stored=False)
     run("topics", "purge", "dead", "--partition", "0", "--before", "1", "--yes")
     assert "--in-doubt" in run("resend", "dead", "--yes", status=1).stderr
+    assert numbers(kafka) == [0, 1]
+
+
+def test_step_is_not_repeated_after_its_keys_have_got_other_partitions(run, kafka, monkeypatch):
+    origin = [("kafka_dlt-original-topic", b"payments")]
+    kafka.append("dead", [NewRecord(b"%d" % n, b"%d" % n, origin) for n in range(20)], partition=0)
+    killed_at_write(run, monkeypatch, 2, is_stored=False)
+    run("topics", "alter", "payments", "--partitions", "5")
+    options = ["--partitioner", "murmur2", "--yes"]
+    assert "--in-doubt" in run("resend", "dead", *options, status=1).stderr
+    assert sorted(numbers(kafka)) == [*range(20)]
+
+
+def test_step_without_an_idempotent_producer_is_not_repeated(run, kafka, monkeypatch):
+    kafka.append("dead", [letter(0), letter(1)], partition=0)
+    with kafka.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED"):
+        killed_at_write(run, monkeypatch, 2, is_stored=False)
+    assert "--in-doubt" in run("resend", "dead", "--yes", status=1).stderr
+    assert numbers(kafka) == [0, 1]
+
+
+def test_claim_outlasts_a_lost_response_and_a_refused_repetition(run, kafka, monkeypatch):
+    kafka.append("dead", [letter(0), letter(1)], partition=0)
+    send = Loader.send
+    faults = [
+        partial(kafka.cut_before_reply, "Produce"),
+        partial(kafka.fail, "Produce", "TOPIC_AUTHORIZATION_FAILED"),
+    ]
+
+    async def send_with_fault(*arguments):
+        with faults.pop(0)() if faults else nullcontext():
+            await send(*arguments)
+
+    monkeypatch.setattr(Loader, "send", send_with_fault)
+    monkeypatch.setattr(sender, "PATIENCE_MS", 0)
+    for status in (1, 1, 0):
+        run("resend", "dead", "--yes", status=status)
     assert numbers(kafka) == [0, 1]

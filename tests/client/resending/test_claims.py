@@ -12,6 +12,18 @@ from tidings.client.resending.tally import Tally
 LETTERS = range(3)
 
 
+def new_claim(producer_id, offsets):
+    return Entry(
+        state=IN_DOUBT,
+        to="jobs",
+        source=Source("", ""),
+        partition=0,
+        spans=spans_of(offsets),
+        last_time_ms=None,
+        attempt=Attempt((producer_id, 0, 0), 0, 0, "", True, False, ""),
+    )
+
+
 class Model:
     """Senders that yield between two requests, on a log that may be compacted at any time."""
 
@@ -37,15 +49,7 @@ class Model:
         if claims and self.rng.random() < 0.5:
             claim = msgspec.structs.replace(self.rng.choice(claims).entry, is_repetition=True)
         else:
-            claim = Entry(
-                state=IN_DOUBT,
-                to="jobs",
-                source=Source("", ""),
-                partition=0,
-                spans=spans_of(self.rng.sample(LETTERS, self.rng.randint(1, 2))),
-                last_time_ms=None,
-                attempt=Attempt((number, 0, 0), 0, 0, "", True, False, ""),
-            )
+            claim = new_claim(number, self.rng.sample(LETTERS, self.rng.randint(1, 2)))
         offsets = [*offsets_in(claim.spans)]
         yield
         self.log.append((key, claim))
@@ -88,3 +92,11 @@ def test_letter_is_stored_by_one_producer_and_never_looks_open_afterwards():
             assert tally.state_of(Mark(0, offset), "jobs"), seed
         repetitions += model.repetitions
     assert repetitions > 100
+
+
+def test_letters_that_stay_in_doubt_stop_even_an_earlier_claim():
+    claim, tally = new_claim(1, [0]), Tally()
+    tally.apply("claim", claim)
+    assert tally.holds("claim", [Mark(0, 0)])
+    tally.apply("rest of an older claim", msgspec.structs.replace(claim, attempt=None))
+    assert not tally.holds("claim", [Mark(0, 0)])

@@ -7,35 +7,36 @@ import time
 from collections import Counter
 from contextlib import ExitStack
 from random import Random
+from subprocess import PIPE
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.support.servers import brokers, dependencies
 from tests.support.servers.console_pages import Page
-from tests.support.servers.consoles import Console
+from tests.support.servers.consoles import running_console
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import skip_if_missing
 from tests.support.sweeps import sample
 
 pytestmark = [pytest.mark.extended, pytest.mark.real]
 
-JOBS = sample(6000, sweep=20_000)
+JOBS = sample(5000, sweep=15_000)
 PARTITIONS = 3
-VICTIMS = ["broker", "console", "page", "first", "second"] * sample(1, sweep=3)
+ROUNDS = sample(2, sweep=6)
 TIMEOUT_S = 600
 TIDINGS = [sys.executable, "-m", "tidings"]
 
 
 class Program:
-    """A command that can be killed, and started again."""
+    """A command that runs until it is killed."""
 
     def __init__(self, *arguments):
-        self._command = [*TIDINGS, *map(str, arguments)]
-        self.start()
+        command = [*TIDINGS, *map(str, arguments)]
+        self.process = subprocess.Popen(command, stdin=PIPE, stdout=PIPE, text=True)
 
-    def start(self):
-        self.process = subprocess.Popen(self._command, stdout=subprocess.PIPE, text=True)
+    def wait_for(self, text):
+        assert any(text in line for line in self.process.stdout)
 
     def kill(self):
         with self.process:
@@ -88,23 +89,38 @@ def records_of(address, topic):
 
 
 def arrived(consumer):
-    try:
-        partitions = (TopicPartition("orders", number) for number in range(PARTITIONS))
-        return sum(consumer.get_watermark_offsets(each, 1)[1] for each in partitions) - JOBS
-    except KafkaException:
-        return 0
+    partitions = (TopicPartition("orders", number) for number in range(PARTITIONS))
+    return sum(consumer.get_watermark_offsets(each, TIMEOUT_S)[1] for each in partitions) - JOBS
 
 
-def open_dialog(browser, console):
-    page = Page(browser, f"{console.url}/topics/orders-dlt")
-    page.click("Send all records to…")
-    page.wait_for_text("will be sent to orders.")
-
-
-CLICK = """(() => {
-  const go = document.querySelector("dialog [type=submit]");
-  if (!go.disabled && !go.hidden) go.click();
-})()"""
+def send_and_kill(browser, broker, rng):
+    """Let a page and two commands begin at the same moment. Kill all programs while they send."""
+    port, address = free_port(), broker.address
+    consumer = Consumer({"bootstrap.servers": address, "group.id": "g", "log_level": 0})
+    with ExitStack() as stack:
+        stack.callback(consumer.close)
+        console = Program("console", "--port", port, "--broker", address)
+        commands = [Program("resend", "orders-dlt", "--broker", address) for _ in range(2)]
+        for program in (console, *commands):
+            stack.callback(program.kill)
+        console.wait_for("is at")
+        page = Page(browser, f"http://127.0.0.1:{port}/topics/orders-dlt")
+        page.click("Send all records to…")
+        page.wait_for_text("will be sent to orders.")
+        for command in commands:
+            command.wait_for("Every group that reads")
+        before, deadline_s = arrived(consumer), time.perf_counter() + TIMEOUT_S
+        page.click("Send")
+        for command in commands:
+            command.process.stdin.write("yes\n")
+            command.process.stdin.flush()
+        while (count := arrived(consumer)) <= before < JOBS:
+            assert time.perf_counter() < deadline_s
+        for victim in rng.sample([broker, console, *commands], 4):
+            time.sleep(rng.uniform(0, 0.03))
+            victim.kill()
+    broker.start()
+    return count
 
 
 @pytest.mark.parametrize("seed", range(sample(1, sweep=3)))
@@ -112,45 +128,17 @@ CLICK = """(() => {
 def test_each_job_arrives_once_or_is_named_despite_kills(
     browser, tmp_path, record_property, kind, seed
 ):
-    rng, console_port = Random(seed), free_port()
-    console = Console(f"http://127.0.0.1:{console_port}")
+    rng = Random(seed)
     with ExitStack() as stack:
         with skip_if_missing():
             broker = KilledBroker(kind, tmp_path)
             stack.callback(broker.kill)
             fail_all_jobs(address := broker.address)
-        resend = ["resend", "orders-dlt", "--yes", "--broker", address]
-        server = Program("console", "--port", console_port, "--broker", address)
-        stack.callback(server.kill)
-        assert server.process.stdout.readline()
-        open_dialog(browser, console)
-        commands = {"first": Program(*resend), "second": Program(*resend)}
-        for command in commands.values():
-            stack.callback(command.kill)
-        consumer = Consumer({"bootstrap.servers": address, "group.id": "g", "log_level": 0})
-        stack.callback(consumer.close)
-        deadline_s = time.perf_counter() + TIMEOUT_S
-        for number, victim in enumerate(rng.sample(VICTIMS, len(VICTIMS)), 1):
-            while arrived(consumer) < number * JOBS // (2 * len(VICTIMS)):
-                assert time.perf_counter() < deadline_s
-                browser.run(CLICK)
-                for command in commands.values():
-                    if command.process.poll():
-                        command.kill()
-                        command.start()
-                time.sleep(rng.uniform(0, 0.02))
-            record_property("kill", f"{victim} after {arrived(consumer)} of {JOBS} jobs")
-            if victim == "page":
-                open_dialog(browser, console)
-                continue
-            program = {"broker": broker, "console": server, **commands}[victim]
-            program.kill()
-            program.start()
-            assert program is not server or server.process.stdout.readline()
-        last = subprocess.run([*TIDINGS, *resend], capture_output=True, text=True, check=False)
-        for command in commands.values():
-            command.process.wait(TIMEOUT_S)
-        totals = console.get("topics/orders-dlt/account")["totals"]
+        record_property("kills", [send_and_kill(browser, broker, rng) for _ in range(ROUNDS)])
+        resend = [*TIDINGS, "resend", "orders-dlt", "--yes", "--broker", address]
+        last = subprocess.run(resend, capture_output=True, text=True, check=False)
+        with running_console("--broker", address) as console:
+            totals = console.get("topics/orders-dlt/account")["totals"]
         arrivals = Counter(record["value"] for record in records_of(address, "orders"))
         letters = records_of(address, "orders-dlt")
     assert len(letters) == 2 * JOBS
