@@ -387,6 +387,7 @@ def test_claim_outlasts_a_lost_response_and_a_refused_repetition(run, kafka, mon
     faults = [
         partial(kafka.cut_before_reply, "Produce"),
         partial(kafka.fail, "Produce", "TOPIC_AUTHORIZATION_FAILED"),
+        partial(kafka.fail, "Produce", "REQUEST_TIMED_OUT"),
     ]
 
     async def send_with_fault(*arguments):
@@ -395,6 +396,19 @@ def test_claim_outlasts_a_lost_response_and_a_refused_repetition(run, kafka, mon
 
     monkeypatch.setattr(Loader, "send", send_with_fault)
     monkeypatch.setattr(sender, "PATIENCE_MS", 0)
-    for status in (1, 1, 0):
+    for status in (1, 1, 1, 0):
         run("resend", "dead", "--yes", status=status)
     assert numbers(kafka) == [0, 1]
+
+
+def test_step_that_has_timed_out_stays_in_doubt(run, kafka, monkeypatch):
+    kafka.append("dead", [letter(0)], partition=0)
+    send = Loader.send
+
+    async def time_out(*arguments):
+        with kafka.fail("Produce", "REQUEST_TIMED_OUT"):
+            await send(*arguments)
+
+    monkeypatch.setattr(Loader, "send", time_out)
+    assert "Run the command again" in run("resend", "dead", "--yes", status=1).stderr
+    assert [entry["state"] for entry in entries(kafka).values()] == ["possibly sent"]
