@@ -238,6 +238,16 @@ def test_account_holds_for_letters_that_were_copied_to_another_cluster(run, kafk
     assert numbers(kafka) == [0, 1]
 
 
+def test_unreadable_entry_stops_its_topic_until_it_is_removed(run, kafka):
+    kafka.append("dead", [letter(0), letter(1)], partition=0)
+    run("resend", "dead", "--count", "1", "--yes")
+    kafka.append(TOPIC, [NewRecord(b"?", key) for key in (b"dead/odd", b"dead-end/odd")])
+    assert "tombstone for the key dead/odd" in run("resend", "dead", "--yes", status=1).stderr
+    kafka.append(TOPIC, [NewRecord(None, b"dead/odd")])
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0, 1]
+
+
 def test_account_that_retention_would_delete_is_refused(run, kafka):
     kafka.create_topic(TOPIC)
     kafka.append("dead", [letter(0)], partition=0)

@@ -106,6 +106,7 @@ class LetterAccount:
         self._position = 0
         self._is_checked = False
         self._expiries: dict[str, dict[int, int]] = {}
+        self._unreadable: dict[str, str] = {}
         # What was taken over from the old group, and is not written yet. None until it is read.
         self._unsaved: dict[str, Entry] | None = None
 
@@ -120,9 +121,14 @@ class LetterAccount:
         Raises:
             AccountForbidden: The user may not read the account.
             Conflict: The letters' topic was created again.
+            InvalidRequest: An entry cannot be read.
         """
         with _needing("Read"):
             await self._read(cluster)
+        for key, problem in self._unreadable.items():
+            raise InvalidRequest(
+                f"{problem} Upgrade Tidings, or send a tombstone for the key {key}."
+            )
         # An entry is removed after its letters, so the topic must be looked at last.
         await self.check_source(cluster)
         self.starts = await admin.offsets(cluster, self.topic, self._leaders, admin.EARLIEST)
@@ -165,13 +171,12 @@ class LetterAccount:
     async def _apply(self, cluster: Cluster, record: ConsumedRecord) -> None:
         _, raw_key, value, _ = record.fields
         key = (raw_key or b"").decode(errors="replace")
+        self._unreadable.pop(key, None)
         try:
             entry = None if value is None else _decode(value)
         except msgspec.MsgspecError as error:
-            raise InvalidRequest(
-                f"Offset {record.offset} of {TOPIC} is no entry of the account: {error}. Upgrade "
-                f"Tidings, or send a tombstone for the key {key}."
-            ) from error
+            self._unreadable[key] = f"Offset {record.offset} of {TOPIC} is no valid entry: {error}."
+            return
         self._expiries.pop(key, None)
         if entry is not None:
             is_current = await self._is_current(cluster, entry)

@@ -3,7 +3,7 @@
 A key is the name of the letters' topic, a slash, and an id. Its value is an `Entry` in JSON.
 """
 
-from typing import Final, Literal, NamedTuple
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -58,7 +58,7 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
     to: str
     source: Source
     partition: int
-    spans: list[Span]
+    spans: Annotated[list[Span], msgspec.Meta(min_length=1)]
     last_time_ms: int | None
     """The timestamp of the last letter, which recognizes its topic where `source` cannot."""
     job_ids: list[int] = []
