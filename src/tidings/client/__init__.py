@@ -7,7 +7,8 @@ request over a `connection`.
   groups. `fetch_order` rotates the partitions of Fetch requests.
 - `marked_reader` reads past open transactions.
 - `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
-- `loading` sends many records to a topic. `resending` sends dead letters back, and keeps their account.
+- `loading` sends many records to a topic.
+- `resending` sends dead letters back, and keeps their account.
 - `idempotence` lets the producer retry.
 - `record_filter` selects records by conditions and full-text `search`. `filter_fields` checks the
   types of the fields in those conditions.
