@@ -20,7 +20,12 @@ from tests.support.servers import document_stores
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tests.support.trouble.forced_trouble import forced, kind_named
-from tests.support.trouble.remedies import completed_option, printed_option, shell_words
+from tests.support.trouble.remedies import (
+    completed_option,
+    printed_option,
+    shell_words,
+    with_last_values,
+)
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
     TABLE_OPTIONS,
@@ -66,7 +71,9 @@ def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def trouble(*words: str) -> Result:
-    return CliRunner().invoke(main, ["trouble", "--no-shrink", "--output=runs", *words])
+    return CliRunner().invoke(
+        main, ["trouble", "--no-shrink", "--output=runs", *with_last_values(words)]
+    )
 
 
 def search(step: str, *options: str) -> Result:

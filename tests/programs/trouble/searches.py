@@ -20,6 +20,7 @@ from tests.programs.chaos.command import print_line
 from tests.programs.trouble.selection import selected_runs
 from tests.programs.trouble.verdicts import Result, Verdict
 from tests.support.servers.dependencies import Missing
+from tests.support.trouble.remedies import with_last_values
 from tidings.cli.applications.trouble.session import FAILED, INCONCLUSIVE, PASSED
 
 SOUND = "sound"
@@ -98,7 +99,7 @@ def _search_once(
         "trouble",
         "--output=runs",
         "--no-shrink",
-        *arguments,
+        *with_last_values(arguments),
     ]
     started_s = time.perf_counter()
     with (folder / "output.txt").open("w", buffering=1) as output:

@@ -4,11 +4,12 @@ import re
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from unittest.mock import patch
 
+import click
 from click.testing import CliRunner
 
-from tests.support.cli.defaults import with_defaults
 from tidings.cli import main
 from tidings.cli.applications import search_launcher
 from tidings.cli.applications.trouble.command import trouble
@@ -52,6 +53,21 @@ def completed_option(output: str, advice: str, value: str = "") -> list[str]:
     return shell_words(f"{advice.rsplit(maxsplit=1)[-1]} {value}")
 
 
+def with_last_values(words: Sequence[str]) -> list[str]:
+    """Keep only the last value of each option that takes one, as a user who changes it would."""
+    names = {
+        name
+        for p in trouble.params
+        if isinstance(p, click.Option) and not (p.multiple or p.is_flag)
+        for name in p.opts
+    }
+    rest = iter(words)
+    groups = [[word, *islice(rest, None if word == "--" else word in names)] for word in rest]
+    found = [group[0].partition("=")[0] for group in groups]
+    is_changed = [name in names and name in found[n + 1 :] for n, name in enumerate(found)]
+    return [w for group, old in zip(groups, is_changed, strict=True) if not old for w in group]
+
+
 def refusal(words: Sequence[str]) -> str:
     """Return the error for a command line; empty if a search would begin."""
     with patch.object(search_launcher, "launched", side_effect=_Accepted), suppress(_Accepted):
@@ -62,15 +78,12 @@ def refusal(words: Sequence[str]) -> str:
 def refused_remedies(words: Sequence[str], output: str) -> dict[str, str]:
     """Add each option in an output to the arguments that caused it, and return the errors."""
     flags = {name for p in trouble.params if getattr(p, "is_flag", False) for name in p.opts}
-    lists = {name for p in trouble.params if p.multiple for name in p.opts}
     advice = re.sub(r"(?m)^ *(tidings trouble|Try) .*", "", output)
     options = dict.fromkeys(re.findall(r"(?<![\w-])--[a-z][a-z-]+", advice))
     assert options, output
     errors = {}
     for option in options:
         word = option if option in flags else f"{option}={_VALUES.get(option, 2)}"
-        # A user changes an option that has one value, and does not add it again.
-        kept = words if option in lists else with_defaults(words, [word])[:-1]
-        if error := refusal([word, *kept]):
+        if error := refusal(with_last_values([word, *words])):
             errors[option] = error
     return errors

@@ -23,6 +23,7 @@ from tests.support.trouble.remedies import (
     printed_option,
     refusal,
     refused_remedies,
+    with_last_values,
 )
 from tests.support.trouble.table_service import shorten_runs
 from tidings.cli import main
@@ -315,7 +316,7 @@ def test_printed_option_lets_a_search_with_requests_pass(
     words += ["--topic=orders", "--database=SHOP=shop.db"]
     command = [sys.executable, "-c", SLOW_API, str(port), *arguments]
     added = completed_option(CliRunner().invoke(main, [*words, *command]).output, advice, value)
-    result = CliRunner().invoke(main, [*words, *added, *command])
+    result = CliRunner().invoke(main, [*with_last_values([*words, *added]), *command])
     assert result.exit_code == 0, result.output
 
 

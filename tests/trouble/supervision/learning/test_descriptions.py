@@ -11,6 +11,7 @@ from click.testing import CliRunner, Result
 
 from tests.support.trouble.command_line import task_of_arguments
 from tests.support.trouble.forced_trouble import forced, kind_named
+from tests.support.trouble.remedies import with_last_values
 from tests.support.trouble.table_service import (
     CORRECT_STEP,
     TABLE_OPTIONS,
@@ -62,7 +63,9 @@ def short_runs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 def trouble(*options: str, step: str = CORRECT_STEP, reset: str = "earliest") -> Result:
     """Run the service without an input file."""
     arguments = ["--source=orders", "--key=id", "--output=runs", *options]
-    return CliRunner().invoke(main, ["trouble", *arguments, "--", *service(step, reset)])
+    return CliRunner().invoke(
+        main, ["trouble", *with_last_values(arguments), "--", *service(step, reset)]
+    )
 
 
 @pytest.mark.extended

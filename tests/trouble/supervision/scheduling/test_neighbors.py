@@ -19,7 +19,7 @@ from tests.support.servers import databases
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
 from tests.support.trouble import http_service
-from tests.support.trouble.remedies import printed_option
+from tests.support.trouble.remedies import printed_option, with_last_values
 from tests.support.trouble.table_service import expect_no_delayed_outputs, service, shorten_runs
 from tidings.cli import main
 from tidings.cli.applications.trouble.transcript import Forecast
@@ -70,7 +70,7 @@ def search(step: str, *options: str):
     Path("input").write_text("".join(json.dumps({"id": id_}) + "\n" for id_ in range(1, 5)))
     words = ["--input=orders=input", "--output=runs", "--no-shrink", "--runs=3"]
     words += ["--only=slow-answer", "--only=lost-acknowledgement", *options]
-    return CliRunner().invoke(main, ["trouble", *words, "--", *service(step)])
+    return CliRunner().invoke(main, ["trouble", *with_last_values(words), "--", *service(step)])
 
 
 def only_beside_others(statement: str) -> str:
