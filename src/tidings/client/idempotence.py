@@ -28,10 +28,6 @@ class Sequences:
         self._first: Stamp | None = None
         self._next = dict(stamps or {})
 
-    def stamps(self) -> dict[int, Stamp]:
-        """Return the stamps of the next batches, by partition."""
-        return dict(self._next)
-
     async def stamp(self, connection: Connection, partition: int) -> Stamp:
         """Return the stamp for a partition's next batch, or `NO_PRODUCER` if the cluster has none.
 
