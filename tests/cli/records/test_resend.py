@@ -278,6 +278,16 @@ def test_letters_that_the_last_release_has_sent_stay_sent(run, kafka, options):
     assert numbers(kafka) == [2, 5, 7, 6]
 
 
+def test_offsets_of_an_ordinary_group_do_not_count_as_sent(run, kafka):
+    kafka.append("dead", [letter(0)], partition=0)
+    run("consume", "dead", "--group", "monitoring", "--commit")
+    assert (
+        "Omit --group" in run("resend", "dead", "--group", "monitoring", "--yes", status=1).stderr
+    )
+    run("resend", "dead", "--yes")
+    assert numbers(kafka) == [0]
+
+
 def test_queue_is_purged_up_to_its_first_open_letter(run, kafka):
     def dead_and_left():
         described = json.loads(run("queues", "describe", "jobs", "--json").stdout)
@@ -363,6 +373,13 @@ def test_old_step_is_named_and_the_user_decides(run, kafka, monkeypatch, choice,
     for _ in range(2):
         run("resend", "dead", "--yes", "--in-doubt", choice)
     assert numbers(kafka) == [0, 1, 2, *again]
+
+
+def test_letters_in_doubt_are_named_beside_many_that_are_left_out(run, kafka, monkeypatch):
+    kafka.append("dead", [letter(0), *(letter(n, "gone") for n in range(30))], partition=0)
+    killed_at_write(run, monkeypatch, 2, is_stored=False)
+    monkeypatch.setattr(sender, "REPEAT_MS_MAX", -1)
+    assert "may have sent offsets 0 of" in run("resend", "dead", "--yes", status=1).stderr
 
 
 def test_step_that_has_lost_a_letter_is_not_repeated(run, kafka, monkeypatch):

@@ -46,6 +46,8 @@ def test_user_who_may_not_purge_a_queue_is_told(kafka):
     kafka.append("dlq.jobs", [b"0"])
     for topic, operation in ((TOPIC, "ALL"), ("dlq.jobs", "READ"), ("jobs", "WRITE")):
         kafka.allow("bob", operation, topic=topic)
+    preview = ["resend", "dlq.jobs", "--discard", "--dry-run", *login[:-1], "bob"]
+    assert "jobs are then lost" in CliRunner().invoke(main, preview).stdout
     assert "stay until they are purged" in resend(kafka, "--to", "jobs", topic="dlq.jobs")
     assert (len(kafka.records("jobs")), len(kafka.records("dlq.jobs"))) == (1, 1)
 

@@ -227,7 +227,7 @@ class _Run:
             await self._take(plan.steps(), plan, self._sending, is_discarding=is_discarding)
             doubts, self._doubts = self._doubts, []
             for _, step in doubts:
-                self._name(_describe_doubt(step))
+                warn(_describe_doubt(step))
             if doubts and self._sending.in_doubt is None and is_interactive():
                 question = "Send them again, or skip them?"
                 choice = click.prompt(question, type=click.Choice([SEND, SKIP]), err=True)

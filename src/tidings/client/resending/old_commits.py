@@ -46,10 +46,15 @@ async def old_account(
         raise
     found: dict[tuple[State, int], list[Span]] = {}
     for (_, number), (position, text) in commits.items():
+        # A reset leaves no metadata, but neither does a consumer, which has sent nothing back.
+        is_reset = not text and group is None
         try:
-            metadata = msgspec.json.decode(text or "{}", type=_Metadata)
+            metadata = _Metadata() if is_reset else msgspec.json.decode(text, type=_Metadata)
         except msgspec.MsgspecError as error:
-            raise InvalidRequest(f"The group {name} belongs to another program.") from error
+            raise InvalidRequest(
+                f"The group {name} has offsets that `tidings resend` has not committed. "
+                + ("Omit --group." if group else "Delete that group.")
+            ) from error
         found[SENT, number] = [(-1, position - 1), *_spans(position, metadata.sent)]
         found[IN_DOUBT, number] = _spans(position, metadata.step)
     return found

@@ -1,6 +1,6 @@
 """Deletes what is no longer needed after letters were sent or discarded."""
 
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from itertools import batched
 
 from kio.schema.errors import ErrorCode
@@ -42,9 +42,15 @@ async def tidy_up(cluster: Cluster, account: LetterAccount) -> list[str]:
 
 async def describe_discarding(cluster: Cluster, topic: str) -> str:
     """Say what becomes of the discarded letters of a topic."""
-    with suppress(BrokerRefused):  # Then `tidy_up` purges nothing either.
+    loss = "deletes discarded letters, and their jobs are then lost."
+    try:
         if queue := await queue_of_letters(cluster, topic):
-            return f"The queue {queue} deletes discarded letters, and their jobs are then lost."
+            return f"The queue {queue} {loss}"
+    except BrokerRefused as refused:
+        if refused.code not in _FORBIDDEN:
+            raise
+        # The next sender with more rights would purge them.
+        return f"You may not see whether {topic} belongs to a queue. A queue {loss}"
     return "Discarded letters stay in the topic, but later sendings leave them out."
 
 
