@@ -153,7 +153,8 @@ def test_rows_show_their_jobs_and_a_search_finds_a_key(browser, console, kafka):
     origin, letters = new_topics(kafka, jobs_of(3))
     purge(kafka, origin, 1)
     page = Page(browser, f"{console.url}/topics/{letters}")
-    rows = page.wait_for(f"{ROWS}.length === 3 && {ROWS}.map((row) => row.innerText)")
+    # A row has `content-visibility: auto`, so its `innerText` is empty until the next frame.
+    rows = page.wait_for(f"{ROWS}.length === 3 && {ROWS}.map((row) => row.textContent)")
     assert ("job-2" in rows[0], '{"n": 2}' in rows[0], "No job" in rows[2]) == (True,) * 3
     assert "null" not in "".join(rows)
     browser.run(f"{ROWS}[2].click()")

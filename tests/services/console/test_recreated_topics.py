@@ -178,7 +178,7 @@ def test_added_partitions_appear_in_the_menu_and_the_rows(page, console, kafka, 
     console.send("PATCH", f"topics/{topic}", {"partitions": 3})
     kafka.append(topic, [b"in the last"], partition=2)
     page.wait_for("document.querySelector('select[aria-label=Partition]').checkVisibility()")
-    assert page.browser.run("document.querySelector('.row .offset').innerText") == "0:2"
+    assert page.browser.run("document.querySelector('.row .offset').textContent") == "0:2"
     page.choose("Partition", "Partition 2")
     page.wait_for(f"{ROWS}.length === 1 && {ROWS}[0].innerText.includes('in the last')")
     menu = "document.querySelector('select[aria-label=Partition]')"
