@@ -195,7 +195,7 @@ class RecordFilter:
     def _refuse_value(self, record: ConsumedRecord, found: UnfitValue) -> None:
         if found.usual_type or not self._hints.allows_null(self._topic, found.path):
             position = record.partition, record.offset
-            self._refuse(found.describe(self._topic, *position, names_topic=False))
+            self._refuse(found.describe(self._topic, *position))
 
     def _refuse(self, message: str) -> None:
         if self._report is None:

@@ -110,6 +110,16 @@ def field_name(path: Path) -> str:
     return str(column) + "".join(map(_spelled, steps))
 
 
+def hint_text(path: Path, type_name: str) -> str:
+    """Return the hint that gives a field a type, or "" for a field inside the entries of a map."""
+    inner = path[path.index(ItemStep.MAP) :] if ItemStep.MAP in path else ()
+    for step in reversed(inner):
+        if isinstance(step, str):
+            return ""
+        type_name = f"{step.value}<{type_name}>"
+    return f"{field_name(path)}:{type_name}"
+
+
 def _spelled(step: str | ItemStep) -> str:
     if isinstance(step, ItemStep):
         return "[]"
@@ -141,18 +151,42 @@ class UnfitValue(NamedTuple):
     """A type that holds the value; empty if there is none."""
     usual_type: str = ""
     """The type to give the field before such values can be null, if it has none."""
+    replaces_container: bool = False
+    """Whether it stands in place of an object or a list."""
 
-    def describe(self, topic: str, partition: int, offset: int, *, names_topic: bool) -> str:
-        """Return an error message with the hints that avoid the error."""
-        field, prefix = field_name(self.path), f"'{topic}', " * names_topic
+    @property
+    def type_hint(self) -> str:
+        """The field with its `remedy`. A map whose entries a hint cannot reach becomes a string."""
+        return hint_text(self.path, self.remedy) or f"{field_name(self.path)}:string"
+
+    def problem(self, topic: str, partition: int, offset: int) -> str:
+        """Return a sentence about the value and its record."""
         shown = repr(self.value) if isinstance(self.value, str | bytes) else as_string(self.value)
-        remedy = f"map<{self.remedy}>" if ItemStep.MAP in self.path else self.remedy
-        is_entry = ItemStep.MAP not in self.path[:-1]
-        typed = f"/*+ types({prefix}{field}:{remedy if is_entry else 'string'}) */"
-        usual = f"types({prefix}{field}:{self.usual_type}) " * bool(self.usual_type)
         return (
-            f"{field} is not {self.expected} at offset {offset} in partition {partition} of "
-            f"{topic}: {shown[:_SHOWN_CHARACTERS]}{'…' * (len(shown) > _SHOWN_CHARACTERS)}. "
-            + f"To use such values, begin with {typed}. " * bool(self.remedy)
-            + f"To read them as null, begin with /*+ {usual}allow_null({prefix}{field}) */."
+            f"{field_name(self.path)} is not {self.expected} at offset {offset} in partition "
+            f"{partition} of {topic}: "
+            f"{shown[:_SHOWN_CHARACTERS]}{'…' * (len(shown) > _SHOWN_CHARACTERS)}."
         )
+
+    def describe(self, topic: str, partition: int, offset: int) -> str:
+        """Return a condition's error message, with the hints that avoid the error."""
+        field = field_name(self.path)
+        usual = f"types({field}:{self.usual_type}) " * bool(self.usual_type)
+        typed = f"/*+ types({self.type_hint}) */" * bool(self.remedy)
+        nullable = f"/*+ {usual}allow_null({field}) */"
+        return with_remedies(self.problem(topic, partition, offset), typed, nullable)
+
+
+def with_remedies(problem: str, typed: str, nullable: str) -> str:
+    """Add the hints that use some values, if there are any, and those that read them as null."""
+    using = f"To use such values, begin with {typed}. " * bool(typed)
+    return f"{problem} {using}To read them as null, begin with {nullable}."
+
+
+def wider_remedy(first: str, second: str) -> str:
+    """Return the one of two `UnfitValue.remedy` types that holds more values."""
+
+    def rank(remedy: str) -> tuple[bool, bool, int, str]:
+        return remedy == "binary", remedy == "string", len(remedy), remedy
+
+    return max(first, second, key=rank)

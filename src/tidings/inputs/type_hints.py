@@ -61,7 +61,7 @@ class Hint(NamedTuple):
 
 _PLAIN = ("string", "binary")
 # Few brokers have hints, so these patterns are compiled on first use.
-_STEP = r'\.([^\s.,:"\[\]\0]+)|\."((?:[^"\0]|"")+)"|\[\]'
+_STEP = r'\.([^\s.,:"\[\]\0]+)|\."((?:[^"\0]|"")*)"|\[\]'
 _HINT = (
     rf"\s*(?P<column>key|value)(?P<path>(?:{_STEP})*)\s*:"
     r"(?P<type>(?:[^,(]|\([^()]*\))+)(?:,|$)"
@@ -88,7 +88,7 @@ def parse_hints(text: str) -> list[Hint]:
                 f"expected FIELD:TYPE, such as value.total:double, but found {rest[:40]!r}"
             )
         steps = [
-            step[1] or (step[2] or "").replace('""', '"') or ItemStep.LIST
+            ItemStep.LIST if step[0] == "[]" else step[1] or step[2].replace('""', '"')
             for step in re.finditer(_STEP, match["path"])
         ]
         name = "".join(match["type"].split()).lower()

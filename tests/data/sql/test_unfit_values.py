@@ -122,13 +122,14 @@ def test_rounding_and_replaced_records_are_no_reason(kafka):
 @pytest.mark.parametrize(
     ("usual", "odd", "field", "hint"),
     [
-        ({"a": 1}, b"not JSON", "value.a", "value:string"),
-        ({"a": 1}, b"\xff", "value.a", "value:binary"),
+        ({"a": 1}, b"not JSON", "value", "value:string"),
+        ({"a": 1}, b"\xff", "value", "value:binary"),
         (b"text", b"\xff", "value", "value:binary"),
-        ({"a": {"b": 1}}, {"a": "n/a"}, "value.a.b", "value.a:string"),
+        ({"a": {"b": 1}}, {"a": "n/a"}, "value.a", "value.a:string"),
         ({"a": [{"b": 1}]}, {"a": [{"b": True}]}, "value.a[1].b", "value.a[].b:string"),
         ({"a b": 2**60}, {"a b": 1.5}, 'value."a b"', 'value."a b":decimal(38,1)'),
         ({"a": 1}, {"a": 10**20}, "value.a", "value.a:decimal(38,0)"),
+        ({"": 1}, {"": "x"}, "value._1", 'value."":string'),
         ({"a": 1, "A": 1}, {"A": "x"}, "value.A", "value.A:string"),
         ({"a": {"\0": 1}}, {"a": {"k": "x"}}, "value.a.k", "value.a:map<string>"),
     ],
@@ -139,6 +140,53 @@ def test_printed_hints_work_for_every_kind_of_misfit(kafka, usual, odd, field, h
     assert exact == f"/*+ types({hint}) */"
     assert kafka.sql(f"{lenient} select count({field}) as n from orders")[0]["n"] <= 2
     assert kafka.sql(f"{exact} select count(raw) as n from orders") == [{"n": 0}]
+
+
+TOTAL = "select sum(value.total) as n from orders"
+
+
+@pytest.mark.parametrize(
+    ("odd", "query", "results"),
+    [
+        ([b"hello"], TOTAL, [30]),
+        ([b"\xff"], TOTAL, [30]),
+        ([{"total": "n/a"}], TOTAL, [30]),
+        ([{"total": "n/a"}], SUM, [30]),
+        ([{"total": [1]}], TOTAL, [30]),
+        ([{"to": "n/a"}], "select sum(value.to.zip) as n from orders", [3]),
+        ([b"hello", {"total": "12.50"}], TOTAL, [30]),
+        ([{"total": "12.50"}, b"hello"], TOTAL, [42.5, 30]),
+        ([{"total": "12.5"}, {"total": "0.125"}], TOTAL, [42.625, 30]),
+        ([{"total": 2**-9}, {"total": "0.5"}], TOTAL, [30.5 + 2**-9, 30 + 2**-9]),
+        (
+            [{"total": "1"}, {"total": "x"}],
+            "select count(value.total) as n from orders",
+            [5, 3],
+        ),
+        (
+            [{"total": "1", "to": {"zip": "2"}}],
+            "select sum(value.total + value.to.zip) as n from orders",
+            [36, 33],
+        ),
+        (
+            [{"total": "1"}],
+            "create table t as select value.total from orders; select sum(total) as n from t",
+            [31, 30],
+        ),
+    ],
+)
+def test_query_works_with_each_printed_hint(kafka, odd, query, results):
+    fill(kafka, *({"total": total, "to": {"zip": 1}} for total in (10, 20, 0)), *odd)
+    hints = hints_in(refusal(kafka, query))
+    assert [kafka.sql(f"{hint} {query}")[0]["n"] for hint in hints] == results
+
+
+def test_one_hint_covers_all_topics(kafka):
+    for topic in "orders", "refunds":
+        fill(kafka, {"total": 1}, {"total": 1}, {"total": "2"}, topic=topic)
+    query = "select sum(o.value.total * r.value.total) as n from orders o, refunds r"
+    hints = hints_in(refusal(kafka, query))
+    assert [kafka.sql(hint + query) for hint in hints] == [[{"n": 16}], [{"n": 4}]]
 
 
 def test_time_beyond_the_calendar_fails_only_its_users(kafka, run):

@@ -20,7 +20,7 @@ from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.columns.types import Type, hints_for
 from tidings.data.schemas.lookup import origins_of
 from tidings.data.schemas.serdes import header_text
-from tidings.inputs.query_hints import UnfitValue
+from tidings.inputs.query_hints import UnfitValue, wider_remedy
 from tidings.inputs.record_formats import parse_formats
 from tidings.inputs.times import NO_TIME_MS
 from tidings.inputs.type_hints import FIELDS_MAX, Hint, Path
@@ -105,7 +105,7 @@ class Converter:
         """The number of rows that did not convert exactly, for each of `key`, `value` and
         `time`."""
         self.lost: dict[Path, LostValue] = {}
-        """In a query, the first value of each field that became null."""
+        """In a query, the first value of each field that became null, with a remedy for all."""
         self._misfit_fields: dict[str, dict[str, None]] = {name: {} for name in RAW_COLUMNS}
         types = {"time": self._time, "headers": self._headers}
         types |= {column.name: column.arrow_type for column in self.columns}
@@ -229,7 +229,12 @@ class Converter:
 
     def _note_lost(self, rows: pa.RecordBatch, found: Iterable[tuple[int, UnfitValue]]) -> None:
         for row, unfit in found:
-            if unfit.path not in self.lost:
+            if first := self.lost.get(unfit.path):
+                remedy = wider_remedy(first.unfit.remedy, unfit.remedy)
+                if remedy != first.unfit.remedy:
+                    wider = first.unfit._replace(remedy=remedy)
+                    self.lost[unfit.path] = first._replace(unfit=wider)
+            else:
                 # Beyond the limit, the whole column stands for its fields.
                 is_listed = len(self.lost) < LOST_FIELDS_MAX
                 position = rows["partition"][row].as_py(), rows["offset"][row].as_py()

@@ -65,4 +65,10 @@ def unfit(value: object, type_: Type, path: Path) -> UnfitValue:
         case _:
             expected = "a list" if isinstance(type_, List) else "an object"
     is_binary = isinstance(value, bytes) and len(path) == 1
-    return UnfitValue(path, value, expected, "binary" if is_binary else remedy)
+    return UnfitValue(
+        path,
+        value,
+        expected,
+        "binary" if is_binary else remedy,
+        replaces_container=isinstance(type_, Struct | List | Map),
+    )

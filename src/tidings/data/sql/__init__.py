@@ -7,7 +7,7 @@ records while DuckDB scans it. A table fetches records from a `source` through `
 `bounds` of the query's plan. `latest` finds the last record of each key, also in `change_events`.
 `floats` keeps arithmetic in double precision. `projection` casts the result's columns, and
 `results` writes the rows. `parameters` binds the values of placeholders. A query fails if one of
-its `used_fields` has a value that became null.
+its `used_fields` has a value that became null, and `remedies` finds the hints that avoid that.
 
 Untrusted queries run in another process: `query_process` starts a `child`, and serves its
 `messages`.

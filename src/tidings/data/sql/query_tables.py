@@ -10,12 +10,13 @@ from tempfile import TemporaryDirectory
 
 import duckdb
 
-from tidings.data.columns.converter import RAW_COLUMNS
+from tidings.data.columns.converter import RAW_COLUMNS, LostValue
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.record_types import SCHEMA_ID, TYPE
 from tidings.data.sql import duckdb_compat, floats, latest, syntax, views
 from tidings.data.sql.names import fields_of, identifier
 from tidings.data.sql.reader import ScanOvertaken, read_catalog
+from tidings.data.sql.remedies import NullsUsed, TopicField
 from tidings.data.sql.source import BlockingSource
 from tidings.data.sql.table import TopicTable
 from tidings.data.sql.used_fields import UsedFields
@@ -112,15 +113,21 @@ class QueryTables:
         return any(table.converter.has_changed or table.was_recreated() for table in tables)
 
     def check_values(self, statements: Sequence[str]) -> None:
-        """Raise InvalidRequest if statements use a value that has become null, or is unknown."""
+        """Check the values that some statements have used.
+
+        Raises:
+            NullsUsed: A value has become null.
+            InvalidRequest: Change events do not determine a value.
+        """
 
         @cache
         def used() -> list[UsedFields]:
             return [UsedFields(self._connection, text) for text in statements]
 
-        for name, table in self.active.items():
+        lost: dict[TopicField, LostValue] = {}
+        for table in self.active.values():
             names = table.names if table.converter.lost else {}
-            for path, (unfit, *position) in table.converter.lost.items():
+            for path, value in table.converter.lost.items():
                 # The entries of a map have no names, so the map stands for them.
                 steps = takewhile(lambda step: step is not ItemStep.MAP, path)
                 field = tuple(step for step in steps if isinstance(step, str))
@@ -129,9 +136,10 @@ class QueryTables:
                 if not self._hints.allows_null(table.topic, field) and any(
                     fields.has_null(names_in(in_sql), has_raw=has_raw) for fields in used()
                 ):
-                    is_shared = len(self.tables) > 1
-                    message = unfit.describe(table.topic, *position, names_topic=is_shared)
-                    raise InvalidRequest(message)
+                    lost.setdefault(TopicField(table.topic, path), value)
+        if lost:
+            raise NullsUsed(lost, names_topics=len(self.tables) > 1)
+        for name, table in self.active.items():
             records = self._latest.get(name)
             if records is None or self._hints.allows_incomplete(table.topic):
                 continue

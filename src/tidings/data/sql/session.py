@@ -10,7 +10,7 @@ import duckdb
 import pyarrow as pa
 
 from tidings.data.columns.registered.schemas import Schemas
-from tidings.data.sql import duckdb_compat, latest, syntax
+from tidings.data.sql import duckdb_compat, latest, remedies, syntax
 from tidings.data.sql.floats import DoublePrecision
 from tidings.data.sql.names import fields_of, literal, numbered
 from tidings.data.sql.parameters import Parameters, bind_parameters
@@ -40,6 +40,10 @@ class _Stale(Exception):
     """The current attempt must be rolled back; see `QueryTables.are_stale`."""
 
 
+class _TrialPassed(Exception):
+    """A trial has found no error, and must be rolled back."""
+
+
 class QuerySession:
     """Queries the topics of a source. Only `stop` and `fields` are thread-safe."""
 
@@ -61,6 +65,7 @@ class QuerySession:
         """
         self._is_locked = is_locked
         self._has_started_effects = False
+        self._is_trial = False
         self._reader = reader
         settings = dict(config or {})
         self._spill: tempfile.TemporaryDirectory[str] | None = None
@@ -118,9 +123,24 @@ class QuerySession:
             UnknownTopicOrPartition: There is no such topic.
             TidingsError: The source failed.
         """
+        try:
+            return self._execute(query, take, batch_rows, parameters, is_printed=is_printed)
+        except duckdb.Error as error:
+            # After some statements, such as SET, the session's own statements can fail too.
+            raise InvalidRequest(duckdb_compat.plain(error)) from error
+
+    def _execute[T](
+        self,
+        query: str,
+        take: Callable[[pa.RecordBatchReader], T],
+        batch_rows: int,
+        parameters: Parameters | None,
+        *,
+        is_printed: bool,
+    ) -> T:
         self._tables.unregister()
         hints, start = read_hints(query)
-        query = query[start:]
+        hint_text, query = query[:start], query[start:]
         self._tables = QueryTables(self._connection, self._reader, hints)
         for topic in hints.topics:
             if topic not in self.topics():
@@ -131,14 +151,11 @@ class QuerySession:
         words = [token.text.lower() for token in syntax.tokens(query) if token.text != ";"]
         if " ".join(words) in _SHOW:
             return take(pa.table({"topic": list(self.topics())}).to_reader())
-        try:
-            steps = steps_of(self._connection, query, is_locked=self._is_locked)
-        except duckdb.Error as error:
-            raise InvalidRequest(duckdb_compat.plain(error)) from error
+        steps = steps_of(self._connection, query, is_locked=self._is_locked)
         if not steps:
             return take(pa.table({}).to_reader())
         for step in steps[:-1]:
-            self._run(step, self._discard)
+            self._run_or_explain(step, self._discard, hint_text)
             self._tables.unregister()
 
         def read(statement: str) -> T:
@@ -148,10 +165,33 @@ class QuerySession:
             ) as rows:
                 return take(duckdb_compat.with_unique_names(rows))
 
-        return self._run(steps[-1], read)
+        return self._run_or_explain(steps[-1], read, hint_text)
 
     def _discard(self, statement: str) -> None:
         self._connection.execute(statement).fetchall()
+
+    def _run_or_explain[T](self, step: QueryStep, run_last: Callable[[str], T], hints: str) -> T:
+        try:
+            return self._run(step, run_last)
+        except remedies.NullsUsed as error:
+            message = remedies.explain(error, lambda more: self._try(step, run_last, more + hints))
+            raise InvalidRequest(message) from None
+
+    def _try(self, step: QueryStep, run_last: Callable[[str], object], hints: str) -> None:
+        """Run a step with other hints. It leaves no changes, and stops before any side effect."""
+        self._tables.unregister()
+        self._tables = QueryTables(self._connection, self._reader, read_hints(hints)[0])
+        self._is_trial = True
+        try:
+            with suppress(_TrialPassed):
+                self._run(step, run_last)
+        finally:
+            self._is_trial = False
+
+    def _check_values(self, step: QueryStep) -> None:
+        self._tables.check_values(step.statements)
+        if self._is_trial and self._tables.active:
+            raise _TrialPassed
 
     def _run[T](self, step: QueryStep, run_last: Callable[[str], T]) -> T:
         """Repeat a step until it has seen all its topics with their final columns."""
@@ -206,12 +246,12 @@ class QuerySession:
             result = run_last(planned)
             if tables.are_stale:
                 raise _Stale
-            tables.check_values(step.statements)
+            self._check_values(step)
             return result
         if tables.are_stale:
             raise _Stale
         with tables.staged():
-            tables.check_values(step.statements)
+            self._check_values(step)
             self._has_started_effects = bool(tables.active)
             # Staging may have changed the types.
             self._precision.reset()

@@ -33,11 +33,11 @@ def steps_of(
     """Split a query. In a locked session, no statement can have side effects.
 
     Raises:
-        InvalidRequest: The query controls transactions itself.
+        InvalidRequest: The query controls transactions or connections itself.
         duckdb.Error: The query has a syntax error.
     """
     # Report a syntax error with its position in the whole query.
-    if any(parsed.type.name == "TRANSACTION" for parsed in connection.extract_statements(query)):
+    if "TRANSACTION" in _kinds(connection, query):
         raise InvalidRequest(
             "BEGIN, COMMIT and ROLLBACK are not supported: each query is one transaction"
         )
@@ -53,8 +53,20 @@ def steps_of(
     return steps
 
 
+def _kinds(connection: duckdb.DuckDBPyConnection, text: str) -> list[str]:
+    statements = connection.extract_statements(text)
+    try:
+        return [parsed.type.name for parsed in statements]
+    except ValueError:
+        # DuckDB's Python client has no name for these types.
+        raise InvalidRequest(
+            "CONNECT, DISCONNECT, UPDATE EXTENSIONS and statements on external resources are not "
+            "supported. Run them in DuckDB itself"
+        ) from None
+
+
 def _step(connection: duckdb.DuckDBPyConnection, statement: str) -> QueryStep:
-    kinds = [parsed.type.name for parsed in connection.extract_statements(statement)]
+    kinds = _kinds(connection, statement)
     words = {token.text.lower() for token in syntax.tokens(statement)}
     has_side_effects = (
         any(kind not in _REPEATABLE for kind in kinds)
