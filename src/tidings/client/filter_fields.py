@@ -10,9 +10,9 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from uuid import UUID
 
-from tidings.data.columns.coercion import Fitter, spelled
+from tidings.data.columns.coercion import Fitter
 from tidings.data.columns.lost_values import unfit
-from tidings.data.columns.types import List, Map, Scalar, Struct, Type, hinted_type
+from tidings.data.columns.types import List, Map, Scalar, Struct, Type, hinted_type, spelled
 from tidings.data.schemas.json_values import LongNumber
 from tidings.inputs.conditions.tree import FieldReference, child_of, has_children
 from tidings.inputs.float32 import Float32

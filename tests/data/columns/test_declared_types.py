@@ -2,6 +2,7 @@
 
 import json
 import struct
+from contextlib import nullcontext
 from datetime import date, time
 from decimal import Decimal
 
@@ -132,9 +133,10 @@ def test_unsigned_integers_are_never_lost(field, wrap, numbers, purpose):
 @pytest.mark.parametrize("widens", [True, False])
 def test_existing_long_column_gets_unsigned_range(widens):
     table = table_of(proto("int64 a = 1;"), proto("uint64 a = 1;"))
-    table.widens = widens
     for version, number in (1, 5), (2, 2**64 - 1):
-        table.append(encoded(table.catalog, {"a": number}, version=version, subject="orders-value"))
+        records = encoded(table.catalog, {"a": number}, version=version, subject="orders-value")
+        with nullcontext() if widens else table.without_widening():
+            table.append(records)
     assert table.column("value") == [{"a": 5}, {"a": 2**64 - 1 if widens else None}]
     table.rebuild("")
     assert table.column("value") == [{"a": 5}, {"a": 2**64 - 1}]

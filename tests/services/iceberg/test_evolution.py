@@ -40,16 +40,17 @@ def test_evolving_records_add_fields_and_lose_no_data(table: InMemoryTable) -> N
         table.append_json(version)
     values, raw = table.column("value"), table.column("raw")
     raw_rows = {index for index, cell in enumerate(raw) if cell is not None}
-    assert raw_rows == {4, 6, 7, 11}
+    assert raw_rows == {6, 7, 11}
     assert all(json.loads(raw[index]) == versions[index] for index in raw_rows)
     for index in {*range(12)} - raw_rows:
         assert all(
             same(original, values[index][name]) for name, original in versions[index].items()
         ), index
-    assert (values[4]["id"], values[4]["total"], values[4]["city"]["name"]) == ("e", None, "Ulm")
+    assert [value["total"] for value in values[:5]] == ["4", "7.5", "1", "1", "12 EUR"]
 
 
 def test_malformed_records_do_not_affect_rest_of_batch(table: InMemoryTable) -> None:
+    table.hints = "value.n:double"
     table.append_json({"n": 0})
     lines = [b'{"n": %d}' % number for number in range(1, 200)]
     lines[10:10] = [

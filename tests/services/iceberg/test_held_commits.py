@@ -1,4 +1,4 @@
-"""A commit waits for its table to widen, for a limited time, while other tables go on."""
+"""A commit waits for its table to widen, while other tables go on."""
 
 import asyncio
 import json
@@ -117,28 +117,65 @@ async def test_slow_widening_keeps_the_records_and_holds_up_nothing_else(monkeyp
 @pytest.mark.parametrize(
     ("error", "reason"),
     [
-        (RebuildRefused("it would change values"), "because it would change values"),
-        (Unavailable("the worker died"), "took more than 30 minutes"),
+        (RebuildRefused("it would change values"), "must widen, but it would change values"),
+        (Unavailable("the worker died"), "the worker died"),
         (None, "no room for a second copy"),
     ],
 )
 @on_virtual_time
-async def test_commit_goes_ahead_if_the_table_cannot_widen(monkeypatch, caplog, error, reason):
+async def test_table_that_cannot_widen_waits_and_counts_failures(
+    monkeypatch, caplog, error, reason
+):
+    attempts = []
+
+    async def fail(*_):
+        attempts.append(error)
+        raise error
+
+    async with running_world() as world:
+        own = start_writer(world)
+        await world.wait_until_written()
+        with monkeypatch.context() as patch:
+            patch.setattr(PlainWidening, "step", fail)
+            free_bytes = world.order.free_bytes
+            if error is None:
+                world.order.free_bytes = RESERVE_BYTES + 10**6
+                await change_document(world, TOPIC, size_bytes=10**7)
+            await world.produce(0, WIDTH + 1)
+            await asyncio.sleep(WIDENING_S_MAX + 60)
+            failures = own.failures
+            await asyncio.sleep(60)
+            assert own.failures > failures, "the alert needs a count that keeps rising"
+            assert newest_table(world.log.state, TOPIC).offsets[0] <= WIDTH
+        world.order.free_bytes = free_bytes
+        if isinstance(error, RebuildRefused):
+            assert len(attempts) == 1
+            await world.log.alter_topic(TOPIC, {"table.types": "value.other:long"})
+        assert (await world.wait_until_written()).held_ms == 0
+        world.check_history()
+        assert too_narrow(world) == []
+    assert reason in caplog.text
+
+
+@pytest.mark.parametrize("error", [RebuildRefused("it would change values"), Unavailable("no")])
+@on_virtual_time
+async def test_repair_that_fails_lets_new_records_in(monkeypatch, caplog, error):
+    async def raw_rows(*_):
+        return 7
+
     async def fail(*_):
         raise error
 
+    monkeypatch.setattr(PlainFormat, "raw_rows", raw_rows)
     monkeypatch.setattr(PlainWidening, "step", fail)
     async with running_world() as world:
         start_writer(world)
         await world.wait_until_written()
-        if error is None:
-            world.order.free_bytes = RESERVE_BYTES + 10**6
-            await change_document(world, TOPIC, size_bytes=10**7)
-        await world.produce(0, WIDTH + 1)
-        assert (await world.wait_until_written()).held_ms == 0
-        world.check_history()
-        assert too_narrow(world)
-    assert reason in caplog.text
+        await change_document(world, TOPIC, is_repaired=False)
+        await asyncio.sleep(5)
+        await world.produce(0, 1)
+        assert (await world.wait_until_written()).is_repaired
+    assert "was not repaired" in caplog.text
 
 
 @on_virtual_time

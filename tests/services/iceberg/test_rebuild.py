@@ -9,6 +9,7 @@ import pytest
 from tests.support.iceberg.in_memory_table import InMemoryTable
 from tests.support.row_oracle import same
 from tests.support.sweeps import sample
+from tidings.data.columns.coercion import is_ambiguous
 
 HINTS = [
     *("boolean", "long", "double", "decimal(10,2)", "binary", "list", "map", "list<double>"),
@@ -29,7 +30,9 @@ VALUE_GROUPS = [
 def random_values(rng: Random) -> list:
     """Return one group of values, a null, and possibly one value from another group."""
     typical, other = rng.choice(VALUE_GROUPS), rng.choice(VALUE_GROUPS)
-    return [*typical, *rng.sample(other, rng.randrange(2)), None]
+    # A field that has widened to a string does not record whether "5" was a string.
+    odd = [value for value in other if not (isinstance(value, str) and is_ambiguous(value))]
+    return [*typical, *rng.sample(odd, rng.randrange(2)), None]
 
 
 def build_table(values: list, hint: str = "") -> InMemoryTable:

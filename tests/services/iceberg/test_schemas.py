@@ -67,7 +67,7 @@ def test_avro_schema_determines_column_types(table: InMemoryTable) -> None:
     assert table.column("raw") == [None, None, framed(9, b"")]
 
 
-def test_new_schema_version_adds_fields_and_widens_numbers(table: InMemoryTable) -> None:
+def test_new_schema_version_adds_fields_and_widens_them(table: InMemoryTable) -> None:
     texts = [
         avro_schema(("id", "int")),
         avro_schema(("id", "long"), ("name", "string")),
@@ -82,25 +82,37 @@ def test_new_schema_version_adds_fields_and_widens_numbers(table: InMemoryTable)
     for value in values:
         table.append([value])
     assert table.column("value") == [
-        {"id": 1, "name": None},
-        {"id": 2**40, "name": "b"},
-        {"id": None, "name": None},
+        {"id": "1", "name": None},
+        {"id": str(2**40), "name": "b"},
+        {"id": "c", "name": None},
     ]
-    assert table.column("raw") == [None, None, values[2]]
+    assert table.column("raw") == [None] * 3
+
+
+@pytest.mark.parametrize("is_same_commit", [True, False])
+def test_value_that_no_schema_allows_leaves_a_declared_type(is_same_commit: bool) -> None:
+    table = InMemoryTable()
+    properties = {"id": {"type": "integer"}, "more": {"type": "object"}}
+    register(table, ("JSON", json.dumps({"type": "object", "properties": properties})))
+    valid = framed(1, b'{"id": 1, "more": {"n": 1}, "open": 1}')
+    table.append([valid])
+    table.append([b'{"id": "stray"}', *[valid] * is_same_commit])
+    table.append([framed(1, b'{"id": "invalid", "more": {"n": "x"}, "open": "y"}')])
+    first, stray, *_, last = table.column("value")
+    assert (first, stray["id"]) == ({"id": 1, "more": {"n": "1"}, "open": "1"}, None)
+    assert last == {"id": None, "more": {"n": "x"}, "open": "y"}
 
 
 def test_decimal_gets_more_precision_without_a_widening(table: InMemoryTable) -> None:
-    table.widens = False
-    prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250"), (9, 3, "0.125")]
+    prices = [(3, 2, "1.50"), (20, 2, "123456789012345678.90"), (9, 3, "0.250")]
     decimal = {"type": "bytes", "logicalType": "decimal"}
     texts = [avro_schema(("price", decimal | {"precision": p, "scale": s})) for p, s, _ in prices]
     register(table, *(("AVRO", text) for text in texts))
     for number, (text, (_, _, price)) in enumerate(zip(texts, prices, strict=True), 1):
         table.append([framed(number, encode_avro(text, {"price": Decimal(price)}))])
-    expected = [*(Decimal(price) for _, _, price in prices[:3]), None]
-    assert [value["price"] for value in table.column("value")] == expected
-    assert [raw is not None for raw in table.column("raw")] == [False, False, False, True]
-    table.rebuild("value.price:decimal(21,3)")
+    assert [snapshot.summary.operation.value for snapshot in table.opened().snapshots()] == [
+        "append"
+    ] * 3
     assert [value["price"] for value in table.column("value")] == [Decimal(p) for *_, p in prices]
 
 

@@ -1,14 +1,17 @@
 """An in-memory Iceberg table, written with the worker process's code."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from operator import itemgetter
 from typing import Any
+from unittest.mock import patch
 
 import pyarrow as pa
 from pyiceberg.table import Table
 from pyiceberg.table.metadata import TableMetadataUtil
 
+from tidings.data.columns.column import Column
 from tidings.data.columns.registered.schemas import Schemas
 from tidings.data.schemas.catalog import Catalog
 from tidings.protocol.batches.headers import Headers
@@ -38,8 +41,6 @@ class InMemoryTable:
         self.schemas = Schemas(lambda: self.catalog, keeps_former_names=False)
         self.store = Store(Addresses(*BROKER_ONLY), lambda name: self.files[name])
         self.hints = self.formats = ""
-        self.widens = True
-        """If False, commits are not held, as after a widening that has failed."""
         self.end = 0
         self.now_ms = NOW_MS
 
@@ -74,7 +75,7 @@ class InMemoryTable:
         addition = Addition(self.topic, self.base, self.schemas, self.store)
         assert addition.add(batches) == len(batches)
         files = addition.close(self._names())
-        if addition.narrow_fields and self.widens:
+        if addition.narrow_fields:
             self.widen(addition.narrow_fields)
             self.append_batches(batches)
             return
@@ -82,6 +83,12 @@ class InMemoryTable:
         change = addition.onto(self.base, self._names(), [self.end], self.now_ms)
         self.files |= change.files
         self.metadata = change.metadata
+
+    @contextmanager
+    def without_widening(self) -> Iterator[None]:
+        """Leave the values that do not fit in `raw`, as earlier versions did."""
+        with patch.object(Column, "narrow_fields", lambda _: {}):
+            yield
 
     def append_json(self, *values: Any) -> None:
         self.append([json.dumps(value).encode() for value in values])

@@ -4,7 +4,7 @@ import asyncio
 import json
 from collections.abc import Mapping, Sequence
 
-from tidings.data.columns.numbers import Numbers
+from tidings.data.columns.type_order import Needs
 from tidings.protocol.batches.records import decode_batch
 from tidings.services.iceberg.format import Change, Names, StoredBatch
 from tidings.testing.clock import EPOCH_MS
@@ -84,11 +84,11 @@ class PlainAddition:
         self._new = [f"{names.origin}{names.first}"] if self._rows else []
         return {name: json.dumps(self._rows).encode() for name in self._new}
 
-    async def narrow_fields(self) -> Mapping[str, Numbers]:
+    async def narrow_fields(self) -> Mapping[str, Needs]:
         if not (self._width and self._base and self._rows):
             return {}
         needed = max(int(value) for *_, value in self._rows) // self._width
-        return {"value": Numbers(needed)} if needed > level_of(self._base) else {}
+        return {"value": Needs(needed)} if needed > level_of(self._base) else {}
 
     async def onto(self, base: bytes | None, names: Names, _offsets: Sequence[int]) -> Change:
         return change(base or b"[[]]", self._new, [], names)

@@ -5,7 +5,7 @@ into rows. The key and the value each have a `column`, which works in three step
 
 1. It decodes records, with `json_records` or with the schemas in `registered`.
 2. `inference` derives a type from their `type_counts`, with `widening` for declared types. `types`
-   is the type model. A table widens a field later for the `numbers` that do not fit it.
+   is the type model. A table widens a field later, along the `type_order`.
 3. `coercion` fits one value into the type, and notes the fields that do not fit. Regular JSON
    takes a faster bulk path through `arrays`, with the same result. `lost_values` finds the values
    that became null.

@@ -1,6 +1,8 @@
 """Maps column types to Arrow, and converts whole arrays from one type to another."""
 
+import json
 from collections.abc import Callable
+from decimal import Decimal
 from functools import reduce
 from typing import NamedTuple
 
@@ -62,7 +64,7 @@ def conform(
     path: str = "",
     identify: Callable[[pa.Field], object] = lambda field: field.name,
 ) -> Conformed:
-    """Cast an array to a type that has different fields or wider numeric types.
+    """Cast an array to a type that has different fields, or wider types for numbers and booleans.
 
     `identify` is used to match source fields to target fields.
 
@@ -82,16 +84,35 @@ def conform(
         return _conform_items(array, target, path, identify)
     if _NO_FIELDS in (source, target):
         return Conformed(_empty_objects(array, target), {})
-    if source == pa.float64() and pa.types.is_decimal(target):
-        # The shortest digits are those that the record had.
-        return Conformed(array.cast(pa.string()).cast(target), {})
     is_exact = pa.types.is_decimal(source) or source == pa.int64()
+    is_floating = pa.types.is_floating(source)
+    if is_floating and pa.types.is_decimal(target):
+        return Conformed(_as_text(array).cast(target), {})
+    if target == pa.string() and (is_exact or is_floating or source == pa.bool_()):
+        return Conformed(_as_text(array), {})
     is_wider = (is_exact and pa.types.is_decimal(target)) or (
         source in (pa.int64(), pa.float32()) and target == pa.float64()
     )
     if not is_wider:
         raise Irregular
     return Conformed(array.cast(target), {})
+
+
+def _as_text(array: pa.Array) -> pa.StringArray:
+    """Return numbers or booleans as their records are most likely to have spelled them."""
+    if array.type in (pa.int64(), pa.bool_()):
+        return array.cast(pa.string())
+    distinct = array.drop_null().unique()
+    texts = pa.array(map(_spelling, distinct.to_pylist()), pa.string())
+    return texts.take(pc.index_in(array, distinct))
+
+
+def _spelling(number: float | Decimal) -> str:
+    if isinstance(number, Decimal):
+        text = f"{number:f}"
+        return text.rstrip("0").removesuffix(".") if "." in text else text
+    # The shortest digits of a 64-bit id are those of another integer.
+    return f"{number:.0f}" if number.is_integer() and abs(number) <= 2**64 else json.dumps(number)
 
 
 def _empty_objects(array: pa.Array, target: pa.DataType) -> pa.Array:

@@ -5,7 +5,7 @@ from decimal import Decimal
 from typing import Any
 
 from tidings.data.columns.coercion import to_json
-from tidings.data.columns.types import EMPTY, FLOAT, JSON, List, Map, Struct, Type
+from tidings.data.columns.types import EMPTY, FLOAT, JSON, MIXED, List, Map, Struct, Type
 from tidings.data.schemas.json_values import parse_json
 from tidings.inputs.float32 import Float32
 
@@ -25,7 +25,7 @@ def restored(cell: Any, stored: Type) -> Any:  # noqa: ANN401 -- any value of a 
         case _ if stored == FLOAT:
             return Float32(cell)
         case _:
-            return parsed(cell) if stored in (JSON, EMPTY) else cell
+            return parsed(cell) if stored in (JSON, MIXED, EMPTY) else cell
 
 
 def parsed(text: str) -> object:

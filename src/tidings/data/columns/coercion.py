@@ -18,8 +18,8 @@ import msgspec
 
 from tidings.data.columns import types
 from tidings.data.columns.conversions import NUMBER, ROUNDED, STRING, TYPED, Conversion
-from tidings.data.columns.numbers import Numbers, add_needs
-from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type
+from tidings.data.columns.type_order import Needs, add_needs, needs_of
+from tidings.data.columns.types import EXACT_MAX, LONG_MAX, List, Map, Scalar, Struct, Type, spelled
 from tidings.data.columns.units import composed, counted_time, unscaled_decimal
 from tidings.data.schemas.json_values import (
     DOUBLE_DIGITS,
@@ -40,6 +40,8 @@ _NUMBERS = (int, float, Float32, LongNumber, Decimal)
 _CONVERTED = (*TIMES, types.DECIMAL, types.FLOAT.name)
 """The types that also take values of other types."""
 
+_PLAIN_NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?")
+
 _NANOSECONDS = re.compile(r"[.,][0-9]{6}0*[1-9]")
 
 
@@ -49,7 +51,7 @@ class TypeMismatch(Exception):
     def __init__(self, substitute: object = None, *, number: object = None) -> None:
         super().__init__()
         self.number = number
-        """The value, if a wider numeric type may represent it."""
+        """The number that the value stands for, which a wider decimal may represent."""
         self.substitute = substitute
         """The closest value that the target type can represent, if any."""
 
@@ -63,10 +65,10 @@ class Fitter:
         path: str,
         hints: Iterable[Hint] = (),
         conversions: dict[Conversion, None] | None = None,
-        unfit_numbers: dict[str, Numbers] | None = None,
+        needs: dict[str, Needs] | None = None,
     ) -> None:
         """The paths of `hints` begin inside the column. The fitter adds to both dictionaries."""
-        self._unfit_numbers = unfit_numbers
+        self._needs = needs
         self._conversions = conversions
         self.type = type_
         self.path = path
@@ -120,6 +122,8 @@ class Fitter:
             case Scalar("decimal", precision, scale):
                 context = Context(precision, traps=[Inexact, InvalidOperation])
                 convert: Fit = partial(_decimal, Decimal(1).scaleb(-scale), context)
+                if self._needs is not None and path not in self._hints:
+                    convert = partial(_unless_code, convert)
             case _:
                 convert = _SCALARS[type_ or types.NULL]
         hint = self._hints.get(path)
@@ -186,8 +190,9 @@ class Fitter:
             return convert(value)
         except TypeMismatch as misfit:
             self.misfits.append(path)
-            if misfit.number is not None and self._unfit_numbers is not None:
-                add_needs(self._unfit_numbers, path, misfit.number)
+            if self._needs is not None:
+                unfit = value if misfit.number is None else misfit.number
+                add_needs(self._needs, path, needs_of(unfit))
             return misfit.substitute
 
     def _struct(self, fits: dict[str, Fit], path: str, value: object) -> object:
@@ -229,16 +234,14 @@ class Fitter:
         return entries
 
 
-def spelled(column: str, path: Path) -> str:
-    """Return the path of a field as text, such as `value.items[].price`."""
-    return column + "".join(f".{step}" if isinstance(step, str) else "[]" for step in path)
-
-
 def _has_unit(hint: Hint, type_: Scalar) -> bool:
     """Return whether a hint's unit applies. It does not while a table keeps a former type."""
     if hint.type == "time":
         return type_ in (types.TIME, *types.STRINGS)
-    return hint.type == type_.name and hint.type in (*TIMES, types.DECIMAL)
+    if hint.type == types.DECIMAL:
+        # A decimal of Kafka Connect can widen to a string.
+        return type_.name == types.DECIMAL or type_ == types.TEXT
+    return hint.type == type_.name and hint.type in TIMES
 
 
 def _exactly(kind: type | None, value: object) -> object:
@@ -258,7 +261,7 @@ def _long(value: object) -> int:
         return value
     if isinstance(value, float | Decimal) and -EXACT_MAX <= value <= EXACT_MAX and not value % 1:
         return int(value)
-    raise TypeMismatch(number=value if type(value) in _NUMBERS else None)
+    raise TypeMismatch
 
 
 def _float(value: object) -> float:
@@ -289,7 +292,7 @@ def _double(value: object) -> float:
     is_printed_double = type(value) is LongNumber and len(exact.as_tuple().digits) <= DOUBLE_DIGITS
     if is_printed_double or exact == Decimal(number if type(value) is int else repr(number)):
         return number
-    raise TypeMismatch(number, number=value if type(value) is int else None)
+    raise TypeMismatch(number)
 
 
 def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
@@ -305,6 +308,13 @@ def _decimal(unit: Decimal, context: Context, value: object) -> Decimal:
         return number.quantize(unit, context=context)
     except ArithmeticError:
         raise TypeMismatch(number=number) from None
+
+
+def _unless_code(convert: Fit, value: object) -> object:
+    """Refuse a string such as "007" or "1e5", which may be a code that only looks like a number."""
+    if isinstance(value, str) and not _PLAIN_NUMBER.fullmatch(value):
+        raise TypeMismatch
+    return convert(value)
 
 
 def _date(value: object) -> object:

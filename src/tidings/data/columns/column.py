@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from msgspec.structs import replace
 
 from tidings.data.columns import connect, envelopes, types
 from tidings.data.columns.arrays import Conformed, Irregular, any_of, arrow_type, conform, rows_in
@@ -16,7 +17,6 @@ from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.inference import Rules, has_conflicts, infer, rebuilt, with_json
 from tidings.data.columns.json_records import are_objects, parse_objects
 from tidings.data.columns.lost_values import lost_values
-from tidings.data.columns.numbers import Numbers
 from tidings.data.columns.registered import bulk
 from tidings.data.columns.registered.groups import (
     GROUPS_MAX,
@@ -27,6 +27,7 @@ from tidings.data.columns.registered.groups import (
 )
 from tidings.data.columns.registered.schemas import Layout, Schemas
 from tidings.data.columns.type_counts import TypeCounts
+from tidings.data.columns.type_order import Needs, scalar_fields, scalars_in, wider, with_scalars
 from tidings.data.columns.types import BINARY, STRING, STRINGS, TEXT, Struct, Type
 from tidings.data.schemas.decoding import labelled
 from tidings.data.schemas.json_values import parse_json
@@ -123,8 +124,8 @@ class Column:
         """The warnings about schemas that were chosen from several."""
         self.conversions: dict[Conversion, None] = {}
         """For a table, the forms that the values of its cells had."""
-        self.unfit_numbers: dict[str, Numbers] = {}
-        """For a table, the numbers that did not fit, by field."""
+        # For a table, the requirements of the values that did not fit, by field.
+        self._needs: dict[str, Needs] = {}
         self.origin = origin
         self._schemas = schemas
         self._target = target
@@ -143,6 +144,8 @@ class Column:
         self.hint = types.hinted_type(hints)
         """The partial type that the hints specify, including the Kafka Connect types seen."""
         self._stored = stored
+        mixed = [p for p, type_ in scalars_in(stored, self.name).items() if type_ == types.MIXED]
+        stored = with_scalars(stored, self.name, dict.fromkeys(mixed, TEXT))
         self._fixed = types.reopened(stored) if can_retype else stored
         self._profile = TypeCounts()
         self._unknown = STRING
@@ -163,9 +166,11 @@ class Column:
         # Only the fitter detects ambiguous strings in a `JSON` field.
         self._has_json = any(part == types.JSON for _, part in types.walk(self._inferred))
         hints = [*self._connect_hints, *self._hints]
-        notes = (
-            (self.conversions, self.unfit_numbers) if self._target is ColumnPurpose.TABLE else ()
-        )
+        # Only the fitter decodes a decimal of Kafka Connect for a field that has widened to text.
+        decimals = {types.spelled(self.name, h.path) for h in hints if h.type == types.DECIMAL}
+        scalars = scalars_in(self.type, self.name) if decimals else {}
+        self._has_decimal_text = TEXT in map(scalars.get, decimals)
+        notes = (self.conversions, self._needs) if self._target is ColumnPurpose.TABLE else ()
         self._fitter = Fitter(self.type, self.name, hints, *notes)
         # The readers for this type, by the declared types that identify a layout, and its labels.
         self._readers: dict[tuple[TypeCounts, int], bulk.Reader | None] = {}
@@ -219,6 +224,50 @@ class Column:
     def rebuilt_type(self) -> Type:
         """The stored type, widened for the declared values of the records."""
         return BINARY if self._stored == BINARY else rebuilt(self._stored, self._profile)
+
+    def narrow_fields(self) -> dict[str, Needs]:
+        """Return the fields of a table that should widen for the values that did not fit them.
+
+        A hint allows only its own type. A field with a schema widens for any number, but for
+        another value only if a schema declares that value's type.
+        """
+        if not self._needs:
+            return {}
+        stored, narrow = self.stored_type, {}
+        hinted = scalars_in(types.hinted_type(self._hints), self.name)
+        logical = scalars_in(self.hint, self.name)
+        declared = scalars_in(rebuilt(stored, self._profile), self.name)
+        for steps, type_ in scalar_fields(stored):
+            path = types.spelled(self.name, steps)
+            needs = self._needs.get(path)
+            if needs is None or envelopes.is_default(path):
+                continue
+            has_schema = not steps or path in logical.keys() - hinted or self._declares(steps)
+            if has_schema and not (steps and declared.get(path) in STRINGS):
+                needs = replace(needs, needs_string=False)
+                if type_ == types.BOOLEAN or needs == Needs():
+                    continue
+            wide = wider(type_, needs)
+            as_hint = TEXT if wide == types.MIXED else wide
+            if wide is not None and hinted.get(path, as_hint) == as_hint:
+                narrow[path] = needs
+        return narrow
+
+    def _declares(self, path: Path) -> bool:
+        if self._profile.declared:
+            return bool(self._profile.at(path).declared)
+        # None of these records has a schema, but those of an earlier commit may have had one.
+        return any(path[0] in record_type.fields for record_type in self.record_types.seen)
+
+    def needs_of(self, record: Datum | None) -> dict[str, Needs]:
+        """Return the requirements of a record's values that do not fit a table, by field."""
+        earlier = self._needs.copy()
+        self._needs.clear()
+        self.fit([record])
+        own = self._needs.copy()
+        self._needs.clear()
+        self._needs |= earlier
+        return own
 
     @property
     def has_ids(self) -> bool:
@@ -559,7 +608,7 @@ class Column:
         return self._read_json(records, without=envelopes.SCHEMA)
 
     def _read_json(self, records: pa.BinaryArray, without: str | None = None) -> Conformed:
-        if not isinstance(self._inferred, Struct):
+        if not isinstance(self._inferred, Struct) or self._has_decimal_text:
             raise Irregular
         fields = {name: field for name, field in self._inferred.fields.items() if name != without}
         objects = parse_objects(records, Struct(fields))

@@ -61,8 +61,8 @@ class Conversion(NamedTuple):
         try:
             if self.source in NANOSECONDS and isinstance(cell, date | str):
                 return _count(cell, self.source)
-            if self.source == BASE64 and isinstance(cell, Decimal):
-                return _base64(int(Fraction(cell) * Fraction(10) ** self.scale))
+            if self.source == BASE64 and isinstance(cell, Decimal | int | float | str):
+                return _base64(int(Fraction(str(cell)) * Fraction(10) ** self.scale))
             if self.source == STRING and isinstance(cell, date | Decimal):
                 return f"{cell:f}" if isinstance(cell, Decimal) else msgspec.to_builtins(cell)
             if self.source == NUMBER and isinstance(cell, Decimal):

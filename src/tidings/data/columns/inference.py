@@ -87,6 +87,8 @@ def with_json(column: Type, inferred: Type, profile: TypeCounts | None, stored: 
             old_item = stored.item if isinstance(stored, List | Map) else None
             container = List if isinstance(column, List) else Map
             return container(with_json(item, inferred_item, items, old_item))
+        case _ if stored == types.MIXED:
+            return stored
         case _:
             has_json = stored == JSON or (profile is not None and {*profile.kinds} - _QUOTED)
             return JSON if inferred == TEXT and has_json else column

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from tidings.inputs.type_hints import CONNECT, PRECISION_MAX, Hint, ItemStep, parse_hints
+from tidings.inputs.type_hints import CONNECT, PRECISION_MAX, Hint, ItemStep, Path, parse_hints
 
 EXACT_MAX = 2**53
 """A double can represent every integer up to this value exactly."""
@@ -63,6 +63,11 @@ TEXT = Scalar("text")
 be preserved.
 """
 
+MIXED = Scalar("mixed")
+"""The stored type of a table's field that has widened to a string. Values are converted as for
+`TEXT`, and a rebuild reads the cells as for `JSON`.
+"""
+
 NULL = Scalar("null")
 """The type of a column that contains only nulls."""
 
@@ -74,7 +79,7 @@ Iceberg has neither type, and an empty list or object must still be distinguisha
 one.
 """
 
-STRINGS = (STRING, JSON, TEXT)
+STRINGS = (STRING, JSON, TEXT, MIXED)
 
 DECIMAL = "decimal"
 
@@ -85,6 +90,11 @@ UNSIGNED = Scalar(DECIMAL, 20, 0)
 def decimal(integer_digits: int, scale: int) -> Scalar:
     """Return a decimal type with the given integer digits and scale, capped at the maximum."""
     return Scalar(DECIMAL, max(min(integer_digits + scale, PRECISION_MAX), 1), scale)
+
+
+def spelled(column: str, path: Path) -> str:
+    """Return the path of a field as text, such as `value.items[].price`."""
+    return column + "".join(f".{step}" if isinstance(step, str) else "[]" for step in path)
 
 
 def hints_for(column: str, config: str, overrides: Sequence[Hint] = ()) -> list[Hint]:

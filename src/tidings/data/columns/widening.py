@@ -7,8 +7,8 @@ no value has occurred are left out, so that a field is a number for as long as i
 from collections.abc import Collection, Sequence
 
 from tidings.data.columns import types
-from tidings.data.columns.numbers import RESERVED_DIGITS
 from tidings.data.columns.type_counts import ANY, ARRAY, DECIMAL, INTEGER, OBJECT, UNION, TypeCounts
+from tidings.data.columns.type_order import RESERVED_DIGITS
 from tidings.data.columns.types import DOUBLE, FLOAT, JSON, LONG, TEXT, List, Map, Scalar, Struct
 from tidings.inputs.type_hints import PRECISION_MAX
 

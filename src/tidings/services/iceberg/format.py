@@ -5,7 +5,7 @@ from typing import Protocol
 
 import msgspec
 
-from tidings.data.columns.numbers import Numbers
+from tidings.data.columns.type_order import Needs
 
 
 class RebuildRefused(Exception):
@@ -67,11 +67,8 @@ class Addition(Protocol):
     async def close(self, names: Names) -> Mapping[str, bytes]:
         """Write all rows to data files, and return the files by name."""
 
-    async def narrow_fields(self) -> Mapping[str, Numbers]:
-        """Return the stored fields that should widen before these rows are added, after `close`.
-
-        If the rows are added anyway, those numbers stay in `raw`, and the fields never widen.
-        """
+    async def narrow_fields(self) -> Mapping[str, Needs]:
+        """Return the stored fields that should widen before these rows are added, after `close`."""
 
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:
         """Return the change that appends these rows to the table metadata `base`.
@@ -106,7 +103,7 @@ class Rebuild(Protocol):
 
 
 class Widening(Protocol):
-    """A rewrite of a table with wider numeric fields. Other work can be done between its steps."""
+    """A rewrite of a table with wider fields. Other work can be done between its steps."""
 
     async def step(self, names: Names) -> Mapping[str, bytes] | None:
         """Examine or rewrite one file. Return the new files by name, or None when done.
@@ -128,10 +125,8 @@ class TableFormat(Protocol):
     async def rebuild(self, topic: TopicInfo, base: bytes) -> Rebuild:
         """Start rewriting a table with the topic's type hints."""
 
-    async def widening(
-        self, topic: TopicInfo, base: bytes, needs: Mapping[str, Numbers]
-    ) -> Widening:
-        """Start widening a table for `Addition.narrow_fields`, and for the numbers in `raw`."""
+    async def widening(self, topic: TopicInfo, base: bytes, needs: Mapping[str, Needs]) -> Widening:
+        """Start widening a table for `Addition.narrow_fields`, and for the values in `raw`."""
 
     async def raw_rows(self, base: bytes) -> int:
         """Count the rows that did not convert exactly, once for each raw column that they use."""

@@ -12,8 +12,9 @@ that adds the preceding records, and merging leaves them unchanged. Offsets are 
 snapshot. If another writer has advanced the offsets, the commit is abandoned and never rebased. If
 the other writer only merged files, the commit is rebased and retried.
 
-If a number needs a wider field, its commit is *held*: the table is first rewritten with the wider
-type, in steps, so that no snapshot has a null in place of that number.
+If a value needs a wider field, its commit is *held*: the table is first rewritten with the wider
+type, in steps, so that no snapshot has a null in place of that value. If the table cannot widen,
+the commit waits, and each attempt fails with the reason.
 """
 
 import asyncio
@@ -27,7 +28,7 @@ import msgspec
 from msgspec.structs import replace
 
 from tidings.core.table_documents import TableDocument, decode_table, table_name
-from tidings.data.columns.numbers import Numbers
+from tidings.data.columns.type_order import Needs
 from tidings.engine.log import Log
 from tidings.errors import (
     Conflict,
@@ -37,6 +38,7 @@ from tidings.errors import (
     UnknownTopicOrPartition,
 )
 from tidings.inputs.topic_configs import TABLE_REBUILD
+from tidings.inputs.type_hints import TYPES_CONFIG
 from tidings.ports import BlobStore, Clock
 from tidings.services.iceberg.committed_records import CommittedRecords
 from tidings.services.iceberg.files import Files, read_file
@@ -57,13 +59,14 @@ OLD_METADATA_FILES_MAX = 100
 """The number of superseded metadata files kept for readers until `cleanup` deletes them."""
 
 WIDENING_S_MAX = 1800.0
-"""How long a broker tries to widen a table. Afterwards it commits, with the numbers in `raw`.
-
-Retention spares the waiting records for much longer; see `tidings.kafka.table_retention`.
+"""How long other brokers leave a table to the broker that widens it, and how long that broker tries
+a repair.
 """
 
 WIDENING_TURN_S = 1.0
 """After this long, a widening lets the other tables go on."""
+
+_NO_ROOM = "the disk has no room for a second copy of the table"
 
 logger = logging.getLogger(__name__)
 
@@ -128,11 +131,23 @@ class _Hold:
 
     since_s: float
     is_repair: bool
-    """Whether it is for the numbers that are already in `raw`, and no commit waits."""
+    """Whether it is for the values that are already in `raw`, and no commit waits."""
     widening: Widening | None = None
     """The attempt in progress."""
-    failure: str = ""
-    """Why there is no further attempt."""
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether it is a repair that has kept new records out of the table for too long."""
+        return self.is_repair and _now_s() - self.since_s > WIDENING_S_MAX
+
+
+class _Obstacle(NamedTuple):
+    """Why a table cannot widen, for as long as its settings and its files stay the same."""
+
+    topic: TopicInfo
+    metadata: str
+    refusal: str = ""
+    """Empty if the disk lacks room."""
 
 
 class Table:
@@ -159,6 +174,7 @@ class Table:
         self._replaced: deque[tuple[str, float]] = deque()
         self.topic_id = log.state.topics[topic].topic_id
         self._hold: _Hold | None = None
+        self._obstacle: _Obstacle | None = None
 
     @property
     def is_held(self) -> bool:
@@ -170,7 +186,7 @@ class Table:
 
         Raises:
             UnknownTopicOrPartition: The topic was deleted.
-            Unavailable, Indeterminate: A store did not respond.
+            Unavailable, Indeterminate: A store did not respond, or the table cannot widen.
             Corrupt: A store returned data that differs from what was written.
         """
         await self._log.barrier()
@@ -180,6 +196,8 @@ class Table:
             return False
         # Do not convert records that cannot be stored.
         await self._log.check_space(0)
+        if reason := await self._why_blocked(table):
+            raise Unavailable(reason)
         self._files.forget()
         addition = await self._format.addition(self._info(), table.base)
         has_rows, is_full = await _fill(addition, reading)
@@ -195,15 +213,9 @@ class Table:
         offsets = table.offsets
         files = await addition.close(await self._files.names())
         if needs := await addition.narrow_fields():
-            if not (failure := await self._begin_widening(table, needs)):
-                return
-            logger.warning(
-                "the table of %s keeps some numbers of %s only in the column raw, because %s. "
-                "Correct the types with `tidings tables rebuild --types`",
-                self._topic,
-                ", ".join(needs),
-                failure,
-            )
+            if not await self._begin_widening(table, needs):
+                await self._block(table, "")
+            return
         await self._files.store(files)
         for _ in range(TRIES_MAX):
             change = await addition.onto(table.base, await self._files.names(), reading.offsets)
@@ -231,7 +243,7 @@ class Table:
         return document if change is None else changed(document, change)
 
     async def repair(self) -> None:
-        """Begin to widen the fields whose numbers an earlier version has left in `raw`.
+        """Begin to widen the fields whose values an earlier version has left in `raw`.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -242,36 +254,68 @@ class Table:
             return
         self._files.forget()
         document = replace(table.document, raw_rows=await self._format.raw_rows(table.base))
-        if document.raw_rows:
-            if not (failure := await self._begin_widening(table._replace(document=document), {})):
-                return
-            logger.warning("the table of %s was not repaired, because %s", self._topic, failure)
-        await self._save(table, replace(document, is_repaired=True, held_ms=0))
+        table = table._replace(document=document)
+        if not document.raw_rows:
+            await self._end_repair(table)
+        elif self._hold and self._hold.is_overdue:
+            await self._end_repair(table, f"it took more than {WIDENING_S_MAX / 60:.0f} minutes")
+        elif not await self._begin_widening(table, {}):
+            await self._end_repair(table, _NO_ROOM)
 
-    async def _begin_widening(self, table: Loaded, needs: Mapping[str, Numbers]) -> str:
-        """Hold the table. Return why it cannot be widened, or an empty string."""
+    async def _end_repair(self, table: Loaded, failure: str = "") -> None:
+        """Let a table go on as it is. No record waits for a repair, so it is not tried again."""
+        assert table.document is not None, "only a stored table is repaired"
+        self._hold = None
+        if failure:
+            logger.warning("the table of %s was not repaired, because %s", self._topic, failure)
+        await self._save(table, replace(table.document, is_repaired=True, held_ms=0))
+
+    async def _begin_widening(self, table: Loaded, needs: Mapping[str, Needs]) -> bool:
+        """Hold the table. Return False if the disk has no room to widen it."""
         assert table.document is not None, "only a stored field can be too narrow"
         assert table.base is not None, "it has a document"
+        if not await self._has_room_to_copy(table.document):
+            return False
         hold = self._hold = self._hold or _Hold(_now_s(), is_repair=not needs)
-        if self._is_overdue(hold):
-            hold.failure = f"widening took more than {WIDENING_S_MAX / 60:.0f} minutes"
+        if await self._save(table, replace(table.document, held_ms=self._clock.now_ms())):
+            hold.widening = await self._format.widening(self._info(), table.base, needs)
+        return True
+
+    async def _has_room_to_copy(self, document: TableDocument) -> bool:
         try:
-            await self._log.check_space(table.document.size_bytes)
+            await self._log.check_space(document.size_bytes)
         except Unavailable:
             await self._log.check_space(0)  # This raises too if the store does not respond.
-            hold.failure = "the disk has no room for a second copy of the table"
-        if not hold.failure and await self._save(
-            table, replace(table.document, held_ms=self._clock.now_ms())
-        ):
-            hold.widening = await self._format.widening(self._info(), table.base, needs)
-        return hold.failure
+            return False
+        return True
 
-    @staticmethod
-    def _is_overdue(hold: _Hold) -> bool:
-        return _now_s() - hold.since_s > WIDENING_S_MAX
+    async def _block(self, table: Loaded, refusal: str) -> None:
+        """End the hold, and remember the obstacle so that no attempt repeats the work in vain."""
+        assert table.document is not None, "only a stored field can be too narrow"
+        self._hold = None
+        self._obstacle = _Obstacle(self._info(), table.document.metadata, refusal)
+        if table.document.held_ms:
+            await self._save(table, replace(table.document, held_ms=0))
+
+    async def _why_blocked(self, table: Loaded) -> str:
+        """Return why the table still cannot widen, or an empty string."""
+        obstacle, document = self._obstacle, table.document
+        if obstacle and document and obstacle[:2] == (self._info(), document.metadata):
+            if obstacle.refusal:
+                return (
+                    f"a field must widen, but {obstacle.refusal}. Set the former configs again, or "
+                    f"run `tidings tables rebuild {self._topic}`"
+                )
+            if not await self._has_room_to_copy(document):
+                return (
+                    f"a field must widen, but {_NO_ROOM}. Free some space, or pin the field's "
+                    f"type in {TYPES_CONFIG}"
+                )
+        self._obstacle = None
+        return ""
 
     async def resume(self) -> None:
-        """Continue a widening for a while. After a failed attempt, begin again or give up.
+        """Continue a widening for a while. After a failed attempt, begin again.
 
         Raises:
             UnknownTopicOrPartition, Unavailable, Indeterminate, Corrupt: See `append`.
@@ -280,7 +324,7 @@ class Table:
         assert hold is not None, "the table is held"
         # Any error ends the attempt.
         widening, hold.widening = hold.widening, None
-        if widening is None or self._is_overdue(hold):
+        if widening is None or hold.is_overdue:
             await (self.repair() if hold.is_repair else self.append())
             self._hold = hold if hold.widening else None
             return
@@ -292,7 +336,8 @@ class Table:
                     hold.widening = widening
                     return
         except RebuildRefused as error:
-            hold.failure = str(error)
+            give_up = self._end_repair if hold.is_repair else self._block
+            await give_up(await self._load(), str(error))
             return
         table = await self._load()
         if table.document is not None and table.base is not None:

@@ -1,7 +1,7 @@
 """Adds records to a table."""
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 import pyarrow as pa
@@ -11,10 +11,10 @@ from pyiceberg.schema import Schema
 
 from tidings.data.columns import types
 from tidings.data.columns.batches import RAW
-from tidings.data.columns.column import ColumnPurpose
-from tidings.data.columns.converter import Converter
-from tidings.data.columns.numbers import Numbers, with_scalars
+from tidings.data.columns.column import Column, ColumnPurpose
+from tidings.data.columns.converter import RAW_COLUMNS, Converter
 from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.type_order import Needs, with_scalars
 from tidings.data.columns.types import BINARY, LONG, STRING, List, Struct, Type
 from tidings.data.schemas.lookup import Origin
 from tidings.data.schemas.record_types import RecordType
@@ -30,8 +30,10 @@ from tidings.services.iceberg.worker.data_files import (
 )
 from tidings.services.iceberg.worker.metadata import Metadata
 from tidings.services.iceberg.worker.narrow_fields import (
-    add_extremes,
-    count_widenings,
+    add_causes,
+    add_stored_numbers,
+    announcements,
+    in_raw,
     scalars_of,
     wider_types,
 )
@@ -42,6 +44,7 @@ from tidings.services.iceberg.worker.readings import (
     reading_of,
     with_labels,
 )
+from tidings.services.iceberg.worker.recovery import original_headers
 from tidings.services.iceberg.worker.rows import rows_of
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
 from tidings.services.iceberg.worker.table_io import Store, TableIO
@@ -86,6 +89,13 @@ def current_schema(metadata: Metadata, topic: TopicInfo, schemas: Schemas) -> Sc
     for name in ("key", "value"):
         columns.inner[name] = schemas.history(Origin(topic.name, name)).renames
     return renamed(metadata.schema, columns)
+
+
+def recall_record_types(metadata: Metadata, columns: Iterable[Column]) -> None:
+    """Tell columns the record types of a table's earlier commits."""
+    known = _RECORD_TYPES.decode(metadata.properties.get(RECORD_TYPES, "{}"))
+    for column in columns:
+        column.record_types.seen |= dict.fromkeys(known.get(column.name, ()))
 
 
 class FileWriter:
@@ -145,9 +155,9 @@ class Addition:
         self._files: list[DataFile] = []
         # The table's earlier rows, rewritten because a placeholder was given a type.
         self._retyped: DataFile | None = None
-        self.narrow_fields: dict[str, Numbers] = {}
-        """After `close`, the stored fields that could widen for numbers of these records."""
-        self._record_types = _RECORD_TYPES.decode(self._metadata.properties.get(RECORD_TYPES, "{}"))
+        self.narrow_fields: dict[str, Needs] = {}
+        """After `close`, the stored fields that must widen before these records are added."""
+        self._record_types: dict[str, list[RecordType]] = {}
 
     def _decode(self, base: bytes | None, now_ms: int) -> Metadata:
         if base:
@@ -174,7 +184,7 @@ class Addition:
         return self._row_count >= ROWS_MAX or self._size_bytes >= ROWS_BYTES_MAX
 
     def close(self, names: Names) -> dict[str, bytes]:
-        """Return the new data files by name. Empty if there are no rows."""
+        """Return the new data files by name. Empty without rows, or with `narrow_fields`."""
         batches, self._batches = self._batches, []
         stored = columns_of(self._writer.schema)
         has_no_keys = all(rows["key"].null_count == len(rows) for rows in batches)
@@ -186,14 +196,18 @@ class Addition:
         if not self._row_count:
             self._writer.evolve(converter)
             return {}
-        written, needs = self._write(converter, batches, names)
-        types_now = {column.name: column.stored_type for column in converter.columns}
-        wide = wider_types(types_now, needs, {}, self._metadata, self._topic.hints)
         old = {path for path, type_ in scalars_of(stored).items() if type_ != types.UNTYPED}
-        self.narrow_fields = {path: needs[path] for path in wide if path in old}
-        if new := {path: type_ for path, type_ in wide.items() if path not in old}:
+        written, needs = self._write(converter, batches, names)
+        self.narrow_fields = {path: needs[path] for path in needs if path in old}
+        if self.narrow_fields:
+            return {}
+        if needs:
             # No stored row has these fields, so they can have the wider type at once.
-            stored |= {n: with_scalars(type_, n, new) for n, type_ in types_now.items() if type_}
+            types_now = {column.name: column.stored_type for column in converter.columns}
+            wide = wider_types(types_now, needs)
+            for line in announcements(self._topic, types_now, wide, needs):
+                logger.info("%s", line)
+            stored |= {n: with_scalars(type_, n, wide) for n, type_ in types_now.items() if type_}
             converter = self._converter(stored)
             written, _ = self._write(converter, batches, names)
         self._record_types = {
@@ -218,10 +232,9 @@ class Addition:
 
     def _write(
         self, converter: Converter, batches: Sequence[pa.RecordBatch], names: Names
-    ) -> tuple[dict[str, bytes], dict[str, Numbers]]:
-        """Return the data file by name, and all numbers of the fields that some did not fit."""
-        for column in converter.columns:
-            column.record_types.seen |= dict.fromkeys(self._record_types.get(column.name, ()))
+    ) -> tuple[dict[str, bytes], dict[str, Needs]]:
+        """Return the data file by name, and the requirements of the fields that should widen."""
+        recall_record_types(self._metadata, converter.columns)
         converter.learn(batches)
         self._writer = FileWriter(self._schema, self._metadata.last_column_id)
         file, written = self._writer.write(
@@ -230,12 +243,24 @@ class Addition:
             lambda: self._store.open(self._metadata.location, names),
         )
         self._files = [file]
-        needs = {p: n for column in converter.columns for p, n in column.unfit_numbers.items()}
-        numbers = dict(needs)
-        if needs and self._writer.schema is not None:
-            for rows in read_rows(written[name_in(file.file_path)], self._writer.schema):
-                add_extremes(numbers, rows, needs)
-        return written, {path: numbers[path] for path in needs}
+        return written, self._needs(converter, written[name_in(file.file_path)])
+
+    def _needs(self, converter: Converter, file: bytes) -> dict[str, Needs]:
+        """Return the requirements of all values of the narrow fields in a new data file."""
+        assert self._writer.schema is not None, "the file has been written"
+        needs: dict[str, Needs] = {}
+        for column in converter.columns:
+            narrow = column.narrow_fields()
+            for rows in read_rows(file, self._writer.schema) if narrow else ():
+                unfit = rows.filter(in_raw(rows, column))
+                if len(unfit) and not all(field.cause for field in narrow.values()):
+                    headers = original_headers(unfit["headers"])
+                    records = column.decode(unfit[RAW_COLUMNS[column.name]], headers)
+                    add_causes(narrow, column, unfit, records)
+            needs |= narrow
+        for rows in read_rows(file, self._writer.schema) if needs else ():
+            add_stored_numbers(needs, rows)
+        return needs
 
     def _rows(
         self, converter: Converter, batches: Sequence[pa.RecordBatch], readings: Readings
@@ -285,7 +310,6 @@ class Addition:
             return None
         assert self._writer.schema is not None, "the addition was closed"
         metadata.set_schema(self._writer.schema, self._writer.last_column_id)
-        count_widenings(metadata, widened=(), given_up=self.narrow_fields)
         if self._record_types:
             encoded = msgspec.json.encode(self._record_types, order="deterministic")
             metadata.properties[RECORD_TYPES] = encoded.decode()

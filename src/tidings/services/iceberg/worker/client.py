@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 import msgspec
 
-from tidings.data.columns.numbers import Numbers
+from tidings.data.columns.type_order import Needs
 from tidings.data.schemas.topic_records import TOPIC as SCHEMAS
 from tidings.engine.log import Log
 from tidings.errors import Unavailable
@@ -94,9 +94,7 @@ class WorkerProcess:
         """See `Rebuild.next_file`."""
         return await self._call(messages.RewriteFile(names), dict[str, bytes])
 
-    async def widening(
-        self, topic: TopicInfo, base: bytes, needs: Mapping[str, Numbers]
-    ) -> Widening:
+    async def widening(self, topic: TopicInfo, base: bytes, needs: Mapping[str, Needs]) -> Widening:
         """See `TableFormat`."""
         await self._discard_if_dead()
         await self._send_schemas()
@@ -113,9 +111,9 @@ class WorkerProcess:
         request = messages.EndWidening(topic_id, base, names, self._clock.now_ms())
         return await self._call(request, Change | None)  # type: ignore[arg-type]  # of msgspec
 
-    async def narrow_fields(self) -> Mapping[str, Numbers]:
+    async def narrow_fields(self) -> Mapping[str, Needs]:
         """See `Addition`."""
-        return await self._call(messages.NarrowFields(), dict[str, Numbers])
+        return await self._call(messages.NarrowFields(), dict[str, Needs])
 
     async def raw_rows(self, base: bytes) -> int:
         """See `TableFormat`."""
@@ -218,7 +216,7 @@ class _Addition:
     async def close(self, names: Names) -> Mapping[str, bytes]:
         return await self._worker.finish(names)
 
-    async def narrow_fields(self) -> Mapping[str, Numbers]:
+    async def narrow_fields(self) -> Mapping[str, Needs]:
         return await self._worker.narrow_fields()
 
     async def onto(self, base: bytes | None, names: Names, offsets: Sequence[int]) -> Change | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from tidings.data.columns.numbers import Numbers
+from tidings.data.columns.type_order import Needs
 from tidings.services.iceberg.format import Names, StoredBatch, TopicInfo
 
 MESSAGE_BYTES_MAX = 1024 * 1024 * 1024
@@ -91,7 +91,7 @@ class BeginWidening(_Message, frozen=True):
 
     topic: TopicInfo
     base: bytes
-    needs: dict[str, Numbers]
+    needs: dict[str, Needs]
 
 
 class WideningStep(_Message, frozen=True):

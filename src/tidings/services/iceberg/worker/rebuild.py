@@ -16,15 +16,16 @@ from tidings.data.columns.column import Column, ColumnPurpose
 from tidings.data.columns.conversions import Conversion
 from tidings.data.columns.converter import RAW_COLUMNS, Converter
 from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.type_order import Needs, add_needs, with_scalars
 from tidings.data.columns.types import List, Struct, Type, reopened
 from tidings.data.schemas.lookup import origins_of
 from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, TopicInfo
-from tidings.services.iceberg.worker.append import FileWriter, current_schema
+from tidings.services.iceberg.worker.append import FileWriter, current_schema, recall_record_types
 from tidings.services.iceberg.worker.data_files import read_labelled
 from tidings.services.iceberg.worker.metadata import Metadata
-from tidings.services.iceberg.worker.narrow_fields import WIDENINGS
+from tidings.services.iceberg.worker.narrow_fields import wider_types
 from tidings.services.iceberg.worker.readings import LABELS, Readings, checksum_of
 from tidings.services.iceberg.worker.recovery import Recovered, Recovery, original_headers
 from tidings.services.iceberg.worker.snapshots import SnapshotBuilder, change_of, data_files
@@ -50,6 +51,8 @@ class Rebuild:
         io = store.open(self._metadata.location, Names("", 0))
         self._old = [file.file_path for file in data_files(self._metadata, io)]
         self._new: list[DataFile] = []
+        # The requirements of the values that did not fit in any pass so far, by field.
+        self._needs: dict[str, Needs] = {}
         self._types = {name: reopened(type_) for name, type_ in self._old_types.items()}
         origins = origins_of(topic.name, parse_formats(topic.formats))
         self._recoveries = {
@@ -99,7 +102,7 @@ class Rebuild:
         while True:
             converter = self._converter()
             self._learn(converter, reads_all=reads_all)
-            if not self._apply(converter):
+            if not (self._apply(converter) or self._widen(converter)):
                 return converter
             reads_all = True
 
@@ -123,8 +126,20 @@ class Rebuild:
                 self._types[column.name] = type_
         return self._types != before
 
+    def _widen(self, converter: Converter) -> bool:
+        """Widen the fields for the values that did not fit, and return whether there were any."""
+        before = dict(self._types)
+        for column in converter.columns:
+            narrow, inferred = column.narrow_fields(), column.stored_type
+            for path, needs in narrow.items():
+                add_needs(self._needs, path, needs)
+            if wide := wider_types({column.name: inferred}, {p: self._needs[p] for p in narrow}):
+                self._types[column.name] = reopened(with_scalars(inferred, column.name, wide))
+        return self._types != before
+
     def _learn(self, converter: Converter, *, reads_all: bool) -> None:
         """Infer the undetermined types from every file. A sample suffices if none changes."""
+        recall_record_types(self._metadata, converter.columns)
         for address in self._old:
             file, readings = self._store.read(name_in(address)), Readings()
             for rows in read_labelled(file, self._old_schema, readings):
@@ -133,7 +148,10 @@ class Rebuild:
                     recovered = self._recoveries[column.name].records(
                         column, address, sample, readings
                     )
-                    column.learn([record for record, _, _ in recovered])
+                    records = [record for record, _, _ in recovered]
+                    column.learn(records)
+                    column.fit(records)
+                    column.conversions.clear()
 
     def _converted(
         self, converter: Converter, address: str, file: bytes, readings: Readings
@@ -160,7 +178,6 @@ class Rebuild:
             return None
         assert self._writer.schema is not None, "all files were rewritten"
         metadata.set_schema(self._writer.schema, self._writer.last_column_id)
-        metadata.properties.pop(WIDENINGS, None)
         io = self._store.open(metadata.location, names)
         snapshot = SnapshotBuilder(metadata, io)
         snapshot.remove(lambda _: True)

@@ -6,9 +6,8 @@ from datetime import date
 from decimal import Decimal
 from typing import Any
 
-from tidings.data.columns.coercion import spelled
 from tidings.data.columns.conversions import TYPED, Conversion
-from tidings.data.columns.types import List, Map, Struct, Type, hints_for
+from tidings.data.columns.types import List, Map, Struct, Type, hints_for, spelled
 from tidings.inputs.type_hints import CONNECT, PRECISION_MAX, Hint, ItemStep, Path
 from tidings.services.iceberg.format import RebuildRefused
 from tidings.services.iceberg.worker.readings import Reading

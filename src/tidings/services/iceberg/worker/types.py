@@ -33,12 +33,16 @@ _PRIMITIVES: Mapping[Type, IcebergType] = {
 
 _DOCS: Mapping[Type, str] = {
     types.JSON: "Strings; other values are encoded as JSON",
+    types.MIXED: "Strings, and the text of values of other types",
     types.UNTYPED: "No type yet: only nulls or empty lists so far",
     types.EMPTY: "No type yet: only empty objects so far",
 }
 """Field doc strings that identify the type stored in a string field. Persisted in table schemas."""
 
 _DOCUMENTED = {doc: type_ for type_, doc in _DOCS.items()}
+
+_PROMOTIONS = ((INT, types.LONG), (types.FLOAT, types.DOUBLE))
+"""The changes of type that Iceberg's format version 2 allows, besides a larger precision."""
 
 _FIELD_ID = b"PARQUET:field_id"
 
@@ -119,12 +123,18 @@ def _doc(type_: Type) -> str | None:
 def _is_retyped(field: NestedField, new: Type) -> bool:
     """Whether a field needs a new id, because Iceberg cannot promote its type to the new one."""
     old = _type_of(field.field_type, field.doc)
-    while isinstance(old, List | Map) and isinstance(new, List | Map):
+    while isinstance(old, List | Map) and isinstance(new, type(old)):
         old, new = old.item, new.item
-    if isinstance(old, Scalar) and isinstance(new, Scalar) and old.name in ("long", types.DECIMAL):
-        return (old.name, old.scale) != (new.name, new.scale)
-    placeholders = (types.UNTYPED, types.EMPTY)
-    return old in placeholders and new not in (*placeholders, *types.STRINGS)
+    match old, new:
+        case Struct(), Struct():
+            return False
+        case Scalar("decimal", precision, scale), Scalar("decimal", new_precision, new_scale):
+            return new_scale != scale or new_precision < precision
+        case Scalar(), Scalar():
+            is_same = _PRIMITIVES.get(old) == _PRIMITIVES.get(new)
+            return not is_same and (old, new) not in _PROMOTIONS
+        case _:
+            return True
 
 
 def renamed(schema: Schema, renames: Renames) -> Schema:

@@ -1,4 +1,4 @@
-"""Rewrites a table with wider numeric fields, and moves the numbers in `raw` into those fields.
+"""Rewrites a table with wider fields, and moves the values in `raw` into those fields.
 
 Unlike a rebuild, it applies no new hint or format to the stored cells. It casts them, and converts
 only the records in `raw` again. It never changes a stored value, and other fields keep their ids.
@@ -6,6 +6,7 @@ only the records in `raw` again. It never changes a stored value, and other fiel
 
 import logging
 from collections.abc import Iterator, Mapping
+from decimal import Decimal
 from typing import Any
 
 import pyarrow as pa
@@ -20,19 +21,28 @@ from tidings.data.columns.arrays import (
     conform,
     row_numbers,
 )
+from tidings.data.columns.coercion import is_ambiguous
 from tidings.data.columns.column import Column, ColumnPurpose
 from tidings.data.columns.converter import RAW_COLUMNS, Converter
-from tidings.data.columns.numbers import Numbers, with_scalars
 from tidings.data.columns.registered.schemas import Schemas
+from tidings.data.columns.type_order import Needs, add_needs, with_scalars
 from tidings.data.columns.types import Scalar
+from tidings.data.schemas.json_values import parse_json
 from tidings.data.schemas.lookup import origins_of
+from tidings.inputs.float32 import nearest_float32
 from tidings.inputs.record_formats import parse_formats
 from tidings.services.iceberg.addresses import name_in
 from tidings.services.iceberg.format import Change, Names, RebuildRefused, TopicInfo
-from tidings.services.iceberg.worker.append import current_schema
+from tidings.services.iceberg.worker.append import current_schema, recall_record_types
 from tidings.services.iceberg.worker.data_files import read_labelled, write_rows
 from tidings.services.iceberg.worker.metadata import Metadata
-from tidings.services.iceberg.worker.narrow_fields import add_extremes, count_widenings, wider_types
+from tidings.services.iceberg.worker.narrow_fields import (
+    add_causes,
+    add_stored_numbers,
+    announcements,
+    in_raw,
+    wider_types,
+)
 from tidings.services.iceberg.worker.readings import LABELS, Readings, checksum_of
 from tidings.services.iceberg.worker.rebuild import fit_recovered
 from tidings.services.iceberg.worker.recovery import Recovery
@@ -55,7 +65,7 @@ class Widening:
         self,
         topic: TopicInfo,
         base: bytes,
-        needs: Mapping[str, Numbers],
+        needs: Mapping[str, Needs],
         schemas: Schemas,
         store: Store,
     ) -> None:
@@ -69,20 +79,17 @@ class Widening:
         self._old_schema = self._schema = schema
         self._last_column_id = self._metadata.last_column_id
         self._types = columns_of(schema)
-        self._waiting = [*needs]
         self._needs = dict(needs)
-        self._extremes: dict[str, Numbers] = {}
         self._widened: dict[str, Scalar] | None = None
         self._old = [*data_files(self._metadata, store.open("", Names("", 0)))]
-        self._unexamined = sorted(self._old, key=self._has_raw)
+        # First `raw` shows which fields must widen, and then their cells show how far.
+        self._unexamined = [file for file in self._old if raw_rows_in([file], schema)][::-1]
+        self._unmeasured = [*self._old]
         self._new: list[DataFile] = []
         self._recoveries = {
             name: Recovery(origin, topic.hints, schema, schemas)
             for name, origin in origins_of(topic.name, parse_formats(topic.formats)).items()
         }
-
-    def _has_raw(self, file: DataFile) -> bool:
-        return raw_rows_in([file], self._old_schema) > 0
 
     def step(self, names: Names) -> dict[str, bytes] | None:
         """Return the new files of the next step by name, or None if there is no further step.
@@ -90,11 +97,15 @@ class Widening:
         Raises:
             RebuildRefused: The current hints or formats would change a stored value.
         """
-        if self._unexamined and (self._has_raw(self._unexamined[-1]) or self._wider_types()):
+        if self._unexamined:
             self._examine(self._unexamined.pop())
             return {}
+        if self._unmeasured and not all(needs.needs_string for needs in self._needs.values()):
+            for rows in self._read(self._unmeasured.pop(), Readings()):
+                add_stored_numbers(self._needs, rows)
+            return {}
         if self._widened is None:
-            self._widened = self._wider_types()
+            self._widened = wider_types(self._types, self._needs)
             self._types = {n: with_scalars(t, n, self._widened) for n, t in self._types.items()}
             self._schema, self._last_column_id = evolved(
                 self._types, self._old_schema, self._last_column_id
@@ -105,10 +116,6 @@ class Widening:
         rows = self._rewritten(self._old[len(self._new)], readings)
         self._new.append(write_rows(rows, self._schema, io, readings))
         return io.written
-
-    def _wider_types(self) -> dict[str, Scalar]:
-        types = columns_of(self._old_schema)
-        return wider_types(types, self._needs, self._extremes, self._metadata, self._topic.hints)
 
     def _columns(self) -> list[Column]:
         """Return the key and value columns, with the types that the table has or will have."""
@@ -121,6 +128,7 @@ class Widening:
             self._types,
             formats=topic.formats,
         )
+        recall_record_types(self._metadata, converter.columns)
         return [column for column in converter.columns if column.name in self._types]
 
     def _read(self, file: DataFile, readings: Readings) -> Iterator[pa.RecordBatch]:
@@ -128,19 +136,18 @@ class Widening:
         return read_labelled(data, self._old_schema, readings)
 
     def _examine(self, file: DataFile) -> None:
-        columns, readings = self._columns(), Readings()
-        for rows in self._read(file, readings):
-            add_extremes(self._extremes, rows, self._needs)
-            for column in columns:
-                recovered = self._recoveries[column.name].records(
-                    column, file.file_path, rows.filter(_in_raw(rows, column)), readings
-                )
+        for rows in self._read(file, readings := Readings()):
+            for column in self._columns():
+                unfit = rows.filter(in_raw(rows, column))
+                recovery = self._recoveries[column.name]
+                recovered = recovery.records(column, file.file_path, unfit, readings)
                 records = [record for record, _, _ in recovered]
                 column.learn(records)
                 column.fit(records)
-        for column in columns:
-            for path, numbers in column.unfit_numbers.items():
-                self._needs[path] = self._needs.get(path, Numbers()) | numbers
+                narrow = column.narrow_fields()
+                add_causes(narrow, column, unfit, records)
+                for path, needs in narrow.items():
+                    add_needs(self._needs, path, needs)
 
     def _rewritten(self, file: DataFile, readings: Readings) -> Iterator[pa.RecordBatch]:
         old_types = columns_of(self._old_schema)
@@ -150,9 +157,8 @@ class Widening:
             for column in columns:
                 type_ = arrow_type(self._types[column.name])
                 arrays[column.name] = _cast(rows[column.name], type_).array
-                if (mask := _in_raw(rows, column)).true_count:
-                    cells = arrays[column.name].filter(mask)
-                    new = self._converted(column, file, rows.filter(mask), cells, readings)
+                if (mask := in_raw(rows, column)).true_count:
+                    new = self._converted(column, file, rows.filter(mask), readings)
                     arrays |= {name: _replaced(arrays[name], mask, new[name]) for name in new}
             yield pa.record_batch(arrays)
 
@@ -161,7 +167,6 @@ class Widening:
         column: Column,
         file: DataFile,
         rows: pa.RecordBatch,
-        cells: pa.Array,
         readings: Readings,
     ) -> dict[str, pa.Array]:
         """Convert records from `raw` again. Return the arrays that replace those of their rows."""
@@ -175,8 +180,8 @@ class Widening:
             if (reading := readings.readings[number]).format and not reading.is_restored:
                 readings.add(reading, -checksum_of([data]))
         array, originals, labels = fit_recovered(column, recovery, recovered, readings)
-        array, dropped = _cast(array, cells.type)
-        if not _has_all(array.to_pylist(), cells.to_pylist()):
+        array, dropped = _cast(array, arrow_type(self._types[column.name]))
+        if not _has_all(array.to_pylist(), rows[column.name].to_pylist()):
             raise RebuildRefused(f"the current hints or formats would change some {column.name}s")
         originals = pc.if_else(any_of([*dropped.values()], len(rows)), rows[raw], originals)
         return {column.name: array, raw: originals, label: labels}
@@ -187,8 +192,6 @@ class Widening:
         if metadata.snapshot != self._metadata.snapshot:
             return None
         assert self._widened is not None, "all steps were taken"
-        given_up = [path for path in self._waiting if path not in self._widened]
-        count_widenings(metadata, self._widened, given_up)
         io = self._store.open(metadata.location, names)
         if self._widened:
             metadata.set_schema(self._schema, self._last_column_id)
@@ -197,8 +200,9 @@ class Widening:
             snapshot.add(self._new)
             # A reader that follows the table must not skip this, or it would miss the new field.
             snapshot.finish("overwrite", now_ms)
-            fields = ", ".join(f"{path} to {_name(type_)}" for path, type_ in self._widened.items())
-            logger.info("the table of %s widens %s", self._topic.name, fields)
+            former = columns_of(self._old_schema)
+            for line in announcements(self._topic, former, self._widened, self._needs):
+                logger.info("%s", line)
         return change_of(metadata, io)
 
 
@@ -209,15 +213,6 @@ def _cast(array: pa.Array, type_: pa.DataType) -> Conformed:
         raise RebuildRefused("the new types would change some stored values") from error
 
 
-def _name(type_: Scalar) -> str:
-    return f"{type_.name}({type_.precision},{type_.scale})" if type_.precision else type_.name
-
-
-def _in_raw(rows: pa.RecordBatch, column: Column) -> pa.BooleanArray:
-    name = RAW_COLUMNS[column.name]
-    return rows[name].is_valid() if name in rows.schema.names else any_of([], len(rows))
-
-
 def _replaced(array: pa.Array, mask: pa.BooleanArray, new: pa.Array) -> pa.Array:
     """Like `pyarrow.compute.replace_with_mask`, which does not take nested types."""
     appended = pc.add(row_numbers(len(new)), len(array))
@@ -226,11 +221,17 @@ def _replaced(array: pa.Array, mask: pa.BooleanArray, new: pa.Array) -> pa.Array
 
 
 def _has_all(new: Any, old: Any) -> bool:  # noqa: ANN401 -- any cell
-    """Whether a cell differs from another at most where that is null."""
+    """Whether a new cell differs from the old one at most where that is null or rounded."""
     if old is None or new is None:
         return old is None
     if isinstance(old, dict):
         return all(_has_all(new[name], item) for name, item in old.items())
     if isinstance(old, list | tuple):
         return len(new) == len(old) and all(map(_has_all, new, old))
+    if isinstance(new, str) and isinstance(old, bool | int | float | Decimal):
+        new = parse_json(new) if is_ambiguous(new) else new
+        new = Decimal(repr(new)) if isinstance(old, Decimal) and isinstance(new, float) else new
+    if isinstance(old, float) and isinstance(new, int | float | Decimal):
+        nearest = float(new)
+        new = old if nearest_float32(nearest) == old else nearest
     return bool(new == old or repr(new) == repr(old))  # NaN does not equal itself.
