@@ -8,6 +8,7 @@ are lost when the owner restarts. docs/guides/gossip-glomers.md compares this wi
 
 import itertools
 import json
+import random
 import sys
 import zlib
 from collections import defaultdict
@@ -20,7 +21,8 @@ logs = defaultdict(list)  # key -> messages; a message's index is its offset
 committed = {}  # key -> highest processed offset
 nodes = []
 callbacks = {}  # msg_id of a forwarded request -> function that takes the reply
-message_ids = itertools.count(1)
+# A restarted node must not take a reply to its predecessor for its own.
+message_ids = itertools.count(random.getrandbits(48))
 
 
 def handle_locally(body: Body) -> Body:

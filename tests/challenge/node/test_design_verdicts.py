@@ -95,6 +95,15 @@ def test_design_with_kills_and_pauses_is_valid(design: str, latency_ms: float, s
     assert any(event.f == "pause" and event.value for event in outcome.history)
 
 
+@pytest.mark.parametrize("design", [*CORRECT, "journal"])
+def test_restarted_node_answers_no_client_that_has_gone(design: str, caplog) -> None:
+    """The simulated network raises ClientClosed where Maelstrom would stop reading."""
+    conditions = {"faults": (Fault.KILL,), "nemesis_interval_s": 6, "time_limit_s": 30}
+    assert_valid(design, 0, ok_share=0.3, latency_ms=10, **conditions)
+    assert "was sent before init" in caplog.text
+    assert "ClientClosed" not in caplog.text
+
+
 @pytest.mark.parametrize("design", CORRECT)
 def test_design_under_contention_completes_most_sends(design: str) -> None:
     assert_valid(

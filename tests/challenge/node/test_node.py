@@ -62,12 +62,12 @@ class ScriptedDesign:
 class Harness:
     """Runs a node, feeds it input and collects its output."""
 
-    def __init__(self) -> None:
+    def __init__(self, seed: int = 0) -> None:
         self.replies: list[dict[str, Any]] = []
         # The deadline of the most recent reply.
         self.until_s = 0.0
         self.design: ScriptedDesign | None = None
-        self.node = Node(self._create_design, Random(0), self._write)
+        self.node = Node(self._create_design, Random(seed), self._write)
 
     def _create_design(self, network: Network, rng: Random) -> ScriptedDesign:
         del rng
@@ -102,13 +102,39 @@ class Harness:
 
 
 @asynccontextmanager
-async def running_node() -> AsyncIterator[Harness]:
-    harness = Harness()
+async def running_node(seed: int = 0) -> AsyncIterator[Harness]:
+    harness = Harness(seed)
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(harness.node.run())
         await asyncio.sleep(0)
         yield harness
         harness.node.finish()
+
+
+@on_virtual_time
+async def test_restarted_node_ignores_a_reply_to_its_predecessor() -> None:
+    late = {}
+    for seed in 1, 2:
+        async with running_node(seed) as node, asyncio.TaskGroup() as tasks:
+            network = (await node.initialize()).network
+            call = tasks.create_task(network.call("lin-kv", {"type": "read"}, timeout_s=1))
+            await asyncio.sleep(0)
+            own = {"in_reply_to": node.replies[-1]["body"]["msg_id"], "value": seed}
+            for reply in filter(None, (late, own)):
+                node.deliver(reply, "lin-kv")
+            assert (await call)["value"] == seed
+            late = own
+
+
+@pytest.mark.parametrize("body", [{"type": "poll", "offsets": {}}, {"type": "poll"}, {"type": "x"}])
+@on_virtual_time
+async def test_request_that_was_sent_before_init_gets_no_reply(body: Body) -> None:
+    async with running_node() as node:
+        for number, source, fields in (50, "c9", INIT), (51, "c1", body), (49, "c2", body):
+            envelope = {"id": number, "src": source, "dest": "n1", "body": {**fields, "msg_id": 1}}
+            node.node.receive(msgspec.json.encode(envelope))
+        await asyncio.sleep(CLIENT_TIMEOUT_S)
+        assert [reply["dest"] for reply in node.replies] == ["c9", "c1"]
 
 
 @on_virtual_time

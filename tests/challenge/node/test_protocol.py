@@ -1,5 +1,6 @@
 """Tests for the Maelstrom protocol: line splitting, messages, replies and error codes."""
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -169,7 +170,7 @@ def test_unknown_error_type_maps_to_crash() -> None:
 
 
 def test_outstanding_call_matches_one_reply_from_its_destination() -> None:
-    calls: OutstandingCalls[str] = OutstandingCalls()
+    calls: OutstandingCalls[str] = OutstandingCalls(Random(0))
     first, second = calls.open("lin-kv", "one"), calls.open("seq-kv", "two")
     assert first != second
     assert calls.match("seq-kv", first) is None
@@ -181,7 +182,7 @@ def test_outstanding_call_matches_one_reply_from_its_destination() -> None:
 
 def test_calls_over_outstanding_limit_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(protocol, "CALLS_OUTSTANDING_MAX", 2)
-    calls: OutstandingCalls[str] = OutstandingCalls()
+    calls: OutstandingCalls[str] = OutstandingCalls(Random(0))
     calls.open("lin-kv", "one")
     last = calls.open("lin-kv", "two")
     with pytest.raises(Unavailable):

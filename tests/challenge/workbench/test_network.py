@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from tidings.challenge.workbench.network import (
+    BACKLOG_MAX,
     SLOW_LATENCY_MIN_S,
     ClientClosed,
     Envelope,
@@ -60,7 +61,6 @@ class Harness:
         self.client = self.network.attach_client(self.receive)
 
     def start(self, node_id: str) -> None:
-        # `self.receive` is a new object each time, so the network sees a restarted node.
         self.network.attach_node(node_id, self.receive)
 
     def receive(self, message: Envelope) -> None:
@@ -218,13 +218,16 @@ def test_tap_receives_the_outcome_of_every_message() -> None:
     harness.send("n1", "lin-kv", **READ)
     harness.send(harness.client, "n2")
     harness.network.detach_node("n2")
-    harness.send(harness.client, "n2")
+    for _ in range(BACKLOG_MAX + 1):
+        harness.send(harness.client, "n2")
     harness.clock.run()
+    harness.start("n2")
+    harness.network.deliver_backlog("n2")
     assert tap.outcomes == [
         "n0 to n1 lost",
         "n1 to n0 arrived",
         "n1 to lin-kv arrived",
-        "c0 to n2 arrived",
+        *["c0 to n2 arrived"] * (1 + BACKLOG_MAX),
         "c0 to n2 lost",
         "lin-kv to n1 arrived",
     ]
@@ -253,26 +256,38 @@ def test_partition_does_not_affect_services_or_clients() -> None:
     assert harness.arrived == [("n0", {"text": "request"}), ("n0", KEY_NOT_FOUND)]
 
 
-def test_killed_node_loses_its_in_flight_messages() -> None:
-    harness = Harness()
-    harness.send("n0", "n1", text="for the old one")
+def test_restarted_node_gets_the_messages_for_its_predecessor_after_init() -> None:
+    harness, ids = Harness(), []
+
+    def receive(message: Envelope) -> None:
+        ids.append(message.id)
+        harness.receive(message)
+
     harness.send("n1", "lin-kv", **READ)
     harness.network.detach_node("n1")
-    harness.start("n1")
-    harness.send("n0", "n1", text="for the new one")
+    harness.send(harness.client, "n1", text="while down")
     harness.clock.run()
-    assert harness.arrived == [("n1", {"text": "for the new one"})]
-    assert harness.network.traffic.lost == 2
+    harness.send("n0", "n1", text="in flight")
+    harness.network.attach_node("n1", receive)
+    harness.send(harness.client, "n1", text="init")
+    harness.clock.run()
+    assert harness.arrived == [("n1", {"text": "init"})]
+    harness.network.deliver_backlog("n1")
+    bodies = [body for _, body in harness.arrived[1:]]
+    assert bodies == [{"text": "while down"}, KEY_NOT_FOUND, {"text": "in flight"}]
+    assert max(ids[1:]) < ids[0]
 
 
-def test_stopped_node_receives_nothing() -> None:
+def test_node_that_is_down_keeps_only_its_first_ten_messages() -> None:
     harness = Harness()
     harness.network.detach_node("n1")
-    harness.send("n0", "n1")
-    harness.send(harness.client, "n1")
+    for number in range(12):
+        harness.send("n0", "n1", number=number)
     harness.clock.run()
-    assert harness.arrived == []
-    assert harness.network.traffic.lost == 2
+    assert (harness.arrived, harness.network.traffic.lost) == ([], 2)
+    harness.start("n1")
+    harness.network.deliver_backlog("n1")
+    assert [body["number"] for _, body in harness.arrived] == [*range(10)]
 
 
 def test_message_to_closed_client_raises_and_is_not_counted() -> None:

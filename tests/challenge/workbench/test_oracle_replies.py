@@ -37,7 +37,7 @@ async def reply_with(op, line):
     requests, refusals = [], []
 
     def receive(message: Envelope) -> None:
-        requests.append(format_line(message, 0).decode())
+        requests.append(format_line(msgspec.structs.replace(message, id=0)).decode())
         try:
             network.send(parse_line(line.encode() if len(requests) == 1 else COMMIT_OK).message)
         except (MalformedMessage, UnknownAddress) as error:

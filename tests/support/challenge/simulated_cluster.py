@@ -114,6 +114,7 @@ class SimulatedCluster:
         init = {"type": "init", "node_id": node_id, "node_ids": node_ids}
         await connection.request(init, InitOk, timeout_s=1)
         connection.close()
+        self._network.deliver_backlog(node_id)
         self.states[node_id] = NodeState.RUNNING
 
     async def _run_node(self, incarnation: Incarnation) -> None:

@@ -51,7 +51,7 @@ def join(network: Network, name: str, names: list[str]) -> PeersNode:
         body = msgspec.json.decode(message.body)
         joined.received.append((message.src, b64decode(body["data"])))
 
-    peers = journal.MaelstromPeers(node.StdioNetwork(name, names, write_line))
+    peers = journal.MaelstromPeers(node.StdioNetwork(name, names, write_line, Random(0)))
     joined = PeersNode(peers, stop=partial(network.detach_node, name))
     network.attach_node(name, receive)
     return joined

@@ -5,6 +5,7 @@ them. It calls the design through `tidings.challenge.node.design.Design`.
 
 - N1  A request gets exactly one reply or error, or none if its client may have timed out. Other
       messages get none. Maelstrom stops reading from a node that replies to a closed client.
+      The age of a request that was sent before `init` is unknown, so it gets none.
 - N2  An error is definite only if the design's failure is.
 - N3  No message can stop the node. A failure of background work does, because otherwise the node
       would look alive but make no progress.
@@ -15,6 +16,7 @@ import logging
 import math
 import random
 from collections.abc import Callable, Sequence
+from copy import copy
 from dataclasses import dataclass
 
 from tidings.challenge.node.design import Body, Design, Network, Transactional
@@ -75,11 +77,13 @@ logger = logging.getLogger(__name__)
 class StdioNetwork:
     """Implements a design's `Network` on the node's input and output."""
 
-    def __init__(self, node_id: str, node_ids: Sequence[str], write_line: WriteLine) -> None:
+    def __init__(
+        self, node_id: str, node_ids: Sequence[str], write_line: WriteLine, rng: random.Random
+    ) -> None:
         self.node_id = node_id
         self.node_ids = node_ids
         self._write_line = write_line
-        self._calls: OutstandingCalls[asyncio.Future[Body]] = OutstandingCalls()
+        self._calls: OutstandingCalls[asyncio.Future[Body]] = OutstandingCalls(rng)
 
     async def call(self, destination: str, body: Body, *, timeout_s: float) -> Body:
         """Send a request and return the body of its reply; see `Network.call`.
@@ -147,7 +151,7 @@ class Node:
 
     Args:
         make_design: Creates the design when `init` arrives.
-        rng: The design's source of randomness.
+        rng: The source of randomness for message ids and the design.
         write_line: Writes the node's messages.
         now_s: The clock for client timeouts. Defaults to the event loop's time.
     """
@@ -166,6 +170,7 @@ class Node:
         # Both are None until `init`, and never change after it.
         self._peers: StdioNetwork | None = None
         self._design: Design | None = None
+        self._init_envelope_id: int | None = None
         # Where requests and background work run; None before `run` and after it.
         self._tasks: asyncio.TaskGroup | None = None
         self._background: asyncio.Task[None] | None = None
@@ -218,7 +223,7 @@ class Node:
             message = decode(line)
         except Malformed as malformed:
             logger.warning("%s: %r", malformed, line[:LOGGED_LINE_BYTES_MAX])
-            if malformed.request is not None:
+            if malformed.request is not None and not self._precedes_init(malformed.request):
                 self._reply(
                     _Caller(malformed.request, sent_s + REPLY_TIMEOUT_S),
                     error_body(ErrorCode.MALFORMED_REQUEST, str(malformed)),
@@ -237,8 +242,15 @@ class Node:
             logger.warning(
                 "ignoring %s from %s: it has no msg_id", message.type or "a message", message.src
             )
+        elif self._precedes_init(request):
+            logger.warning("not replying to %s: its request was sent before init", request.source)
         else:
             self._handle_request(request, message, sent_s)
+
+    def _precedes_init(self, request: RequestHeader) -> bool:
+        """Whether Maelstrom kept a request while this node was down, for however long."""
+        own, first = request.envelope_id, self._init_envelope_id
+        return own is not None and first is not None and own < first
 
     def _is_from_peer(self, message: Message) -> bool:
         return (
@@ -261,6 +273,7 @@ class Node:
         try:
             if is_init:
                 self._init(parse(message.body, Init))
+                self._init_envelope_id = request.envelope_id
                 self._reply(caller, {"type": "init_ok"})
             elif message.type in KAFKA_REQUESTS:
                 self._start(caller, parse(message.body, KAFKA_REQUESTS[message.type]), sent_s)
@@ -278,7 +291,8 @@ class Node:
             raise InvalidRequest(f"this node is already initialized as {self._peers.node_id}")
         if self._tasks is None:
             raise Unavailable("this node is shutting down")
-        peers = StdioNetwork(init.node_id, tuple(init.node_ids), self._write_line)
+        # With a copy, message ids do not affect what a seed of the simulator makes the design do.
+        peers = StdioNetwork(init.node_id, tuple(init.node_ids), self._write_line, copy(self._rng))
         self._design = self._make_design(peers, self._rng)
         self._peers = peers
         self._background = self._tasks.create_task(self._design.run())

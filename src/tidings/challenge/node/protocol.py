@@ -11,6 +11,7 @@ A line is `{"src": …, "dest": …, "body": {…}}`. There are three kinds of b
 
 from dataclasses import dataclass
 from enum import IntEnum
+from random import Random
 from typing import Annotated
 
 import msgspec
@@ -34,6 +35,9 @@ from tidings.types import Json
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
 """Maximum line length; longer lines are skipped. Workload and service messages are far smaller."""
+
+FIRST_MSG_ID_MAX = 2**52
+"""The range of a process's first `msg_id`. A JSON parser that uses doubles keeps all later ones."""
 
 CALLS_OUTSTANDING_MAX = 65_536
 """Maximum number of this node's requests that await a reply."""
@@ -103,6 +107,8 @@ class RequestHeader:
     source: str
     destination: str
     msg_id: int
+    envelope_id: int | None = None
+    """Maelstrom numbers all messages of a run in the order in which they were sent."""
 
 
 class Message(msgspec.Struct, frozen=True):
@@ -111,6 +117,7 @@ class Message(msgspec.Struct, frozen=True):
     src: str
     dest: str
     body: Body
+    id: Json = None
 
     @property
     def type(self) -> str:
@@ -129,7 +136,7 @@ class Message(msgspec.Struct, frozen=True):
         msg_id = _integer(self.body.get("msg_id"))
         if msg_id is None or self.body.get("in_reply_to") is not None:
             return None
-        return RequestHeader(self.src, self.dest, msg_id)
+        return RequestHeader(self.src, self.dest, msg_id, _integer(self.id))
 
 
 class _Outline(msgspec.Struct):
@@ -142,6 +149,7 @@ class _Outline(msgspec.Struct):
     src: str
     dest: str
     body: Body
+    id: Json = None
 
 
 class Init(msgspec.Struct, frozen=True):
@@ -234,7 +242,7 @@ def _outline(line: bytes) -> RequestHeader | None:
         return None
     if message.body.in_reply_to is not None:
         return None
-    return RequestHeader(message.src, message.dest, message.body.msg_id)
+    return RequestHeader(message.src, message.dest, message.body.msg_id, _integer(message.id))
 
 
 def parse[Shape: msgspec.Struct](body: Body, shape: type[Shape]) -> Shape:
@@ -314,11 +322,15 @@ class LineSplitter:
 
 
 class OutstandingCalls[Waiter]:
-    """Matches replies to this node's own requests by `msg_id`."""
+    """Matches replies to this node's own requests by `msg_id`.
 
-    def __init__(self) -> None:
+    A restarted node gets replies to the requests of its predecessor. So each process begins at a
+    random `msg_id`.
+    """
+
+    def __init__(self, rng: Random) -> None:
         self._waiters: dict[int, tuple[str, Waiter]] = {}
-        self._last_msg_id = 0
+        self._last_msg_id = rng.randrange(FIRST_MSG_ID_MAX)
 
     def open(self, destination: str, waiter: Waiter) -> int:
         """Register a call to `destination`; return the request's `msg_id`.

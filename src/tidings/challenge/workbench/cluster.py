@@ -1,7 +1,6 @@
 """Starts, initializes, kills, pauses, restarts and stops the nodes of a run."""
 
 import asyncio
-import itertools
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
@@ -43,7 +42,6 @@ class NodeCluster:
         self._settings = settings
         self._network = network
         self._echo = echo
-        self._message_ids = itertools.count()
         self._logs: dict[str, BinaryIO] = {}
         self._processes: dict[str, NodeProcess] = {}
         self._failure: asyncio.Future[NodeFailed] = asyncio.get_running_loop().create_future()
@@ -73,7 +71,7 @@ class NodeCluster:
             raise first_failure(failures) from None
 
     async def kill(self, node_id: str) -> None:
-        """Crash a node. Messages in flight to it are lost."""
+        """Crash a node. The network keeps some messages for its successor."""
         self.states[node_id] = NodeState.DOWN
         self._network.detach_node(node_id)
         await self._processes[node_id].kill()
@@ -125,7 +123,6 @@ class NodeCluster:
             send=self._network.send,
             fail=self._fail,
             mute=partial(self.mute, node_id),
-            next_id=self._message_ids.__next__,
             diagnostics=self._network.diagnostics,
             log=self._log(node_id),
             echo=self._echo,
@@ -134,6 +131,7 @@ class NodeCluster:
         self._processes[node_id] = process
         self._network.attach_node(node_id, process.receive)
         await self._initialize(process)
+        self._network.deliver_backlog(node_id)
         if self.states[node_id] is NodeState.STARTING:
             self.states[node_id] = NodeState.RUNNING
 

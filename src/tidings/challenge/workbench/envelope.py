@@ -46,10 +46,10 @@ class ParsedLine(NamedTuple):
     has_trailing_text: bool
 
 
-def format_line(message: Envelope, message_id: int) -> bytes:
+def format_line(message: Envelope) -> bytes:
     """Format `message` as an input line for a node, without the trailing newline."""
     return _encode(
-        {"id": message_id, "src": message.src, "dest": message.dest, "body": message.body}
+        {"id": message.id, "src": message.src, "dest": message.dest, "body": message.body}
     )
 
 

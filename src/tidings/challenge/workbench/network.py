@@ -11,15 +11,18 @@ It delays, reorders, drops and counts messages as Maelstrom's network does:
 - Loss, slowness and duplication (`lose`, `slow`, `duplicate`) do not affect clients either, because
   a lost reply reveals nothing about the log. Only messages between nodes are duplicated; calls to a
   service behave as if they used a connection.
-- A message is addressed to the incarnation of a node that existed when it was sent. A restarted
-  node receives neither the messages that were in flight nor the replies to its earlier requests.
+- A message is addressed to a node's name. While the node is down, the network keeps the first
+  `BACKLOG_MAX` messages, and delivers them after the next `init`. So a restarted node gets old
+  requests, and replies to the requests of its predecessor.
+- The `id` of a message to a node follows the order of sending.
 
 The network has no processes and no clock: endpoints are functions, and `call_later` implements
 delays. A `Tap` observes every message and whether it arrives.
 
-Source: Maelstrom's net.clj and net/checker.clj.
+Source: Maelstrom's net.clj, net/checker.clj and db.clj.
 """
 
+import itertools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from random import Random
@@ -42,6 +45,9 @@ from tidings.challenge.workbench.settings import LatencyDistribution
 
 SLOW_LATENCY_MIN_S: Final = 0.01
 """The lower bound on the base latency to which a slowdown factor is applied."""
+BACKLOG_MAX: Final = 10
+"""The number of messages that are kept for a node that is down."""
+
 BETWEEN_NODES: Final = "nodes"
 """The traffic category for node-to-node messages. Service messages use the service's name."""
 
@@ -49,12 +55,14 @@ CallLater = Callable[..., object]
 """A function like `asyncio.AbstractEventLoop.call_later`: (delay in seconds, callback, *args)."""
 
 
-class Envelope(msgspec.Struct, gc=False):
+class Envelope(msgspec.Struct, gc=False, omit_defaults=True):
     """An envelope with an encoded body."""
 
     src: str
     dest: str
     body: msgspec.Raw
+    id: int | None = None
+    """The network sets it on the messages that it delivers to nodes."""
 
 
 Endpoint = Callable[[Envelope], None]
@@ -206,6 +214,11 @@ class Network:
         self._handling_s = handling_s
         self._tap = tap or NoTap()
         self._nodes: dict[str, Endpoint | None] = {}
+        self._ids = itertools.count()
+        # For each node, an id above those of the messages that were sent before it last started.
+        self._first_ids: dict[str, int] = {}
+        # The messages for each node that is down or has not yet replied to `init`.
+        self._backlogs: dict[str, list[tuple[int, Envelope]]] = {}
         self._clients: dict[str, Endpoint | None] = {}
         # For each receiver, the senders whose messages it drops.
         self._unheard: dict[str, frozenset[str]] = {}
@@ -215,12 +228,19 @@ class Network:
         self._encode = msgspec.json.Encoder().encode
 
     def attach_node(self, node_id: str, endpoint: Endpoint) -> None:
-        """Deliver messages for `node_id` to `endpoint` from now on."""
+        """Deliver the messages that are sent to `node_id` from now on to `endpoint`."""
         self._nodes[node_id] = endpoint
+        self._first_ids[node_id] = next(self._ids)
 
     def detach_node(self, node_id: str) -> None:
-        """Drop messages to `node_id`, including those already in flight."""
+        """Keep the messages to `node_id` in its backlog, including those already in flight."""
         self._nodes[node_id] = None
+        self._backlogs.setdefault(node_id, [])
+
+    def deliver_backlog(self, node_id: str) -> None:
+        """Give an attached node the messages that were kept while it was down."""
+        for number, message in self._backlogs.pop(node_id, ()):
+            self._deliver(number, message)
 
     def attach_client(self, endpoint: Endpoint) -> str:
         """Register a client and return its name. `endpoint` receives its messages."""
@@ -261,7 +281,7 @@ class Network:
         if destination in self._services:
             self._send_to_service(message)
         elif source in self._clients or destination in self._clients:
-            self._send_for_client(message, self._endpoint(destination))
+            self._send_for_client(message)
         else:
             self._send_between_nodes(message)
 
@@ -272,33 +292,33 @@ class Network:
         elif name not in self._nodes and name not in self._services:
             raise UnknownAddress(field, name)
 
-    def _endpoint(self, name: str) -> Endpoint | None:
-        return self._nodes[name] if name in self._nodes else self._clients.get(name)
+    def _numbered(self, message: Envelope) -> Envelope:
+        if message.dest not in self._nodes:
+            return message
+        return Envelope(message.src, message.dest, message.body, next(self._ids))
 
     def _send_between_nodes(self, message: Envelope) -> None:
-        endpoint = self._nodes[message.dest]
-        self._send_to_node(message, BETWEEN_NODES, endpoint)
+        self._send_to_node(message, BETWEEN_NODES)
         if self._duplication and self._rng.random() < self._duplication:
             # The network makes the copy, so it does not count as sent.
-            self._carry(self._deliver, self._tap.sent(message), message, endpoint)
+            self._carry(self._deliver, self._tap.sent(message), self._numbered(message))
 
-    def _send_to_node(self, message: Envelope, peer: str, endpoint: Endpoint | None) -> None:
+    def _send_to_node(self, message: Envelope, peer: str) -> None:
         self.traffic.by_peer[peer] += 1
-        self._carry(self._deliver, self._tap.sent(message), message, endpoint)
+        self._carry(self._deliver, self._tap.sent(message), self._numbered(message))
 
     def _send_to_service(self, message: Envelope) -> None:
-        number, reply_endpoint = self._tap.sent(message), self._endpoint(message.src)
+        number = self._tap.sent(message)
         if message.src in self._clients:
             self.traffic.clients += 1
-            self._delay(0.0, self._serve, number, message, reply_endpoint)
+            self._delay(0.0, self._serve, number, message)
         else:
             self.traffic.by_peer[message.dest] += 1
-            self._carry(self._serve, number, message, reply_endpoint)
+            self._carry(self._serve, number, message)
 
-    def _send_for_client(self, message: Envelope, endpoint: Endpoint | None) -> None:
+    def _send_for_client(self, message: Envelope) -> None:
         self.traffic.clients += 1
-        number = self._tap.sent(message)
-        self._delay(0.0, self._deliver, number, message, endpoint)
+        self._delay(0.0, self._deliver, self._tap.sent(message), self._numbered(message))
 
     def _carry(self, arrive: Callable[..., None], number: int, *arguments: object) -> None:
         if self._loss and self._rng.random() < self._loss:
@@ -319,19 +339,22 @@ class Network:
         self.traffic.lost += 1
         self._tap.lost(number)
 
-    def _deliver(self, number: int, message: Envelope, endpoint: Endpoint | None) -> None:
+    def _deliver(self, number: int, message: Envelope) -> None:
         receiver = message.dest
-        if (
-            endpoint is None
-            or self._endpoint(receiver) is not endpoint
-            or message.src in self._unheard.get(receiver, ())
-        ):
+        endpoint = self._nodes.get(receiver) or self._clients.get(receiver)
+        backlog = self._backlogs.get(receiver)
+        if backlog is not None and (not endpoint or (message.id or 0) < self._first_ids[receiver]):
+            if len(backlog) < BACKLOG_MAX:
+                backlog.append((number, message))
+            else:
+                self._lose(number)
+        elif endpoint is None or message.src in self._unheard.get(receiver, ()):
             self._lose(number)
         else:
             self._tap.arrived(number)
             endpoint(message)
 
-    def _serve(self, number: int, message: Envelope, reply_endpoint: Endpoint | None) -> None:
+    def _serve(self, number: int, message: Envelope) -> None:
         self._tap.arrived(number)
         service, request = message.dest, self._decode_body(message.body)
         try:
@@ -346,10 +369,10 @@ class Network:
         body["in_reply_to"] = request.get("msg_id")
         reply = Envelope(service, message.src, msgspec.Raw(self._encode(body)))
         if message.src in self._clients:
-            self._send_for_client(reply, reply_endpoint)
+            self._send_for_client(reply)
         else:
             self.diagnostics.exchanges[message.src].add(service, message.body, reply.body)
-            self._send_to_node(reply, service, reply_endpoint)
+            self._send_to_node(reply, service)
 
     def _report(self, message: Envelope, problem: str, advice: str) -> None:
         self.diagnostics.report(message.src, problem, self._encode(message), advice)

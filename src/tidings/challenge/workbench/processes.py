@@ -57,7 +57,6 @@ class NodeProcess(asyncio.SubprocessProtocol):
         send: Called with each message that the node writes.
         fail: Called when the node fails.
         mute: Called with the name of a closed client when the node replies to it.
-        next_id: Returns the `id` of the next message to the node.
         diagnostics: Collects the protocol errors that do not end the run.
         log: Receives the node's stderr.
         echo: Called with each line of the node's stderr.
@@ -70,7 +69,6 @@ class NodeProcess(asyncio.SubprocessProtocol):
         send: Callable[[Envelope], None],
         fail: Callable[[NodeFailed], None],
         mute: Callable[[str], None],
-        next_id: Callable[[], int],
         diagnostics: Diagnostics,
         log: BinaryIO,
         echo: Callable[[str], None] | None,
@@ -79,7 +77,6 @@ class NodeProcess(asyncio.SubprocessProtocol):
         self._send = send
         self._fail = fail
         self._mute = mute
-        self._next_id = next_id
         self._diagnostics = diagnostics
         self._log = log
         self._echo = echo
@@ -104,7 +101,7 @@ class NodeProcess(asyncio.SubprocessProtocol):
         """Queue `message` for the node's stdin."""
         if not self._outgoing:
             self._loop.call_soon(self._flush)
-        self._outgoing.append(format_line(message, self._next_id()))
+        self._outgoing.append(format_line(message))
 
     async def kill(self) -> None:
         """Kill the process, as a crash would, and wait for it to exit."""
@@ -234,7 +231,8 @@ class NodeProcess(asyncio.SubprocessProtocol):
                 "wrote a message that refers to a closed client",
                 line,
                 'Reply once to each request, within 5 s, and to the "src" of that request. The '
-                "client that sends init is closed after init_ok.",
+                "client that sends init is closed after init_ok. After a restart, ignore the "
+                'requests whose envelope has a lower "id" than that of init.',
             )
             self._is_muted = True
             self._mute(error.client)
