@@ -16,6 +16,7 @@ import pytest
 import tidings
 from tests import ROOT
 from tidings.challenge.node.designs import MODULES
+from tidings.challenge.node.node import REQUEST_TIMEOUT_S
 
 BIN = ROOT / "bin"
 TIMEOUT_S = 20
@@ -117,6 +118,15 @@ def test_process_exits_cleanly_when_stdin_is_a_file_or_empty(tmp_path: Path) -> 
     with node_process(subprocess.DEVNULL) as node:
         assert node.communicate(timeout=TIMEOUT_S) == (b"", b"")
         assert node.returncode == 0
+
+
+@pytest.mark.extended
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells the age of a process")
+def test_request_that_waited_for_a_slow_interpreter_is_not_served() -> None:
+    slowly = ["sh", "-c", f'sleep {REQUEST_TIMEOUT_S + 0.1}; exec "$@"', "sh", *command()]
+    result = subprocess.run(slowly, input=INIT + SEND, capture_output=True, check=True)
+    assert b"not replying to c0: its request may have waited" in result.stderr
+    assert b"lin-kv" not in result.stdout
 
 
 def test_process_accepts_socket_as_stdin() -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import tidings
 from tidings.challenge.node.designs import MODULES, load
 from tidings.challenge.node.node import Node, WriteLine
-from tidings.challenge.node.posix import require_posix
+from tidings.challenge.node.posix import process_age_s, require_posix
 from tidings.challenge.node.stdio import serve
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
@@ -56,8 +56,8 @@ def run(design: str, *, gossip: bool = True) -> None:
     logging.basicConfig(stream=sys.stderr, format="%(levelname)s %(name)s: %(message)s")
     with asyncio.Runner() as runner:
         now_s = ClientClock(runner.get_loop().time, SystemClock()).now_s
-        # Read the time before the slow import, because init may already be waiting.
-        started_s = now_s()
+        # After a restart, requests may have been waiting since before the interpreter started.
+        started_s = now_s() - process_age_s()
         make_design = load(design, gossip=gossip)
 
         def make_node(write_line: WriteLine) -> Node:

@@ -307,7 +307,7 @@ class Node:
         waited_s = self._now_s() - sent_s
         if waited_s >= REQUEST_TIMEOUT_S:
             logger.warning(
-                "not replying to %s: its request may have waited %.1f s while this node was paused",
+                "not replying to %s: its request may have waited %.1f s for this node",
                 caller.request.source,
                 waited_s,
             )

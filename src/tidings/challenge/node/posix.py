@@ -6,6 +6,8 @@ The module can be imported on every platform, so that the other commands work.
 import contextlib
 import os
 import sys
+import time
+from pathlib import Path
 
 from tidings.errors import InvalidRequest
 
@@ -21,6 +23,17 @@ def require_posix(feature: str) -> None:
             f"{feature} does not run on Windows. Install Tidings in WSL (`wsl --install`), and "
             "start it there."
         )
+
+
+def process_age_s() -> float:
+    """Return how long ago this process was created, or 0 if the system does not say."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):
+            # Field 22 is the start time. The program's name before it may contain spaces.
+            fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
+            if ticks := int(fields[19]):
+                return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")
+    return 0.0
 
 
 # The type checker recognizes a platform only by `sys.platform`.
