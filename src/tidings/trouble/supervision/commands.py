@@ -51,6 +51,7 @@ from tidings.trouble.supervision.scheduling.experiment import Experiment
 from tidings.trouble.supervision.scheduling.footprint import Footprint, Footprints
 from tidings.trouble.supervision.scheduling.neighbors import Neighbors, Turn
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
+from tidings.trouble.supervision.scheduling.ports import PortPool
 from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 from tidings.trouble.supervision.services import SetUpFailed
 from tidings.trouble.supervision.supervisor import Supervisor
@@ -83,7 +84,8 @@ class CommandRunner:
         self.baselines = learner(task, resources, self.scheduler.run_baselines)
         self.examiner = Examiner(self.baselines, self.scheduler)
         self.queue = PlanQueue(self.examiner, self.scheduler, self.neighbors)
-        self._footprints = Footprints(self.neighbors.close) if is_automatic else None
+        self._ports = PortPool()
+        self._footprints = Footprints(self.neighbors.close, self._ports) if is_automatic else None
         # The first run that counts has the number 1, even if additional baselines precede it.
         self._extra_numbers = count(2)
         self._numbers = chain((1,), self._extra_numbers)
@@ -185,6 +187,7 @@ class CommandRunner:
                 shell=shell,
                 work_timeout_s=work_timeout_s,
                 footprint=stack.enter_context(self._watching(folder, turn)),
+                port_pool=self._ports,
             )
             supervisor = Supervisor(
                 context,

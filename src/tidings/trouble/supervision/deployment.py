@@ -86,7 +86,7 @@ class Deployment:
         run: RunContext,
         variables_of: Callable[[int], Mapping[str, str]],
         output: IO[bytes],
-        launch: Callable[[Callable[[], Running]], Running],
+        launch: Callable[[int, Callable[[], Running]], Running],
         on_stopped: Callable[[int], None],
     ) -> None:
         """`on_stopped` gets the number of each instance whose process has ended."""
@@ -135,7 +135,9 @@ class Deployment:
             self._waiting.append(number)
             return
         connections = self._connections_of(number)
-        process = self._launch(partial(service.start, self._variables_of(number), self._output))
+        process = self._launch(
+            number, partial(service.start, self._variables_of(number), self._output)
+        )
         self.instances[number] = Instance(
             number, process, self.now_s(), connections, is_starting=service.is_consumer is not False
         )

@@ -12,6 +12,7 @@ from tidings.trouble.supervision.learning.learned import Learned
 from tidings.trouble.supervision.learning.variations import Role
 from tidings.trouble.supervision.resources import Resources
 from tidings.trouble.supervision.scheduling.footprint import Footprint
+from tidings.trouble.supervision.scheduling.ports import PortPool
 from tidings.trouble.supervision.shell import Shell
 from tidings.trouble.supervision.task import Application
 
@@ -37,3 +38,5 @@ class RunContext:
     """Replaces the default idle timeout while records are unprocessed."""
     footprint: Footprint | None = None
     """Records the files, ports and servers that the run uses, if runs may overlap."""
+    port_pool: PortPool = field(default_factory=PortPool)
+    """Provides the ports of the instances that cannot have the application's fixed ports."""

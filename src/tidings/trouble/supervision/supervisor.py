@@ -4,6 +4,7 @@ The supervisor polls. In each turn it restarts the processes that have ended, an
 phases of the run.
 """
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -28,6 +29,7 @@ from tidings.trouble.supervision.phases import Phases
 from tidings.trouble.supervision.restarts import Restarts
 from tidings.trouble.supervision.result import End, Result
 from tidings.trouble.supervision.run_context import RunContext
+from tidings.trouble.supervision.task import INSTANCE_VARIABLE
 from tidings.trouble.supervision.wiring import Wiring
 from tidings.trouble.supervision.work import Work
 
@@ -47,6 +49,14 @@ _STALLED = (
 _NEEDS_PLAINTEXT = (
     "A client connected to the broker, but never asked for a topic. The broker has neither SASL "
     "nor TLS, so set the application's security protocol to PLAINTEXT."
+)
+_ADDRESS_IN_USE = re.compile(
+    r"(?i)address (?:already )?in use|EADDRINUSE|port \d+ .*already in use"
+)
+_SHARED_PORT = (
+    "An instance could not listen, because its address was in use: see {log}. Only the fence can "
+    "give each instance a TCP port of its own. Let the service derive its port from "
+    f"{INSTANCE_VARIABLE}, or stop any other program that has the port."
 )
 _WRITTEN_AT_STOP = "The application wrote these outputs only when it was stopped."
 
@@ -141,6 +151,7 @@ class Supervisor:
             result = self._with_verdicts(result, phases)
         elif self._role.until is not None:
             result = result._replace(history=thread.history())
+        self._check_ports(result)
         if not result.failure and end is not End.CANCELLED:
             wiring.guard.finish()
         is_watched = self._role.variation is not None and result.failure and result.had_clients
@@ -150,6 +161,13 @@ class Supervisor:
         bugs = libraries.known_bugs(result.history) if result.failure else []
         hints += [f"This may be a known bug of the client library: {bug}." for bug in bugs]
         return result._replace(known_bugs=bugs)
+
+    def _check_ports(self, result: Result) -> None:
+        """Raise InvalidRequest if instances have crashed because they share a port."""
+        is_local = self._application.instance_count > 1 and self._run.resources.stack is None
+        has_crashed = result.status and not self._thread.trouble.events
+        if is_local and has_crashed and _ADDRESS_IN_USE.search(result.describe()):
+            raise InvalidRequest(_SHARED_PORT.format(log=result.output))
 
     def _start(self, output: IO[bytes], stack: ExitStack) -> Restarts:
         """Start the application, and expose it to trouble."""

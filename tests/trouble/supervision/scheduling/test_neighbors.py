@@ -35,6 +35,7 @@ from tidings.trouble.supervision.inputs import requests
 from tidings.trouble.supervision.scheduling import plan_queue
 from tidings.trouble.supervision.scheduling.footprint import Footprints
 from tidings.trouble.supervision.scheduling.neighbors import Cancelled, Neighbors, Priority, Ticket
+from tidings.trouble.supervision.scheduling.ports import PortPool
 from tidings.trouble.supervision.scheduling.scheduler import Scheduler
 from tidings.trouble.supervision.services import SetUpFailed
 
@@ -315,7 +316,7 @@ def test_footprint_allows_only_private_resources(monkeypatch, tmp_path) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     (tmp_path / "old-1234").mkdir()
     obstacles = []
-    footprints = Footprints(obstacles.append)
+    footprints = Footprints(obstacles.append, PortPool())
     with ExitStack() as stack:
         first, second = (
             stack.enter_context(footprints.watching(Path(f"/runs/{name}"), moves_ports=True))

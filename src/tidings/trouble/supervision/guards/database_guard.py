@@ -5,13 +5,16 @@ databases. Where no fence is possible, the application gets no input until it ha
 copies. A user who turns the fence off accepts a risk: an application that has yet to connect then
 gets one record at a time, and the originals are examined after each record.
 
-The same fence serves the guard of `unnamed_stores`, and the run's `footprint`.
+The same fence serves the guard of `unnamed_stores`, the run's `footprint`, and the `ports` of its
+instances. Each instance has a fence of its own, which tells its processes from those of the others.
 """
 
+import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import ExitStack
+from functools import partial
 from math import inf
 
 from tidings.errors import InvalidRequest
@@ -34,6 +37,7 @@ from tidings.trouble.supervision.guards.protection import Denied
 from tidings.trouble.supervision.guards.unnamed_stores import UnnamedStoreGuard
 from tidings.trouble.supervision.run_context import RunContext
 from tidings.trouble.supervision.scheduling.neighbors import CONNECTIONS_USED_UP
+from tidings.trouble.supervision.scheduling.ports import InstancePorts
 from tidings.trouble.supervision.services import Running, engine_arguments
 
 CHECK_INTERVAL_S = 1.0
@@ -80,7 +84,9 @@ class DatabaseGuard:
         self._databases = [database for database in databases if database.is_copy]
         self._relays = relays
         self._needs_use = run.role.guards_databases
-        self._fenced_thread: Executor | None = None
+        self._fenced_threads: list[Executor] = []
+        self._deciding = threading.Lock()
+        self._ports = InstancePorts(run.port_pool)
         self._why_unfenced = ""
         self._unnamed: UnnamedStoreGuard | None = None
         self._denied: RunDatabase | None = None
@@ -146,26 +152,34 @@ class DatabaseGuard:
             return "the application changes its user"
         is_watched = self._run.footprint is not None
         has_files = bool(self._unnamed) or any(db.dependency is None for db in self._databases)
+        stack.callback(self._ports.close)
         try:
-            self._fenced_thread = stack.enter_context(
-                fence(self._decide, watches_files=has_files or is_watched)
-            )
+            self._fenced_threads = [
+                stack.enter_context(
+                    fence(partial(self._decide, instance), watches_files=has_files or is_watched)
+                )
+                for instance in range(self._run.application.instance_count)
+            ]
         except OSError as error:
             return str(error.strerror)
         return ""
 
-    def launch(self, start: Callable[[], Running]) -> Running:
+    def launch(self, instance: int, start: Callable[[], Running]) -> Running:
         """Start a process of the application."""
-        return self._fenced_thread.submit(start).result() if self._fenced_thread else start()
+        threads = self._fenced_threads
+        return threads[instance].submit(start).result() if threads else start()
 
-    def _decide(self, target: Target) -> Decision:
-        if self._databases and not self._is_allowed(target):
-            return False
-        footprint = self._run.footprint
-        decision = footprint is None or footprint.decide(target, self._is_own_port)
-        if self._unnamed and (decision is True or isinstance(target, Binding)):
-            return self._unnamed.decide(target) and decision
-        return decision
+    def _decide(self, instance: int, target: Target) -> Decision:
+        with self._deciding:
+            if self._databases and not self._is_allowed(target):
+                return False
+            footprint = self._run.footprint
+            decision: Decision | None = self._ports.replacement(target, instance)
+            if decision is None:
+                decision = footprint is None or footprint.decide(target, self._is_own_port)
+            if self._unnamed and (decision is True or isinstance(target, Binding)):
+                return self._unnamed.decide(target) and decision
+            return decision
 
     def _is_allowed(self, target: Target) -> bool:
         if isinstance(target, Binding | Creation | Overwrite):
@@ -263,13 +277,13 @@ class DatabaseGuard:
                 f"({self._why_unfenced}). It got no input. If you are sure that it reads that "
                 "variable, add --no-fence."
             )
-        for database in () if self._fenced_thread else unused:
+        for database in () if self._fenced_threads else unused:
             # Before the first record, only the user's other programs can have written rows.
             if database.has_original_changed(compares_rows=self._has_checked):
                 raise _refusal(database, "but your own database has new sessions or rows")
             database.watch_original()
         # With several databases, one may be needed only by some of the records.
-        is_rare = self._fenced_thread is not None and len(unused) < len(self._databases)
+        is_rare = bool(self._fenced_threads) and len(unused) < len(self._databases)
         if not is_rare and committed_count() >= UNCONNECTED_RECORDS_MAX and self._unused:
             raise _refusal(unused[0], "although it has processed records")
         self._has_checked, self._next_check_s = True, time.perf_counter() + CHECK_INTERVAL_S

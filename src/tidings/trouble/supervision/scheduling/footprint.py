@@ -7,7 +7,6 @@ neighbors gets a port of its own instead.
 """
 
 import re
-import secrets
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -27,11 +26,7 @@ from tidings.system.fence import (
 )
 from tidings.system.local_ports import is_local, is_taken
 from tidings.trouble.supervision.guards.disposable_files import generated_entry, temporary_folders
-
-OWN_PORTS = range(10_000, 20_000)
-"""The ports that stand in for fixed ports. The system never picks them for a connection."""
-
-_PORT_ATTEMPTS_MAX = 100
+from tidings.trouble.supervision.scheduling.ports import PortPool
 
 TEMPORARY_NAMES_MAX = 100_000
 
@@ -50,14 +45,14 @@ def is_stateless(path: Path) -> bool:
 class Footprints:
     """The files, ports and servers that the runs of one search have used. Thread-safe."""
 
-    def __init__(self, on_obstacle: Callable[[str], None]) -> None:
+    def __init__(self, on_obstacle: Callable[[str], None], pool: PortPool) -> None:
         """`on_obstacle` is called with the reason why runs could interfere with each other.
 
         It is called before the system call in question takes effect.
         """
         self.on_obstacle = on_obstacle
         self._lock = threading.Lock()
-        self._ports: set[int] = set()
+        self.pool = pool
         self._temporary_folders = temporary_folders()
         # The run that has each entry of a temporary folder; None for those older than the search.
         self._owners: dict[Path, Path | None] = {}
@@ -72,18 +67,7 @@ class Footprints:
         try:
             yield footprint
         finally:
-            with self._lock:
-                self._ports.difference_update(footprint.ports.values())
-
-    def new_port(self) -> int | None:
-        """Reserve a free port until the end of a run; None if none was found."""
-        with self._lock:
-            for _ in range(_PORT_ATTEMPTS_MAX):
-                port = secrets.choice(OWN_PORTS)
-                if port not in self._ports and not is_taken(port):
-                    self._ports.add(port)
-                    return port
-        return None
+            self.pool.release(list(footprint.ports.values()))
 
     def is_private(self, path: Path, folder: Path) -> bool:
         """Whether a file belongs only to the run with this folder."""
@@ -115,7 +99,7 @@ class Footprint:
         """Return the private port that replaces a fixed port of the application in this run."""
         with self._lock:
             if self._moves_ports and port not in (*self.ports, *self.ports.values()):
-                if (own := self._search.new_port()) is None:
+                if (own := self._search.pool.reserve()) is None:
                     self.note_obstacle(f"no port was free to stand in for {port}")
                 else:
                     self.ports[port] = own
