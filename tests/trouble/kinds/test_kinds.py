@@ -51,7 +51,7 @@ TESTED_SEPARATELY = {
     "rolling restart",
     "outage",
     "failed delivery",
-    *(kind.name for kind in KINDS if kind.at in (At.DEPENDENCY, At.REGISTRY)),
+    *(kind.name for kind in KINDS if kind.at in (At.DEPENDENCY, At.REGISTRY, At.ACKNOWLEDGE)),
 }
 
 LAYOUTS = [

@@ -139,6 +139,14 @@ class Exchange:
         must_rejoin = body.error_code == ErrorCode.rebalance_in_progress
         return must_rejoin or field(body, "assignment", None) is not None
 
+    def acquired_topics(self, response: Buffers) -> list[str]:
+        """Return the topics whose records a response hands to a share consumer."""
+        if self.request.module != "share_fetch":
+            return []
+        body, state = messages.read_response(self._pending, response), self.cluster.broker.log.state
+        entries = messages.partitions_of(state, body, messages.Layout("responses"))
+        return [partition.topic for partition, entry in entries if entry.acquired_records]
+
     async def open_session(self) -> Buffers:
         """Execute a fetch, and tell the client that a fetch session has been created."""
         response = messages.read_response(self._pending, await self.proceed())

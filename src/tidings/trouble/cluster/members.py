@@ -11,8 +11,9 @@ from tidings.core.membership.document import (
     ConsumerGroupDocument,
     GroupDocument,
     MemberProtocol,
+    ShareGroupDocument,
 )
-from tidings.core.membership.messages import Claim
+from tidings.core.membership.messages import LEAVES, Claim, ConsumerHeartbeat
 from tidings.core.membership.subscription import PROTOCOL_TYPE, read_subscription, read_topics
 from tidings.kafka.broker import Broker
 from tidings.kafka.groups.live_groups import document_of
@@ -114,13 +115,19 @@ async def expire_clients(broker: Broker, is_gone: Callable[[str], bool]) -> list
     expired: list[ExpiredMember] = []
     for group_id, description in (await broker.coordinator.list_groups()).items():
         group = description.document
-        if not isinstance(group, ConsumerGroup):
+        if not isinstance(group, ConsumerGroup | ShareGroupDocument):
             continue
         members = [member for member in group.members if is_gone(member.member_id)]
-        if members:
+        if isinstance(group, ShareGroupDocument):
+            for member in members:
+                leave = ConsumerHeartbeat(
+                    member_id=member.member_id, epoch=LEAVES, session_timeout_ms=0
+                )
+                await broker.coordinator.share_heartbeat(group_id, leave)
+        elif members:
             claims = [Claim(member.member_id, member.instance_id) for member in members]
             await broker.coordinator.leave(group_id, claims)
-            expired += [ExpiredMember(group_id, m.member_id, m.client_id) for m in members]
+        expired += [ExpiredMember(group_id, m.member_id, m.client_id) for m in members]
     for transactional_id, producer in list(broker.log.state.transactions.open):
         if is_gone(transactional_id):
             await broker.transactions.abort(transactional_id, producer, is_overdue=True)

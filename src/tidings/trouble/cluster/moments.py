@@ -7,15 +7,17 @@ same record however the client batches, and a retried write, fetch or commit is 
 
 from collections.abc import Callable, Iterator
 from enum import Enum
-from itertools import groupby
+from itertools import cycle, groupby
 from typing import NamedTuple
 
 from tidings.core.membership.messages import JOINS
+from tidings.core.sharing import AcknowledgeType
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
 from tidings.protocol.wire.codec import field
+from tidings.protocol.wire.schema import Entity
 from tidings.trouble.wire import fetches
-from tidings.trouble.wire.messages import ClientRequest, requested
+from tidings.trouble.wire.messages import ClientRequest, Layout, partitions_of, requested
 from tidings.types import TopicPartition
 
 SUBJECTS_MAX = 10_000
@@ -79,6 +81,8 @@ class At(Enum):
     OFFSET_FETCH = "offset fetch"
     COMMIT = "commit"
     """A commit of higher offsets than before. Positions count the records passed."""
+    ACKNOWLEDGE = "acknowledge"
+    """A share consumer's first acknowledgement that finishes records. Positions count records."""
     TRANSACTION = "transaction"
     """InitProducerId, AddPartitionsToTxn or AddOffsetsToTxn of a transactional producer."""
     END = "end"
@@ -177,6 +181,8 @@ class Moments:
                 yield from self._fetch(state, request, is_open)
             case "offset_commit" | "txn_offset_commit":
                 yield from self._commit(state, request, is_open)
+            case "share_fetch" | "share_acknowledge":
+                yield from self._acknowledge(state, request, is_open)
             case _:
                 at, subject = self._classify(request)
                 if at is not None and subject:
@@ -298,6 +304,32 @@ class Moments:
             positions = self._step(At.COMMIT, group_id, sum(end - start for _, start, end in spans))
             partition, start, end = spans[0]
             yield Moment(At.COMMIT, group_id, *positions, request, partition, start, end)
+
+    def _acknowledge(
+        self, state: State, request: ClientRequest, is_open: Filter
+    ) -> Iterator[Moment]:
+        group_id = request.body.group_id
+        finished = [
+            (partition, offset)
+            for partition, entry in partitions_of(state, request.body, Layout())
+            if group_id and state.has_partition(partition) and is_open(partition)
+            for batch in entry.acknowledgement_batches
+            for offset in _finished_offsets(batch)
+            if self._is_new((group_id, partition, offset))
+        ]
+        if finished:
+            positions = self._step(At.ACKNOWLEDGE, group_id, len(finished))
+            partition, first = finished[0]
+            end = 1 + max(offset for name, offset in finished if name == partition)
+            yield Moment(At.ACKNOWLEDGE, group_id, *positions, request, partition, first, end)
+
+
+def _finished_offsets(batch: Entity) -> Iterator[int]:
+    """Yield the offsets that a batch of acknowledgements accepts or rejects."""
+    offsets = range(batch.first_offset, batch.last_offset + 1)[:STEP_MAX]
+    for offset, verdict in zip(offsets, cycle(batch.acknowledge_types)):
+        if verdict in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
+            yield offset
 
 
 def batches(state: State, request: ClientRequest) -> Iterator[tuple[TopicPartition, bytes]]:

@@ -31,6 +31,10 @@ COMMIT_WITH_OUTPUT = (
     "Records whose offsets were not committed are delivered again: commit offsets in the same "
     "transaction as the output, or make duplicates harmless."
 )
+JOBS_RUN_AGAIN = (
+    "A job runs again whenever the broker does not learn that it has finished: give its effects a "
+    "unique key, such as its offset, so that a repeat is harmless."
+)
 REPEAT_WRITES = (
     "The application went on after a failed write, and never sent those records again: repeat a "
     "write until it succeeds, or exit before its input counts as done."
@@ -40,7 +44,7 @@ READ_COMMITTED = (
     "A consumer fetched aborted records with isolation.level=read_uncommitted: set read_committed."
 )
 
-ADVICE_ON_DUPLICATES = (ENABLE_IDEMPOTENCE, RESENT_AS_NEW, COMMIT_WITH_OUTPUT)
+ADVICE_ON_DUPLICATES = (ENABLE_IDEMPOTENCE, RESENT_AS_NEW, COMMIT_WITH_OUTPUT, JOBS_RUN_AGAIN)
 ADVICE_ON_LOSSES = (REPEAT_WRITES, REQUIRE_ACKS)
 
 
@@ -95,6 +99,8 @@ class Consequences:
             self._aborted_topics[number] = moment.partition.topic
         elif moment.at is At.COMMIT:
             self._commits[number] = moment
+        elif moment.at is At.ACKNOWLEDGE:
+            return JOBS_RUN_AGAIN
         elif moment.at is At.PRODUCE and effect is not Effect.NONE:
             batch = moment.batch(state)
             for record in _records(batch)[:1]:

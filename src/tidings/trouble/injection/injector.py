@@ -101,6 +101,7 @@ _INTERCEPTED = frozenset(
         "add_offsets_to_txn",
         "end_txn",
         "share_fetch",
+        "share_acknowledge",
     )
 )
 
@@ -208,8 +209,6 @@ class _Run:
             await self._prepare(exchange)
         else:
             cluster.instances.note_outside_request(request, cluster.broker.log.state)
-        if request.module == "share_fetch":
-            return await exchange.execute()
         if request.module == "fetch":
             exchange.may_wait = await fetches.wait_for_records(cluster.broker.log, request.body)
         cluster.libraries.note_request(request)
@@ -253,6 +252,8 @@ class _Run:
         second_member = cluster.second_members.get(group_of(request))
         with cluster.commits.tracking(request):
             buffers = await exchange.proceed()
+        if not all(map(cluster.scope.exempts_topic, exchange.acquired_topics(buffers))):
+            cluster.instances.working.add(exchange.instance)
         if exchange.reveals_rebalance(buffers):
             if second_member is not None:
                 await second_member.notify()

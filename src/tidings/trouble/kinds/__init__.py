@@ -1,9 +1,10 @@
 """The kinds of trouble, grouped by target.
 
 `produce`, `fetch` and `transactions` hit those requests. `leaders` holds elections, `coordinators`
-fails requests to coordinators, and `rebalances` changes a group's membership. `restarts` interrupts
-the application's processes, `dependencies` hits their requests to other servers, and `inputs`
-changes the layout of their input. `kind` has the base classes, and `holds` the waits for commits.
+fails requests to coordinators, and `rebalances` changes a group's membership. `shares` makes share
+groups redeliver. `restarts` interrupts the application's processes, `dependencies` hits their
+requests to other servers, and `inputs` changes the layout of their input. `kind` has the base
+classes, and `holds` the waits for commits.
 
 Nothing may happen here that a Kafka cluster cannot cause, and each docstring says how it can. Where
 a cluster would first wait for a timeout, the wait is skipped.
@@ -29,6 +30,7 @@ from tidings.trouble.kinds import (
     produce,
     rebalances,
     restarts,
+    shares,
     transactions,
 )
 from tidings.trouble.kinds.kind import ErrorKind, Kind
@@ -147,6 +149,8 @@ KINDS: tuple[Kind, ...] = (
     dependencies.KilledBeforeTransaction(),
     *map(rebalances.EmptyRebalanceAmidRecords, (At.FETCH, At.PRODUCE)),
     rebalances.EmptyRebalanceAtCommit(),
+    shares.ExpiredLock(),
+    shares.LostShareAcknowledgement(),
 )
 """All variants of all kinds."""
 

@@ -45,6 +45,7 @@ RATES = {
     At.DELIVERY: Rate(0.6, 2, (0, 1, 4)),
     At.DEPENDENCY: Rate(0.9, 3, (1, 2, 4, 4, 8, 16, 32)),
     At.COMMIT: Rate(0.6, 2, _RECORD_GAPS),
+    At.ACKNOWLEDGE: Rate(0.6, 2, _RECORD_GAPS),
     At.END: Rate(0.5, 2, _REQUEST_GAPS),
     At.TRANSACTION: Rate(0.25, 1, (0, 1, 4)),
     At.FIND_COORDINATOR: Rate(0.1, 1, _REQUEST_GAPS),

@@ -65,7 +65,9 @@ class GroupPositions:
             lowest = min(event.first, self._resumed.get(event.partition, event.first))
             self._resumed[event.partition] = lowest
         if event.last >= event.first:
-            self._last_fetched[event.partition] = event.last
+            # Only the fetches of a share group have a group. It redelivers single records.
+            earlier = self._last_fetched.get(event.partition, -1) if event.group else -1
+            self._last_fetched[event.partition] = max(earlier, event.last)
 
     @property
     def has_groups(self) -> bool:

@@ -89,6 +89,6 @@ class Restarts:
         commits = {
             (event.group, event.topic, event.partition, event.first)
             for event in events
-            if event.what in (What.COMMITTED, What.DISAPPEARED)
+            if event.what in (What.COMMITTED, What.ACKNOWLEDGED, What.DISAPPEARED)
         }
         return len(commits), len(self._thread.trouble.events)
