@@ -31,7 +31,7 @@ async def store(url: str, order: str) -> None:
     if url.startswith("redis"):
         with redis.from_url(url) as client:
             client.sadd("orders", order)
-            client.set(f"lock:{os.urandom(4).hex()}", 1, ex=600)
+            client.set(f"lock:{os.urandom(4).hex()}", 1, ex=10)
         return
     connection = await asyncpg.connect(url)
     await connection.execute("insert into orders values ($1) on conflict do nothing", order)

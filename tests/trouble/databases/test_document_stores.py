@@ -21,12 +21,14 @@ from tests import ROOT
 from tests.support.servers import document_stores
 from tests.support.servers.ports import free_port
 from tests.support.servers.skipping import start_or_skip
+from tests.support.trouble.table_service import run_trouble, shorten_runs
 from tidings.cli import main
 from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest
 from tidings.protocol.security.certificate_authority import CertificateAuthority
 from tidings.trouble.databases import Database, RunDatabase, changes_of, engine
 from tidings.trouble.databases.mongodb.commands import Command
+from tidings.trouble.supervision import phases
 
 pytestmark = pytest.mark.real
 
@@ -88,14 +90,14 @@ def search(url: str, script: str, folder: Path, *more: str) -> str:
 
 
 @pytest.mark.extended
-def test_redis_keys_without_expiry_are_read_as_rows(redis_url, tmp_path) -> None:
+def test_redis_keys_are_read_as_rows(redis_url, tmp_path) -> None:
     with ExitStack() as stack:
         copy = copy_of(redis_url, stack, tmp_path)
         client = stack.enter_context(Redis.from_url(copy.variables["URL"]))
         for line in (
-            *("incrby total 2", "del stock:apple", "set lock:1 me ex 600", "set order:1:state new"),
+            *("incrby total 2", "del stock:apple", "set lock:1 me ex 10", "set order:1:state new"),
             *("hset order:1 total 9 item-7 2", "rpush log a a", "sadd seen 007", "zadd top 1.5 a"),
-            *("xadd events * id 1", "set 17 a", "move 17 0"),
+            *("xadd events * id 1", "set 17 a", "move 17 0", "set day:1 4 ex 9000"),
         ):
             client.execute_command(*line.split())
         assert changes(copy) == {
@@ -109,7 +111,34 @@ def test_redis_keys_without_expiry_are_read_as_rows(redis_url, tmp_path) -> None
             "top:zset": [{"key": "top", "member": "a", "score": 1.5}],
             "events:stream": [{"key": "events", "value": {"id": 1}}],
             "0/keys": [{"key": "17", "value": "a"}],
+            "day+ttl": [{"key": "day:1", "value": 4}],
         }
+
+
+@pytest.mark.extended
+def test_redis_key_that_outlives_a_run_stays_compared_while_its_time_runs_out(redis_url, tmp_path):
+    with ExitStack() as stack:
+        copy = copy_of(redis_url, stack, tmp_path)
+        client = stack.enter_context(Redis.from_url(copy.variables["URL"]))
+        client.set("day:1", 4, ex=9000)
+        first = changes(copy)
+        client.expire("day:1", 10)
+        assert changes(copy) == first
+
+
+@pytest.mark.extended
+def test_message_published_in_redis_is_inconclusive_until_ignored(redis_url, tmp_path, monkeypatch):
+    shorten_runs(monkeypatch, tmp_path)
+    monkeypatch.setattr(phases, "SETTLE_S", 0)
+    step = (
+        "import redis; store = redis.from_url(os.environ['URL']); "
+        "store.set(f'day:{order.offset()}', order.value(), ex=9000); store.publish('news', 1); "
+        "commit(order)"
+    )
+    options = f"--database=URL={redis_url}", "--runs=2", "--only=late-records"
+    result = run_trouble(*options, step=step)
+    assert (result.exit_code, "table day+ttl: 4 rows" in result.output) == (3, True), result.output
+    assert "With --ignore URL.channels, all 2 runs pass." in result.output
 
 
 @pytest.mark.extended

@@ -206,8 +206,6 @@ class ComposeSystem:
         stack.prepare(thread, task.folder / "preparation.log")
         services += stack.services()
         databases = list(_databases(survey))
-        for note in filter(None, (database.note for database in databases)):
-            self._say(note)
         if task.is_service and (topics := connect_topics(project.started)):
             self._say(f"Kafka Connect's own topics are not compared: {', '.join(topics)}.")
             task = task.ignoring(topics)

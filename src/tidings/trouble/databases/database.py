@@ -65,10 +65,6 @@ class Database:
         self._engine = self.spellings[0].engine
         protocol = server.protocol if (server := self._engine.original.dependency) else ""
         self.has_sql = protocol not in (MONGODB, REDIS)
-        self.note = ""
-        """A caveat about the comparison, which is shown to the user."""
-        if protocol == REDIS:
-            self.note = f"Keys with an expiry in {self.variable} count as caches, and are ignored."
         self.originals = [self._engine.original.name]
         """The databases on the same server of which the search has copies."""
         self.server = None if self.is_disposable else self._engine.original.dependency

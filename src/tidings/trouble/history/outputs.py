@@ -8,6 +8,15 @@ from tidings.trouble.history.events import Event, What, content_of
 
 TABLE_PREFIX = "table "
 
+EXPIRING_SUFFIX = "+ttl"
+"""Ends the name of a table of Redis keys that have an expiry."""
+
+SHORT_LIFE_MS = 10_000
+"""A Redis key that lives no longer than this is no output: it may be gone before a run ends."""
+
+CHANNELS = ".channels"
+"""Follows the variable of a Redis database, to name the messages that were published there."""
+
 DATABASES = "the database"
 """The name of the listing that reads all tables."""
 
@@ -43,6 +52,11 @@ def medium_of(name: str) -> Medium:
     if _REQUESTS.fullmatch(name):
         return Medium.REQUESTS
     return Medium.LISTING if " " in name or "(" in name else Medium.TOPIC
+
+
+def is_expiring(name: str) -> bool:
+    """Whether an output is a table whose rows expire, as those of a cache do."""
+    return name.startswith(TABLE_PREFIX) and name.endswith(EXPIRING_SUFFIX)
 
 
 def output_of(event: Event) -> str:

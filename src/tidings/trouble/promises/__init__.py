@@ -9,8 +9,9 @@ the application has work left, and `parallel_sinks` which sinks go together.
 A promise may also have a `baseline`, which `learning` derives from the `results` of runs without
 trouble, flattened into `rows`: the `generated` values, what the other `columns` depend on, and the
 application's `habits`. `reach` doubts a baseline with too few outputs. `differences` is the check
-against the baseline. It applies the `comparison` to each output, excuses `dead_letters`, and lets
-`names` raise doubts. `traces` attributes outputs to inputs if no key was stated.
+against the baseline. It applies the `comparison` to each output, excuses `dead_letters`, explains
+wrong `totals`, and lets `names` raise doubts. `traces` attributes outputs to inputs if no key was
+stated.
 """
 
 from tidings.trouble.promises.judge import judge

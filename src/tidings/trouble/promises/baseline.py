@@ -91,6 +91,8 @@ class Output(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The values of the link that several producers write under one key, and so in any order."""
     summed: list[str] = []
     """The columns with a subtotal for each batch."""
+    directions: dict[str, int] = {}
+    """The totals that only rise (1) or only fall (-1) while the input arrives."""
     positions: dict[str, int] = {}
     """The columns that have partitions or offsets of the input: see `Results.positions`."""
     is_counted: bool = True

@@ -1,7 +1,7 @@
 """Compares the rows of one output with the expected rows."""
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from tidings.trouble.promises.baseline import Output
@@ -29,6 +29,8 @@ class Mismatch(NamedTuple):
     columns: Sequence[str] = ()
     """The columns in which the row differs from an expected row about the same input."""
     is_additional: bool = False
+    expected: Mapping[str, str] = {}
+    """The row that this row stands in place of, if any."""
 
 
 def key_of(output: Output, row: Row, without: Collection[str] = ()) -> RowKey:
@@ -145,7 +147,9 @@ def _mismatches(
             is_repeat = all(c in output.summed and float(row[c]) > float(old[c] or 0) for c in old)
             sentence = f"{prefix} {verb} {shown} instead of {describe_row(old)}"
         kind = Breach.REPEATED if is_repeat else Breach.DIFFERENT
-        yield Mismatch(kind, sentence, row, columns, is_additional)
+        yield Mismatch(
+            kind, sentence, row, columns, is_additional, {} if is_additional else dict(nearest)
+        )
     missing = [key for keys in lacking.values() for key in keys]
     for key in (key for key in missing if not _is_anonymous(output, known[key])):
         yield Mismatch(

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from tidings.trouble.history.events import What
-from tidings.trouble.history.outputs import Medium, medium_of
+from tidings.trouble.history.outputs import Medium, is_expiring, medium_of
 from tidings.trouble.promises import names
 from tidings.trouble.promises.baseline import Output, subject_of
 from tidings.trouble.promises.comparison import Mismatch, compare, describe, key_of
@@ -18,6 +18,7 @@ from tidings.trouble.promises.losses import location_of
 from tidings.trouble.promises.records import LoggedRecord
 from tidings.trouble.promises.results import Results, digest_of, last_number
 from tidings.trouble.promises.rows import Row
+from tidings.trouble.promises.totals import miscount_of
 from tidings.trouble.promises.verdict import (
     SHOWN_MAX,
     Breach,
@@ -49,6 +50,8 @@ class Difference(NamedTuple):
     """The output that has the row."""
     item_of: object = None
     """If the row is an item of a list, identifies the record that has the list."""
+    miscount: Breach | None = None
+    """Whether a repeat or a loss explains a wrong total."""
 
 
 class Differences:
@@ -67,7 +70,8 @@ class Differences:
         handled = {
             record.content
             for output in baseline.outputs
-            if output.name not in flow.transit.topics  # A retry is no result.
+            # Neither a retry nor the entry of a cache is a result.
+            if not (output.name in flow.transit.topics or is_expiring(output.name))
             for row in (self._actual(output.name) if output.is_per_record else ())
             for record in self._inputs_of(output, row)
         }
@@ -182,7 +186,12 @@ class Differences:
             if key_of(output, row) in complete and not self._inputs_of(output, row):
                 sentence = f"{output.name} has {describe(output, row)}, {_NO_INPUT}"
                 record = self.results.records[id(row)]
-                yield Difference(Breach.LOST, sentence, [output.name], record=record)
+                doubt = (
+                    self._baseline.uncertain.get(output.name, "")
+                    if is_expiring(output.name)
+                    else ""
+                )
+                yield Difference(Breach.LOST, sentence, [output.name], doubt, record=record)
 
     def _classified(self, output: Output, mismatch: Mismatch) -> Difference:
         is_whole = output.name in self._baseline.uncertain or not mismatch.columns
@@ -193,9 +202,13 @@ class Differences:
         record = self.results.records.get(id(mismatch.row))
         common = frozenset(entry for entry in mismatch.row.items() if "[]" not in entry[0])
         item_of = (output.name, common) if len(common) < len(mismatch.row) else None
-        return Difference(
+        difference = Difference(
             mismatch.kind, mismatch.sentence, subjects, doubt, inputs, record, item_of
         )
+        if miscount := miscount_of(output, mismatch):
+            sentence = f"{mismatch.sentence}: {miscount.words}"
+            return difference._replace(sentence=sentence, miscount=miscount.kind)
+        return difference
 
     def _doubt(self, output: Output, column: str, mismatch: Mismatch) -> str:
         """Return why a difference may be harmless. Without a column, it concerns a whole row."""
@@ -268,7 +281,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
     missing = {record.location for _, record in flow.missing()}
     pending = {record.location for record in flow.inputs if not flow.is_settled(record)}
     troubles = [index for index, event in enumerate(flow.events) if event.what is What.TROUBLE]
-    for kind, sentence, subjects, doubt, inputs, record, _ in _findings(differences.all):
+    for kind, sentence, subjects, doubt, inputs, record, _, miscount in _findings(differences.all):
         causes, is_repeat = {cause.location for cause in inputs}, kind is Breach.REPEATED
         is_judged = is_repeat and record and record.topic in promise.sinks
         is_missing = promise.sinks and (causes & missing if inputs else missing)
@@ -280,12 +293,14 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
         elif doubt:
             for subject in subjects:
                 verdict.doubts.setdefault(ignoring(subject), f"{sentence}; {doubt}")
+            if miscount is Breach.REPEATED:
+                verdict.overcounted.update(map(ignoring, subjects))
         else:
             is_pending = not is_repeat and bool(causes & pending if inputs else pending)
             # If several inputs may have led to a lost row, none of them is blamed.
             is_known = len(inputs) == 1 or kind is not Breach.LOST
             shown = [*(inputs[-1:] if is_known else ()), *filter(None, [record])]
-            is_pending &= kind is Breach.LOST or bool(missing)
+            is_pending &= kind is Breach.LOST or (bool(missing) and miscount is not Breach.REPEATED)
             origin = f" (input: {location_of(inputs[0])})" if len(inputs) == 1 else ""
             violation = Violation(
                 kind=Breach.UNPROCESSED if is_pending else kind,
@@ -293,7 +308,7 @@ def judge_results(flow: Flow, verdict: Verdict) -> None:
                 locations=tuple(entry.location for entry in shown),
                 events=tuple([entry.event for entry in shown] or troubles[-1:] or [0]),
             )
-            verdict.add(violation, is_difference=True)
+            verdict.add(violation, is_difference=True, cause=None if is_pending else miscount)
     for entry in differences.letters:
         name = entry.letter.topic
         if differences.is_doubtful(entry):

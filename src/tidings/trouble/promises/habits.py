@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tidings.trouble.history.events import Event, What, has_client, is_empty_fetch
 from tidings.trouble.history.keys import RECORD_KEY, key_of
-from tidings.trouble.history.outputs import Medium, medium_of
+from tidings.trouble.history.outputs import Medium, is_expiring, medium_of
 from tidings.trouble.promises import comparison
 from tidings.trouble.promises.baseline import Baseline, Output
 from tidings.trouble.promises.flow import Flow
@@ -131,7 +131,8 @@ def _learn_commits(lesson: Lesson, baseline: Baseline, flows: Sequence[Flow]) ->
     passed = [flow.has_passed(r) for flow in flows for r in flow.inputs if not r.is_withdrawn]
     commits = Commits.AWAITED if all(passed) else Commits.OPTIONAL
     promise = lesson.promise = replace(lesson.promise, commits=commits)
-    for field in (o.link.field for o in baseline.outputs if o.link and o.is_per_record):
+    lasting = [output for output in baseline.outputs if not is_expiring(output.name)]
+    for field in (o.link.field for o in lasting if o.link and o.is_per_record):
         key = (RECORD_KEY if field == KEY else field,)
         if all(None not in key_of(record.content, key) for record in flows[0].inputs):
             promise = replace(promise, key=key).with_baseline(key=field)
@@ -169,7 +170,8 @@ def _repeats(baseline: Baseline) -> Iterator[Conflict]:
     """
     for output in baseline.outputs:
         (count, row), has_items = _most_equal(output), "[]" in "".join(output.columns)
-        if count > 1 and output.is_per_record and output.counts_repeats and not has_items:
+        is_effect = output.is_per_record and output.counts_repeats and not is_expiring(output.name)
+        if count > 1 and is_effect and not has_items:
             yield Conflict(-1, f"{output.name} has {row} {count} times")
 
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from tidings.trouble.history.events import Event
 from tidings.trouble.history.keys import FIELD, RECORD_KEY
-from tidings.trouble.history.outputs import Medium, medium_of
+from tidings.trouble.history.outputs import Medium, is_expiring, medium_of
 from tidings.trouble.promises import columns, generated, habits, names
 from tidings.trouble.promises.baseline import (
     EVERYTHING,
@@ -25,7 +25,8 @@ from tidings.trouble.promises.habits import Conflict, Lesson
 from tidings.trouble.promises.promise import Promise
 from tidings.trouble.promises.reach import doubts_about_reach
 from tidings.trouble.promises.results import Results, digest_of
-from tidings.trouble.promises.rows import KEY, rows_of
+from tidings.trouble.promises.rows import KEY, PATH, Row, rows_of
+from tidings.trouble.promises.totals import find_directions
 from tidings.trouble.promises.verdict import Breach, and_more, ignoring
 
 
@@ -139,6 +140,7 @@ def _uncertainty(output: Output, sample: Results, rules: Rules, restless: Collec
     is_stage = name in flow.transit.topics and not flow.promise.source_traits.has_late_results
     reasons = (
         (name in (*flow.promise.sinks, *rules.topics), ""),
+        (is_expiring(name), "its keys have an expiry, so it may be a cache"),
         (name in restless, "it changes even without input"),
         (output.precedes_input, "the application writes it while it starts"),
         (names.is_internal(name), "its name suggests the state of a stream processor"),
@@ -159,6 +161,7 @@ def _learn_output(output: Output, samples: Sequence[Results], partial: Results |
     if partial is not None and is_stream:
         output = columns.with_running_totals(output, full, partial)
     output = columns.with_batching(output, samples)
+    output.directions = find_directions(output, samples)
     is_plain = not (output.is_per_record or output.summed or output.running)
     output.keeps_latest = bool(is_stream and output.link and promise.ordered and is_plain)
     output.contested = columns.find_contested(output, full) if output.keeps_latest else []
@@ -201,7 +204,7 @@ def _note_disagreement(
         has_wrong_sum = not output.is_per_record and any(
             (total_of(ours, column) in totals) != (total_of(theirs, column) in totals)
             for column in {column for mismatch in mismatches for column in mismatch.columns}
-            if not names.describes_delivery(column)
+            if _may_be_sum(column, ours, theirs)
         )
         more = and_more(len(mismatches) - 1, ", ")
         for sentence in (entry.sentence + more for entry in (lost if is_loss else mismatches)[:1]):
@@ -212,6 +215,15 @@ def _note_disagreement(
                 doubt = f"runs without trouble disagree: in one, {sentence}"
                 lesson.doubts.setdefault(ignoring(subject_of(name, column)), doubt)
     output.counts_repeats &= output.is_per_record or not output.unstable
+
+
+def _may_be_sum(column: str, *baselines: Sequence[Row]) -> bool:
+    """Whether a column may add up the input, rather than name a resource or a run.
+
+    A label that all rows of a run share, such as its number, adds up to any total by chance.
+    """
+    is_label = all(len(rows) > 1 == len({row.get(column) for row in rows}) for rows in baselines)
+    return not (is_label or column.startswith(PATH) or names.describes_delivery(column))
 
 
 def _note_dead_letters(lesson: Lesson, history: Sequence[Event]) -> None:

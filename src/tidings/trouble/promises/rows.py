@@ -27,6 +27,9 @@ KEY = "(key)"
 VALUE = "(value)"
 """The columns of a record's key, and of a value that is not a JSON object."""
 
+PATH = "(path "
+"""Begins the columns of the variable parts of a request's path."""
+
 DEPTH_MAX = 16
 """Values that are nested more deeply are compared as a whole."""
 
@@ -157,4 +160,4 @@ def _target_columns(line: str) -> Row:
 def _segments(path: str) -> Iterator[tuple[str, str]]:
     variable = [segment for segment in path.split("/") if any(map(str.isdigit, segment))]
     for number, segment in enumerate(variable, 1):
-        yield f"(path {number})", unquote(segment)
+        yield f"{PATH}{number})", unquote(segment)

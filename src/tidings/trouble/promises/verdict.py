@@ -68,6 +68,10 @@ class Verdict(msgspec.Struct, kw_only=True):
     """The first `VIOLATIONS_MAX` of each kind."""
     counts: dict[Breach, int] = {}
     """The number of violations of each kind."""
+    causes: set[Breach] = set()
+    """The kinds of the violations, with the repeat or the loss in place of each wrong total."""
+    overcounted: set[tuple[str, ...]] = set()
+    """The doubts about totals that have counted something twice."""
     notes: list[str] = []
     """The checks that were skipped, each with its reason."""
     remarks: list[str] = []
@@ -92,8 +96,11 @@ class Verdict(msgspec.Struct, kw_only=True):
         """Whether any input is lost or unprocessed."""
         return bool(self.counts.keys() & {Breach.LOST, Breach.UNPROCESSED})
 
-    def add(self, violation: Violation, *, is_difference: bool = False) -> None:
-        """Add a violation."""
+    def add(
+        self, violation: Violation, *, is_difference: bool = False, cause: Breach | None = None
+    ) -> None:
+        """Add a violation. `cause` explains a wrong total."""
+        self.causes.add(cause or violation.kind)
         count = self.counts.get(violation.kind, 0) + 1
         self.counts[violation.kind] = count
         if is_difference:

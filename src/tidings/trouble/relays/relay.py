@@ -44,6 +44,8 @@ _QUERY = re.compile(r"(?i)/_(?:m?search|count|mget)\b|(?:^|\bquery=)\s*(?:select
 
 _QUERY_START_BYTES = 256
 
+_PUBLISH = re.compile(rb"(?i)\*3\r\n\$[78]\r\nS?PUBLISH\r\n")
+
 _MONGODB_ID_END = 8
 """Each request to MongoDB begins with its length and a number of its own."""
 
@@ -79,6 +81,8 @@ class Relay(Forwarder):
         """Why the history may lack accepted HTTP requests; empty if it has all of them."""
         self.may_have_written = False
         """Whether a request may have stored something that the history does not show."""
+        self.has_published = False
+        """Whether the application has sent a message to a channel of Redis."""
         self._is_collector = False
         self._inject = inject
         self._follows_delivery = follows_delivery
@@ -167,6 +171,7 @@ class Relay(Forwarder):
     def _note_unread(self, link: Link) -> None:
         self._is_collector |= is_grpc_collector(self.dependency, link.first_chunk, link.request)
         self.may_have_written |= link.may_have_written and not link.http.is_http
+        self.has_published |= bool(_PUBLISH.search(link.request))
         if self._is_collector:
             self.unread_requests, self.may_have_written = "", False
         elif link.http.error:

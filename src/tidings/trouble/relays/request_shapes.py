@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from tidings.trouble.cluster.moments import RequestShape
+from tidings.trouble.history.outputs import SHORT_LIFE_MS
 from tidings.trouble.server_types import MONGODB, MYSQL, POSTGRESQL
 from tidings.trouble.sql.effects import Effect, effects
 from tidings.trouble.sql.tokens import Kind, spans
@@ -56,10 +57,12 @@ _MONGODB_READS = (
 )
 _REDIS_READ = re.compile(
     rb"(?i)[HM]{0,2}GET(?:ALL)?|H?EXISTS|P?TTL|TYPE|[HSZ]?SCAN|H?KEYS|[LXZ](?:REV)?RANGE(?:BY\w+)?|[HLX]LEN"
-    rb"|[SZ]CARD|SMEMBERS|SISMEMBER|ZSCORE|PING|INFO|AUTH|HELLO|CLIENT|SELECT|QUIT|MULTI|EXEC|P?SETEX"
+    rb"|[SZ]CARD|SMEMBERS|SISMEMBER|ZSCORE|PING|INFO|AUTH|HELLO|CLIENT|SELECT|QUIT|MULTI|EXEC"
 )
-_REDIS_EXPIRY = re.compile(rb"(?i)\r\n\$2\r\n[EP]X\r\n")
-"""An entry with an expiry is a cache or a lock, so writing it counts as reading."""
+_REDIS_EXPIRY = re.compile(
+    rb"(?i)\r\n(?:\$2\r\n([EP])X|(P?)SETEX\r\n\$\d+\r\n[^\r]*)\r\n\$\d+\r\n(\d{1,18})\r\n"
+)
+"""Finds the lifetime of a key that a command sets. A P stands for milliseconds."""
 
 _TLS_RECORD = re.compile(rb"[\x14-\x17]\x03[\x00-\x04]")
 _TLS_DATA = 0x17
@@ -116,7 +119,11 @@ class ShapeReader:
         """Whether the latest request may store data. This is assumed for unknown protocols."""
         if commands := list(_REDIS.finditer(chunk, 0, SCANNED_BYTES_MAX)):
             write_count = sum(not _REDIS_READ.fullmatch(command[1]) for command in commands)
-            return write_count > len(_REDIS_EXPIRY.findall(chunk))
+            lives_ms = (
+                int(amount) * (1 if (option or prefix).upper() == b"P" else 1000)
+                for option, prefix, amount in _REDIS_EXPIRY.findall(chunk)
+            )
+            return write_count > sum(life_ms <= SHORT_LIFE_MS for life_ms in lives_ms)
         if self.protocol in (POSTGRESQL, MYSQL):
             return bool(shape.key) and self._may_sql_write
         return bool(shape.key) and mongodb_command(chunk)[0].lower() not in _MONGODB_READS

@@ -102,7 +102,7 @@ def _heading(original_count: int, count: int, *, is_minimal: bool) -> str:
 
 def _advice(finding: Finding[Any], verdicts: Sequence[Verdict]) -> list[str]:
     """Return the advice of a finding's events, omitting advice on violations that did not occur."""
-    breaches = {breach for verdict in verdicts for breach in verdict.counts}
+    breaches = {breach for verdict in verdicts for breach in verdict.causes}
     irrelevant: list[str] = []
     if breaches and Breach.REPEATED not in breaches:
         irrelevant += ADVICE_ON_DUPLICATES

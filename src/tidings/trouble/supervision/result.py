@@ -146,6 +146,16 @@ class Result(NamedTuple):
         return [kind for kind in Breach if any(kind in verdict.counts for verdict in self.verdicts)]
 
     @property
+    def causes(self) -> set[Breach]:
+        """See `Verdict.causes`."""
+        return {cause for verdict in self.verdicts for cause in verdict.causes}
+
+    @property
+    def has_hung(self) -> bool:
+        """Whether the run's only failure is that records stayed unprocessed."""
+        return self.failure == "hung"
+
+    @property
     def failure(self) -> str:
         """How the run failed; empty if it passed. Missing evidence is a failure too."""
         breaches = self.breaches

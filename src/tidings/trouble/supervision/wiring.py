@@ -9,6 +9,7 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.addresses import write_address
 from tidings.system.local_ports import is_served_by
 from tidings.system.process import Process
+from tidings.trouble.history.outputs import CHANNELS
 from tidings.trouble.relays.gate import Gate
 from tidings.trouble.relays.relay import Relay
 from tidings.trouble.supervision.deployment import Deployment
@@ -164,6 +165,9 @@ class Wiring:
         reasons.update(stack.unread_stores if stack else {})
         for variable, error in self._schema_errors().items():
             reasons[variable] = f"it has refused some: {error}. {_MIGRATION}"
+        for relay in self.relays:
+            if relay.has_published and relay.dependency.variable in compared:
+                reasons[relay.dependency.variable + CHANNELS] = "Redis keeps no published messages"
         return reasons | {
             relay.dependency.variable: relay.unread_requests or "Tidings does not read its data"
             for relay in self.relays

@@ -31,6 +31,10 @@ IDLE_PRODUCER = (
     "Without trouble, the application stored no record in Kafka. If it should have, see its log. "
     "If it needs a topic that does not exist, add --topic NAME."
 )
+_COUNTED_TWICE = (
+    "A record can be delivered again, and a request that seems to fail may have been executed. To "
+    "count each input once, store its id in the same atomic write, and skip the known ids."
+)
 
 
 def diagnose_topics(baseline: Result) -> Doubts:
@@ -64,11 +68,12 @@ def diagnose_files(resources: Resources) -> str:
 def diagnose_wait(result: Result) -> str:
     """Offer a longer wait if a run's differences may be unfinished work; otherwise return ""."""
     has_stages = any(p.baseline and p.baseline.has_stages for p in result.promises)
-    subjects = [option[-1] for option in result.doubts if option[:1] == ("--ignore",)]
+    # No wait takes back a repeat, or a count of attempts.
+    overcounted = {option for verdict in result.verdicts for option in verdict.overcounted}
+    subjects = [o[-1] for o in result.doubts if o[:1] == ("--ignore",) and o not in overcounted]
     may_catch_up = (
-        Breach.DIFFERENT in result.breaches
-        or (Breach.LOST in result.breaches and (has_stages or subjects))
-        # No wait takes back a count of attempts.
+        Breach.DIFFERENT in result.causes
+        or (Breach.LOST in result.causes and (has_stages or subjects))
         or any(is_lease(name) or not describes_delivery(name) for name in subjects)
     )
     is_settled = any(v.has_given_up or "--idle-timeout" in str(v.remarks) for v in result.verdicts)
@@ -105,8 +110,11 @@ def diagnose_trouble(result: Result) -> list[str]:
     flows = [flow for flow in _flows(result) if flow.promise.sinks]
     advice = [line for flow in flows for line in (*_unnamed_sinks(flow), *_unmatched_sinks(flow))]
     advice += filter(None, [diagnose_wait(result)])
-    if Breach.DIFFERENT in result.breaches:
+    # Ignoring a total, or the columns that follow from it, would hide the bug.
+    if Breach.DIFFERENT in result.causes and not result.causes & {Breach.REPEATED, Breach.LOST}:
         advice.append("If a column or an output may differ, add --ignore NAME or NAME.COLUMN.")
+    if Breach.DIFFERENT in result.breaches and Breach.REPEATED in result.causes:
+        advice.append(_COUNTED_TWICE)
     return list(dict.fromkeys(advice))
 
 

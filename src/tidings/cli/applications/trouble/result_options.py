@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 import click
 
 from tidings.cli.applications.trouble.fault_options import repeatable
-from tidings.cli.output import say
 from tidings.cli.settings.values import FilePath, ParsedValue
 from tidings.trouble.databases import Database, read_databases
 from tidings.trouble.supervision.guards.servers import AllowedServer, read_allowed_server
@@ -41,8 +40,6 @@ class ResultOptions(NamedTuple):
         databases = read_databases(pairs)
         for index, database in enumerate(databases if setup else ()):
             database.check_setup(setup or "", is_first=not index)
-        for note in filter(None, (database.note for database in databases)):
-            say(note, err=True)
         return databases
 
 

@@ -1,7 +1,7 @@
 """Presents the keys of a Redis database as tables, one for each prefix and type.
 
-A key with an expiry is a cache entry or a lock. Whether it exists depends on the time and on
-restarts, so it is left out.
+Keys with an expiry form tables of their own, without their remaining time. A key that lives for
+only a few seconds does not outlive a run, so it is left out.
 """
 
 import re
@@ -16,6 +16,7 @@ from redis import Redis
 from tidings.errors import InvalidRequest
 from tidings.trouble.databases.engine import IsIgnored, Table, Tables
 from tidings.trouble.history.listings import ROWS_MAX
+from tidings.trouble.history.outputs import EXPIRING_SUFFIX, SHORT_LIFE_MS
 
 SCAN_COUNT = 5000
 
@@ -59,9 +60,14 @@ def pipelined(client: Redis, commands: Iterable[Sequence[object]]) -> list[Any]:
         return pipeline.execute()
 
 
-def read_tables(client: Redis, prefix: str, is_ignored: IsIgnored) -> Tables:
-    """Return the tables of a database, whose names begin with `prefix`."""
+def read_tables(client: Redis, prefix: str, is_ignored: IsIgnored, lasting: set[bytes]) -> Tables:
+    """Return the tables of a database, whose names begin with `prefix`.
+
+    `lasting` is updated with the keys that have been seen with more than `SHORT_LIFE_MS` left. Pass
+    the same set to each reading, so that such a key stays in its table until it expires.
+    """
     keys = keys_of(client)
+    lasting.intersection_update(keys)
     kinds = [kind.decode() for kind in pipelined(client, (("TYPE", key) for key in keys))]
     commands: list[Sequence[object]] = []
     for key, kind in zip(keys, kinds, strict=True):
@@ -70,13 +76,17 @@ def read_tables(client: Redis, prefix: str, is_ignored: IsIgnored) -> Tables:
     results = pipelined(client, commands)
     rows: dict[tuple[str, str], list[str]] = defaultdict(list)
     for key, kind, ttl_ms, value in zip(keys, kinds, results[::2], results[1::2], strict=True):
-        for form, row in _rows(kind, value) if ttl_ms == NO_EXPIRY else ():
+        if ttl_ms > SHORT_LIFE_MS:
+            lasting.add(key)
+        is_listed = ttl_ms == NO_EXPIRY or (ttl_ms >= 0 and key in lasting)
+        for form, row in _rows(kind, value) if is_listed else ():
             name = prefix + _family(_text(key)) + ("" if form == "string" else f":{form}")
+            name += "" if ttl_ms == NO_EXPIRY else EXPIRING_SUFFIX
             rows[name, form].append(msgspec.json.encode({"key": _text(key), **row}).decode())
     return {
         name: Table(_PRIMARY_KEYS.get(form, ["key"]), listed)
         for (name, form), listed in rows.items()
-        if not is_ignored(name)
+        if not (is_ignored(name) or is_ignored(name.removesuffix(EXPIRING_SUFFIX)))
     }
 
 

@@ -9,6 +9,7 @@ import shutil
 import socket
 import tempfile
 import time
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
@@ -32,6 +33,7 @@ from tidings.trouble.databases.engine import (
     Tables,
 )
 from tidings.trouble.databases.redis.keys import keys_of, pipelined, read_tables
+from tidings.trouble.history.outputs import EXPIRING_SUFFIX
 from tidings.trouble.relays.addresses import HOST, Dependency, read_dependency
 from tidings.trouble.server_types import COPYABLE, REDIS
 
@@ -143,22 +145,23 @@ class Redis:
     @contextmanager
     def reader(self, location: Location) -> Iterator[Callable[[IsIgnored], Tables]]:
         """See `Engine`."""
+        lasting: dict[int, set[bytes]] = defaultdict(set)
 
         def read(is_ignored: IsIgnored) -> Tables:
             tables: dict[str, Table] = {}
             with _translated_errors():
                 for number in _numbers(client_of(0)):
                     prefix = "" if number == int(self._server.database or 0) else f"{number}/"
-                    tables |= read_tables(client_of(number), prefix, is_ignored)
+                    tables |= read_tables(client_of(number), prefix, is_ignored, lasting[number])
             return tables
 
         with _clients(location) as client_of:
             yield read
 
     def checksums(self, is_ignored: IsIgnored) -> object:
-        """See `Engine`."""
+        """See `Engine`. Keys with an expiry are left out, because they vanish by themselves."""
         with self.reader(self.original) as read:
-            return read(is_ignored)
+            return read(lambda name: name.endswith(EXPIRING_SUFFIX) or is_ignored(name))
 
     def advance_sequences(self, location: Location, step: int) -> list[Column]:  # noqa: ARG002
         """Do nothing, because a counter for ids looks like any other number."""

@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import combinations, islice, product, starmap
 
 from tidings.trouble.history.events import Content, Event
-from tidings.trouble.history.outputs import NO_EFFECT, medium_of
+from tidings.trouble.history.outputs import CHANNELS, NO_EFFECT, medium_of
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise
 from tidings.trouble.promises.baseline import Baseline
@@ -132,7 +132,7 @@ class Examiner:
             promise = self.baselines.promise
             # A source or sink command reads the store that Tidings cannot read.
             for name, reason in () if task.listings else run.details.unread_stores.items():
-                if not task.rules.ignores(name):
+                if not any(map(task.rules.ignores, (name, name.removesuffix(CHANNELS)))):
                     doubts[ignoring(name)] = (
                         f"the writes to {name} were not compared, because {reason}"
                     )
