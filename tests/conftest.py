@@ -88,6 +88,18 @@ def quick_nested_sessions():
         yield
 
 
+@pytest.fixture
+def baselines_suffice(monkeypatch):
+    """Let a search without any trouble pass, for tests of what happens before the first fault."""
+    from tidings.cli.applications.trouble import session  # noqa: PLC0415 -- slow to import
+
+    conclude = session.conclude
+    stand_in = session.TroubleEvent("0000", "none", "")
+    monkeypatch.setattr(
+        session, "conclude", lambda events, **facts: conclude(events or [stand_in], **facts)
+    )
+
+
 @pytest.fixture(autouse=True)
 def new_connection():
     """Keep a test's full Fetch response from deciding where that of the next test begins."""

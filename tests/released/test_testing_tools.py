@@ -405,8 +405,9 @@ def test_trouble_around_a_service_keeps_its_options(tidings, options, lines, sta
     Path("service.py").write_text(FILE_SERVICE)
     Path("orders.txt").write_text(lines)
     tidings(
-        "trouble --runs 1 --output runs --source orders --input orders.txt --key id --once "
+        "trouble --runs 2 --only late-records --output runs --source orders --input orders.txt "
         "--setup 'touch $TROUBLE_FOLDER/rows' --sink-command 'cat $TROUBLE_FOLDER/rows' "
+        "--key id --once "
         f"--relay DATABASE={free_port()} --junit results.xml --jobs 2 --instances 1 --outage 1s "
         f"--keep-going --stop-timeout 10s --idle-timeout 2m {options} "
         f"-- {shlex.quote(sys.executable)} service.py",

@@ -44,7 +44,7 @@ from tidings.trouble.supervision import deployment, feeder, phases
 from tidings.trouble.supervision.guards import database_guard
 from tidings.trouble.supervision.learning import sources
 
-pytestmark = [pytest.mark.extended, pytest.mark.real]
+pytestmark = [pytest.mark.usefixtures("baselines_suffice"), pytest.mark.extended, pytest.mark.real]
 
 ONE_RUN = "--input=orders=orders", "--runs=1"
 PROMISE = "--source=orders", "--input=orders", "--key=id", "--runs=1"

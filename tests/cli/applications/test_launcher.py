@@ -89,6 +89,7 @@ os._exit(0)
 
 @pytest.mark.extended
 @pytest.mark.real
+@pytest.mark.usefixtures("baselines_suffice")
 def test_one_line_with_broker_settings_and_resets_works_with_run_and_trouble():
     port = str(free_port())
     line = ["--topic=orders:2", "--schema-registry-port", port, "--no-auto-create"]
@@ -193,6 +194,7 @@ for _ in range(2):
 
 @pytest.mark.extended
 @pytest.mark.real
+@pytest.mark.usefixtures("baselines_suffice")
 def test_suite_with_three_replicas_gets_a_line_that_works_with_run_and_trouble():
     Path("suite.py").write_text(REPLICATED_SUITE)
     refused = run("--registry-variable=SCHEMAS", "--", sys.executable, "suite.py")
@@ -370,6 +372,7 @@ def test_services_of_a_procfile_are_killed_and_restarted_one_by_one(monkeypatch)
 @pytest.mark.extended
 @pytest.mark.real
 @pytest.mark.parametrize(("has_group", "join_delay_s"), [(True, 0), (False, 0), (False, 1000)])
+@pytest.mark.usefixtures("baselines_suffice")
 def test_later_service_that_starts_slowly_and_at_the_end_misses_nothing(
     has_group, join_delay_s, monkeypatch
 ):

@@ -140,7 +140,7 @@ psql "postgres://shop:pa%24word@localhost:$DB_PORT/shop" -tAc 'table entries'
 def test_suite_reaches_the_stack_at_its_published_ports(word):
     line = ["--compose=compose.yaml", "--", "sh", "-ec", SUITE + "touch passed", "sh", *TIDINGS]
     status, output = tidings(*TIDINGS, *word.split(), *line)
-    assert status == 0, output
+    assert status == (0 if word == "run" else 3), output  # One run has no trouble.
     assert Path("passed").exists()
 
 

@@ -35,6 +35,7 @@ from tidings.trouble.supervision import phases
 from tidings.trouble.supervision.inputs import requests as request_input
 
 pytestmark = [
+    pytest.mark.usefixtures("baselines_suffice"),
     pytest.mark.extended,
     pytest.mark.real,
     pytest.mark.skipif(sys.platform != "linux", reason="mounts /usr"),

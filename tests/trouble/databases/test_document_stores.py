@@ -361,6 +361,7 @@ def test_mongodb_with_tls_is_guarded_too(tmp_path) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.usefixtures("baselines_suffice")
 def test_written_store_that_is_not_read_is_inconclusive_until_ignored(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PORT", port := str(free_port()))
@@ -396,6 +397,7 @@ while True:
 
 
 @pytest.mark.extended
+@pytest.mark.usefixtures("baselines_suffice")
 def test_transaction_of_a_killed_process_is_ended_and_no_other(mongodb_server, tmp_path) -> None:
     client, url = mongodb_server
     (tmp_path / "orders").write_text("1\n")

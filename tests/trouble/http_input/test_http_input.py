@@ -254,6 +254,7 @@ def test_request_may_name_an_id_that_the_database_generates() -> None:
 
 @pytest.mark.extended
 @pytest.mark.real
+@pytest.mark.usefixtures("baselines_suffice")
 def test_consumer_without_a_visible_result_is_inconclusive_until_stated(monkeypatch) -> None:
     monkeypatch.setenv("PORT", port := str(free_port()))
     monkeypatch.setenv("STORE", "")
@@ -306,6 +307,7 @@ HTTPServer(("127.0.0.1", int(sys.argv[1])), Api).serve_forever()
     ],
     ids=["time limit", "outbox", "slow start", "no commits"],
 )
+@pytest.mark.usefixtures("baselines_suffice")
 def test_printed_option_lets_a_search_with_requests_pass(
     monkeypatch, advice: str, value: str, option: str, arguments: list[str]
 ) -> None:

@@ -71,4 +71,10 @@ def test_budget_goes_to_the_faults_that_the_application_has_to_handle() -> None:
         Plan(2, frozenset([at(CUT, 1)])),
         plan(at(WRITE, 1)),
     ]
-    assert Retries([CUT, WRITE, slow]).most_valuable(plans, 2) == plans[1:]
+    assert Retries([CUT, WRITE, slow]).most_valuable(plans, 2, ()) == plans[1:]
+
+
+def test_budget_goes_first_to_kinds_that_no_run_has_tried() -> None:
+    plans = [Plan(1, frozenset([at(CUT, 1), at(WRITE, 1)])), plan(at(SET_UP, 1))]
+    assert RETRIES.most_valuable(plans, 1, ()) == plans[:1]
+    assert RETRIES.most_valuable(plans, 1, {CUT.kind.name, WRITE.kind.name}) == plans[1:]

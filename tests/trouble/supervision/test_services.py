@@ -51,6 +51,7 @@ def test_commit_before_the_insert_fails_without_trouble(monkeypatch) -> None:
 
 
 @pytest.mark.extended
+@pytest.mark.usefixtures("baselines_suffice")
 def test_pass_says_that_the_sink_was_too_slow_to_show_early_commits(monkeypatch) -> None:
     monkeypatch.setattr(commit_checks, "DELAY_MAX_S", 0)
     *options, sink = TABLE_OPTIONS
@@ -304,6 +305,7 @@ raise SystemExit(1)"""
 
 
 @pytest.mark.extended
+@pytest.mark.usefixtures("baselines_suffice")
 def test_batch_job_may_exit_while_a_baseline_withholds_its_input() -> None:
     is_at_end = (
         "order.offset() + 1 == consumer.get_watermark_offsets(TopicPartition('orders', 0))[1]"

@@ -27,6 +27,9 @@ DIRECT_INPUT = "direct input"
 SESSION_TIMED_OUT = "its session timed out"
 """The `words` of a member that did not leave its group by itself."""
 
+SHUT_DOWN = "was shut down"
+"""The `words` of a restart that trouble has caused."""
+
 
 class What(Enum):
     """The type of an event. Unless stated otherwise, `first` and `last` are its offset range."""

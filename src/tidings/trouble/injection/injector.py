@@ -120,6 +120,8 @@ class TroubleEvent(NamedTuple):
     """The class of the event's moment, the event's kind, and the aspect of that kind."""
     step: str = ""
     """A description of the step that was hit; empty for an input layout."""
+    has_met_work: bool = True
+    """Whether the event could harm the application's work. Only then does it count as tried."""
 
 
 class Setup(NamedTuple):
@@ -183,7 +185,9 @@ class _Run:
             advice = self.consequences.watch(state, len(self.events), moment, kind.effect)
             pair = class_of(moment), kind.name, kind.aspect
             step = describe_step(pair[0], moment.shape.text)
-            self.events.append(TroubleEvent(drawn.name, kind.name, words, advice, pair, step))
+            self.events.append(
+                TroubleEvent(drawn.name, kind.name, words, advice, pair, step, kind.harms_alone)
+            )
         if cluster.recorder is not None:
             has_records = moment.end > moment.offset
             cluster.recorder.note(

@@ -66,6 +66,7 @@ class SplitRedelivery(SmallBatches):
     """Redelivered records are divided into polls differently than before; see `redeliveries`."""
 
     name = "split redelivery"
+    harms_alone = False
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""

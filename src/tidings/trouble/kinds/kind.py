@@ -58,6 +58,8 @@ class Kind(ABC):
     """
     is_tried_once: ClassVar[bool] = False
     """Whether the trouble takes so long that it is tried at only one step of each dependency."""
+    harms_alone: ClassVar[bool] = True
+    """False if the kind only changes the effect of other trouble."""
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """Whether a Kafka cluster could cause this trouble at a moment."""

@@ -6,6 +6,9 @@ the whole outbox. Every fault is then repaired, except a fault at the last input
 These runs target the last occurrence of a step, so inputs without effects may follow it. They have
 no other trouble, because a repeated record or a failed request would move that occurrence. They are
 additional runs, since a search has none to spare.
+
+A service that skips its last input after an error never commits it, and so looks like one that
+hangs. The same fault at the first input tells the two apart, because later commits pass that input.
 """
 
 from collections import Counter
@@ -13,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from tidings.trouble.cluster.moments import At
+from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds.dependencies import (
     FailedRequest,
     KilledAtRequest,
@@ -20,6 +24,7 @@ from tidings.trouble.kinds.dependencies import (
 )
 from tidings.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.trouble.kinds.restarts import KilledApplication
+from tidings.trouble.planning.masking import losing_kind
 from tidings.trouble.planning.moment_classes import target_name
 from tidings.trouble.planning.pairs import Pair, has_effect
 from tidings.trouble.planning.plan import Plan
@@ -34,6 +39,17 @@ def last_input_plans(pairs: Sequence[Pair], planned: Sequence[Plan]) -> list[Pla
     count = min(LAST_INPUT_RUNS_MAX, (len(planned) + 1) // RUNS_PER_LAST_INPUT)
     first_seed = max((plan.seed for plan in planned), default=0) + 1
     return [Plan(*entry) for entry in enumerate(islice(_targets(pairs), count), first_seed)]
+
+
+def first_input_plans(plan: Plan, events: Sequence[TroubleEvent]) -> list[Plan]:
+    """Return a plan for each of a run's faults that may lose a record, the latest first.
+
+    Each plan has only that fault, at the first occurrence of its step.
+    """
+    faults = [(event.pair, losing_kind(event)) for event in reversed(events)]
+    names = [target_name(pair[0], kind, 1) for pair, kind in faults if pair and kind]
+    plans = [plan.with_only([name]) for name in dict.fromkeys(names)]
+    return [other for other in plans if other != plan]
 
 
 def _targets(pairs: Sequence[Pair]) -> Iterator[frozenset[str]]:

@@ -2,7 +2,8 @@
 
 A target does not fire if an earlier fault has cut the run's work short, or if the run has fewer
 moments of its class than the baseline. A fault that hits a request of the set-up, such as the
-creation of an account, does fire, but leaves nothing for the run to test.
+creation of an account, does fire, but leaves nothing for the run to test. A fault that
+`masking` has found counts as one that did not fire.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -57,14 +58,24 @@ class Retries:
             missed = list(map(_earlier, missed))
         return plan.with_only((*missed, *layouts)) if missed else None
 
-    def most_valuable(self, plans: Iterable[Plan], count: int) -> list[Plan]:
-        """Return the `count` plans with the most faults that client libraries do not handle."""
+    def most_valuable(
+        self, plans: Iterable[Plan], count: int, tried_kinds: Collection[str]
+    ) -> list[Plan]:
+        """Return the `count` plans with the most faults that client libraries do not handle.
 
-        def value(plan: Plan) -> int:
-            faults, _ = self._split(plan)
-            return sum(self._pair(name).kind.role is not KindRole.MINOR for name in faults)
+        Faults of kinds that no run has tried come first.
+        """
+
+        def value(plan: Plan) -> tuple[int, int]:
+            kinds = [self._pair(name).kind for name in self._split(plan)[0]]
+            names = [kind.name for kind in kinds if kind.role is not KindRole.MINOR]
+            return sum(name not in tried_kinds for name in names), len(names)
 
         return sorted(sorted(plans, key=value, reverse=True)[:count], key=lambda plan: plan.seed)
+
+    def has_faults(self, plan: Plan) -> bool:
+        """Whether a plan targets a step of the baseline."""
+        return bool(self._split(plan)[0])
 
     def has_missed_all(self, plan: Plan, fired: Sequence[str]) -> bool:
         """Whether a plan has faults, and none of them has fired."""

@@ -27,10 +27,11 @@ PYTEST_MAJOR_MAX = 9
 """The newest pytest that is tested. It has no public way to repeat a test with new fixtures, so
 `pytest_runner` uses the private parts that pytest-rerunfailures does, and a few more."""
 
-NOTHING_TESTED = (
-    "--kafka-trouble tested nothing: no client that is not exempt wrote, read or joined a group on "
-    "a test broker, or all applicable kinds are excluded. Check that the application connects to "
-    "the broker's bootstrap_servers."
+NOTHING_TESTED = "Kafka trouble tested nothing in this session."
+
+NO_BROKER = (
+    "No test has used a test broker. Check that the application connects to the broker's "
+    "bootstrap_servers."
 )
 
 _LIMITS = {
@@ -240,12 +241,15 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     command = ["pytest", node_id, *_limit_options(item.config)]
     item.stash[_RUNNER] = runner = TroubleRunner(
-        item, command, _scope_of(item), declares_broker=_declares_broker(item)
+        item,
+        command,
+        _scope_of(item),
+        declares_broker=_declares_broker(item),
+        is_marked=item.get_closest_marker(MARK) is not None,
     )
     plan = _replayed_plan(item.config)
     if plan is None:
-        is_marked = item.get_closest_marker(MARK) is not None
-        reports = runner.explore(run_count, slice(number, None, count), needs_trouble=is_marked)
+        reports = runner.explore(run_count, slice(number, None, count))
     else:
         reports = runner.replay(plan)
     for report in (*reports, *runner.close(nextitem)):
@@ -269,20 +273,25 @@ class _Summary:
 
     def __init__(self) -> None:
         self._tallies: list[dict[str, int]] = []
+        # For each test without a failure, why it has not been tested; empty if it has.
+        self._shortfalls: list[str] = []
         self._has_tested_nothing = False
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Note the trouble of a test."""
         if (tally := getattr(report, "kafka_trouble", None)) is not None:
             self._tallies.append(tally)
+        if (shortfall := getattr(report, "kafka_trouble_shortfall", None)) is not None:
+            self._shortfalls.append(shortfall)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         """Fail a session that asked for trouble, and passed without meeting any."""
         option = session.config.getoption
         is_dry = option("collectonly", default=False) or option("setuponly", default=False)
         has_passed = session.exitstatus == pytest.ExitCode.OK and session.testscollected
-        if (option("kafka_trouble") or 0) > 1 and has_passed and not is_dry:
-            self._has_tested_nothing = not any(self._tallies)
+        is_requested = option("kafka_trouble") or option("kafka_trouble_seed") is not None
+        if is_requested and has_passed and not is_dry:
+            self._has_tested_nothing = all(self._shortfalls)
         if self._has_tested_nothing:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
@@ -290,7 +299,8 @@ class _Summary:
         """List the kinds of trouble that occurred."""
         write, tallies = terminalreporter.write_line, self._tallies
         if self._has_tested_nothing:
-            write(f"FAILED: {NOTHING_TESTED}", red=True, bold=True)
+            reason = next(iter(self._shortfalls), NO_BROKER)
+            write(f"FAILED: {NOTHING_TESTED} {reason}", red=True, bold=True)
         elif tallies:
             from tidings.trouble.runs.summary import describe_kinds  # noqa: PLC0415 -- see above
 

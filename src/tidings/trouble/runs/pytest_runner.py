@@ -4,6 +4,7 @@ import copy
 import re
 import shlex
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,6 +21,7 @@ from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.promises import PromiseBroken, Verdict
 from tidings.trouble.report import write_report
 from tidings.trouble.runs.active_brokers import ACTIVE_BROKERS
+from tidings.trouble.runs.passing import Conclusion, Outcome, conclude
 from tidings.trouble.runs.search import Run, Search, plans_after
 from tidings.trouble.runs.summary import describe_finding
 
@@ -30,6 +32,8 @@ NOTHING_TRIED = (
     "group on the test broker, or all applicable kinds are excluded. Check that the application "
     "connects to the fixture's bootstrap_servers."
 )
+_ONE_RUN = "The first run has no trouble, so a test needs at least two runs."
+_SEARCH_ANEW = "To search anew, run the test without --kafka-trouble-seed."
 
 Reports = list[pytest.TestReport]
 
@@ -48,12 +52,20 @@ class TroubleRunner:
     """Runs one test."""
 
     def __init__(
-        self, item: pytest.Item, command: Sequence[str], scope: Scope, *, declares_broker: bool
+        self,
+        item: pytest.Item,
+        command: Sequence[str],
+        scope: Scope,
+        *,
+        declares_broker: bool,
+        is_marked: bool,
     ) -> None:
         """`command` is the command line that selects the test.
 
-        A test that declares no broker, and in which no client uses one, is reported as usual.
+        A test that declares no broker, and in which no client uses one, is reported as usual. A
+        marked test fails unless it meets trouble. Other tests are judged with their session.
         """
+        self._is_marked = is_marked
         self._declares_broker = declares_broker
         self._item = item
         self._command = command
@@ -69,23 +81,35 @@ class TroubleRunner:
             # pytest-timeout has started a timer for all runs together. Each run gets its own.
             hooks.pytest_timeout_cancel_timer(item=item)
 
-    def explore(self, run_count: int, share: slice, *, needs_trouble: bool) -> Reports:
+    def explore(self, run_count: int, share: slice) -> Reports:
         """Run a baseline and then a share of the other runs; return the reports to log."""
         baseline = self._run(BASELINE)
-        reports = baseline.details.reports
         has_broker = self._declares_broker or baseline.opportunities
-        if baseline.has_failed or run_count == 1 or reports[-2].skipped or not has_broker:
+        if baseline.has_failed or baseline.details.reports[-2].skipped or not has_broker:
             return self._finish(baseline)
         failure = self._search.first_failure(plans_after(baseline, run_count - 1)[share])
-        if failure is None and needs_trouble and not self._search.kinds:
-            reports[-2].outcome, reports[-2].longrepr = "failed", NOTHING_TRIED
+        if failure is None:
+            advice = _ONE_RUN if run_count == 1 else "" if self._search.events else NOTHING_TRIED
+            self._conclude(baseline, conclude(self._search.events), advice)
         return self._finish(failure or baseline, is_counted=True)
 
     def replay(self, plan: Plan) -> Reports:
         """Run one plan; return the reports to log."""
         run = self._run(plan)
-        self._search.kinds.update(event.kind for event in run.events)
-        return self._finish(run, is_counted=self._declares_broker or bool(run.events))
+        self._search.events += run.events
+        is_counted = self._declares_broker or bool(run.events)
+        if is_counted and not (run.has_failed or run.details.reports[-2].skipped):
+            self._conclude(run, conclude(run.events, replayed=plan), _SEARCH_ANEW)
+        return self._finish(run, is_counted=is_counted)
+
+    def _conclude(self, run: Run[_Details], conclusion: Conclusion, advice: str) -> None:
+        """Note in the reports of a run that has not failed whether the test has been tested."""
+        *_, call, teardown = run.details.reports
+        is_tested = conclusion.outcome is Outcome.PASSED
+        text = "" if is_tested else f"{conclusion.reason} {advice}".strip()
+        vars(teardown)["kafka_trouble_shortfall"] = text
+        if self._is_marked and not is_tested:
+            call.outcome, call.longrepr = "failed", text
 
     def _finish(self, run: Run[_Details], *, is_counted: bool = False) -> Reports:
         is_debugged = self._item.config.getoption("usepdb", default=False)
@@ -107,7 +131,7 @@ class TroubleRunner:
         reports[-1].duration += elapsed_s - sum(report.duration for report in reports)
         if is_counted:
             # pytest-xdist passes extra attributes on to the controller, which prints the summary.
-            vars(reports[-1])["kafka_trouble"] = dict(self._search.kinds)
+            vars(reports[-1])["kafka_trouble"] = dict(Counter(e.kind for e in self._search.events))
         return reports
 
     def _run(self, plan: Plan) -> Run[_Details]:

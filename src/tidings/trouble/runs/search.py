@@ -4,7 +4,6 @@ A failure may depend on timing, so one run proves little. A failure is repeated 
 blamed, and a result is repeated before it is reported. Only runs that fail in the same way count.
 """
 
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -51,6 +50,11 @@ class Run[T](NamedTuple):
     def names(self) -> list[str]:
         """The names of the events."""
         return [event.name for event in self.events]
+
+    @property
+    def exact_plan(self) -> Plan:
+        """The plan that names the events which have happened, so that a replay can check them."""
+        return self.plan.with_only(self.names) if self.events else self.plan
 
 
 class Tally(NamedTuple):
@@ -140,8 +144,8 @@ class Search[T]:
         self._run_plan = run
         self._first: Run[T] | None = None
         self._now_s = now_s
-        self.kinds: Counter[str] = Counter()
-        """How often each kind of trouble occurred in `first_failure`."""
+        self.events: list[TroubleEvent] = []
+        """The events of the runs of `first_failure`."""
         self._runs_left = 0
         self._deadline_s = 0.0
         self._is_cut_short = False
@@ -150,7 +154,7 @@ class Search[T]:
         """Run plans until one fails, and return that run."""
         for plan in plans:
             run = self._run_plan(plan)
-            self.kinds.update(event.kind for event in run.events)
+            self.events += run.events
             if run.has_failed:
                 return run
         return None

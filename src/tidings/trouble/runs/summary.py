@@ -30,7 +30,7 @@ def describe_run(run: Run[Any], command: Callable[[Plan], str]) -> str:
     lines = [heading, *_numbered(run.events)]
     if len(run.events) > 1:
         lines.append("Any of these may be the cause. Only shrinking shows which.")
-    return "\n".join((*lines, "Repeat it with:", f"  {command(run.plan)}"))
+    return "\n".join((*lines, "Repeat it with:", f"  {command(run.exact_plan)}"))
 
 
 def _numbered(events: Sequence[TroubleEvent]) -> list[str]:
@@ -84,7 +84,7 @@ def _lines(
         else:
             yield f"{counts}, and in 0 of {control.runs} without trouble: timing matters too."
     yield "Repeat it with:"
-    yield f"  {command(smallest.plan)}"
+    yield f"  {command(smallest.exact_plan)}"
     advice = _advice(finding, verdicts) if finding.has_recurred else []
     if advice:
         yield "What helps:"

@@ -19,6 +19,7 @@ from tidings.trouble.environment import RESET_VARIABLE
 from tidings.trouble.history import What
 from tidings.trouble.history.listings import TableListing
 from tidings.trouble.hosted_broker import HostedBroker
+from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds import KINDS
 from tidings.trouble.kinds.inputs import (
     IdleRestart,
@@ -29,6 +30,7 @@ from tidings.trouble.kinds.inputs import (
 )
 from tidings.trouble.kinds.produce import FailedDelivery
 from tidings.trouble.kinds.restarts import KilledApplication
+from tidings.trouble.planning.masking import with_masked_faults
 from tidings.trouble.planning.moment_classes import ObservedClass, foreseen_write
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.planning.seeds import Opportunity, avoid
@@ -199,7 +201,7 @@ class CommandRunner:
             if plan == BASELINE and task.rules is not None and promise is not None:
                 result = with_missing_topics(result, context, is_sparse=task.rules.is_sparse)
             turn.has_overlapped |= bool(context.footprint and context.footprint.ports)
-            events, opportunities = list(broker.trouble.events), _opportunities(broker, result)
+            events, opportunities = _events(broker, result), _opportunities(broker, result)
             result = _checked(
                 result._replace(hints=[*result.hints, *hints]), task, broker, run_shell
             )
@@ -236,6 +238,13 @@ def _as_set_up() -> Iterator[None]:
         raise
     except (TidingsError, OSError) as error:
         raise SetUpFailed(str(error)) from error
+
+
+def _events(broker: HostedBroker, result: Result) -> list[TroubleEvent]:
+    events = list(broker.trouble.events)
+    if not result.promises:
+        return events
+    return with_masked_faults(events, result.promises[0], result.history)
 
 
 def _opportunities(broker: HostedBroker, result: Result) -> list[Opportunity]:

@@ -1,6 +1,7 @@
 """Restarts the processes of an application that have ended, for as long as that can help."""
 
 from tidings.trouble.history import What
+from tidings.trouble.history.events import SHUT_DOWN
 from tidings.trouble.promises.progress import Progress
 from tidings.trouble.supervision.deployment import Instance
 from tidings.trouble.supervision.run_context import RunContext
@@ -46,7 +47,7 @@ class Restarts:
         self._deployment.stop(instance)
         self._work.read_listings()  # These rows are the work of the process that has ended.
         if instance.is_interrupted:
-            words = "was shut down"
+            words = SHUT_DOWN
         elif self._needs_restart(instance.number, 1 if status is None else status):
             words = "reported a fatal error" if status is None else f"exited with status {status}"
             self.exits += 1

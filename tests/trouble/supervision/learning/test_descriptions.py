@@ -30,7 +30,7 @@ from tidings.trouble.supervision.inputs import command as input_command
 from tidings.trouble.supervision.scheduling.plan_queue import PlanQueue
 from tidings.trouble.supervision.shell import Shell
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.usefixtures("baselines_suffice"), pytest.mark.real]
 
 KILL_BEFORE_COMMIT = kind_named("killed application", "before", At.COMMIT)
 

@@ -37,7 +37,7 @@ from tidings.trouble.supervision import commands, feeder, phases
 from tidings.trouble.supervision.guards import database_guard
 from tidings.trouble.supervision.learning import sources
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.usefixtures("baselines_suffice"), pytest.mark.real]
 
 KILL_BEFORE_COMMIT = kind_named("killed application", "before", At.COMMIT)
 

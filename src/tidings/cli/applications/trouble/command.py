@@ -25,8 +25,6 @@ from tidings.cli.applications.trouble.fault_options import fault_options, repeat
 from tidings.cli.applications.trouble.input_files import input_options
 from tidings.cli.applications.trouble.result_options import result_options
 from tidings.cli.applications.trouble.session import (
-    INCONCLUSIVE,
-    PASSED,
     Session,
     describe_obstacle,
 )
@@ -95,7 +93,7 @@ class _Replayable(TakesBrokerSettings):
     "--runs",
     type=POSITIVE,
     default=20,
-    help="Number of runs. The first is a baseline without trouble.",
+    help="Number of runs. The first is a baseline without trouble, so a pass needs at least two.",
 )
 @click.option(
     "--seed",
@@ -127,7 +125,8 @@ class _Replayable(TakesBrokerSettings):
 @click.option(
     "--strict/--no-strict",
     default=True,
-    help="Exit with status 3 if the search is inconclusive, or accept its doubts and exit with 0.",
+    help="Exit with status 3 if the search is inconclusive, or accept its doubts and exit with 0. "
+    "A search that has not met its trouble never exits with 0.",
 )
 @click.option("--junit", type=FilePath(dir_okay=False), help="Write the results as JUnit XML.")
 @result_options
@@ -235,8 +234,9 @@ def trouble(
     promise given by its sources and sinks. A service is stopped when it has nothing left to do. A
     failing run is repeated with fewer events, until a minimal set remains.
 
-    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested. A search with
-    a difference that only you can judge is inconclusive: it exits with 3.
+    The exit status is 0 if all runs pass, and 1 if one fails or nothing was tested. A search is
+    inconclusive, and exits with 3, if it has a difference that only you can judge, or if its
+    trouble has not met any work.
     """  # noqa: D301 -- click's \b keeps the lines of a paragraph
     if port and max(jobs or 1, options["instances"]) > 1:
         raise click.UsageError("--jobs and --instances need free ports: omit --port.")
@@ -260,12 +260,14 @@ def trouble(
             runner = CommandRunner(task, resources, *brokers, is_automatic=bool(automatic_count))
             if automatic_count and task.setup:
                 runner.neighbors.close("the Procfile's release command may share state")
-            session = Session(runner, replayed, junit, shrinks=not no_shrink)
+            session = Session(
+                runner, replayed, junit, shrinks=not no_shrink, accepts_doubts=not strict
+            )
             with closing(runner):
                 status = (
                     session.replay(plan) if plan else session.explore(runs, keep_going=keep_going)
                 )
-        sys.exit(PASSED if status == INCONCLUSIVE and not strict else status)
+        sys.exit(status)
     except KeyboardInterrupt:
         say("interrupted", err=True)
         sys.exit(INTERRUPTED)

@@ -37,6 +37,7 @@ from tidings.trouble.promises.uncommitted import NEVER_COMMITTED
 from tidings.trouble.report import write_report
 from tidings.trouble.runs.causes import Cause, group_by_cause
 from tidings.trouble.runs.junit import Case, write_junit
+from tidings.trouble.runs.passing import Outcome, conclude
 from tidings.trouble.runs.search import (
     Finding,
     Run,
@@ -72,6 +73,8 @@ _NO_TROUBLE = (
     "Nothing was tested. No trouble could happen: no non-exempt client produced, consumed or "
     "joined a group, or all applicable kinds are excluded."
 )
+_ONE_RUN = "The first run has no trouble, so a search needs --runs 2 or more."
+_MORE_RUNS = "Raise --runs, or allow more kinds of trouble."
 _POSITIONED = (
     "The application starts at the end of its input, as with auto.offset.reset=latest. Its group "
     "therefore gets committed offsets at the beginning, as if it had been deployed before."
@@ -92,6 +95,7 @@ class Session:
         junit: Path | None,
         *,
         shrinks: bool = True,
+        accepts_doubts: bool = False,
     ) -> None:
         """`options` are the command-line options that a replay needs besides the seed."""
         self._runner = runner
@@ -105,6 +109,7 @@ class Session:
         self._forecast = Forecast()
         runner.neighbors.on_change = self._show_progress
         self._shrinks = shrinks
+        self._accepts_doubts = accepts_doubts
         self._has_saved_failure = False
         self._options = options
         self._events: list[TroubleEvent] = []
@@ -120,6 +125,7 @@ class Session:
         self._additional: list[Plan] = []
         # Whether any attempt at a seed has had one of its faults.
         self._is_tested: dict[int, bool] = defaultdict(bool)
+        self._has_planned_faults = False
 
     @property
     def _task(self) -> Task:
@@ -168,7 +174,7 @@ class Session:
             self._out.say(_NO_TROUBLE)
             self._save(0, self._cases[0]._replace(failure=TESTED_NOTHING, details=_NO_TROUBLE))
             return FAILED
-        return self._report_success(baseline)
+        return self._conclude(baseline, _ONE_RUN if run_count == 1 else _MORE_RUNS)
 
     def _run_round(
         self,
@@ -193,8 +199,8 @@ class Session:
                     return []
                 may_retry = self._task.is_service and run.plan not in self._additional
                 if may_retry and not run.has_failed:
-                    has_fired = not retries.has_missed_all(run.plan, run.names)
-                    self._is_tested[run.plan.seed] |= has_fired
+                    tried = [e.name for e in events if e.has_met_work or not e.step]
+                    self._is_tested[run.plan.seed] |= not retries.has_missed_all(run.plan, tried)
                     if FailedDelivery.name not in self._task.scope.excluded_kinds:
                         paths.note(run.plan, run.names, _written_topics(run.details))
                     if _is_starved(run.details, baseline.details):
@@ -203,22 +209,25 @@ class Session:
                         faults = [event for event in events if event.step]
                         events = [*(event for event in events if not event.step), *faults[:1]]
                     else:
-                        finished.append((run.plan, run.names))
+                        finished.append((run.plan, tried))
                 self._events += events
-                covered = {event.pair for event in self._events}
+                self._has_planned_faults |= retries.has_faults(run.plan)
+                covered = {event.pair for event in self._events if event.has_met_work}
                 missed = (retries.after_missed(plan, names, covered) for plan, names in finished)
-                further = retries.most_valuable(filter(None, (*after_starved, *missed)), budget)
+                kinds = {event.kind for event in self._events if event.has_met_work}
+                candidates = filter(None, (*after_starved, *missed))
+                further = retries.most_valuable(candidates, budget, kinds)
                 self._forecast.retry_count = len(further)
         return [*paths.take_plans(), *further][:budget]
 
     def replay(self, plan: Plan) -> int:
         """Run one plan."""
-        run = self._count(self._run(plan))
+        run = self._count(self._print(self._runner.queue.clarified(self._runner.run(plan))))
         self._events += run.events
         self._protection.list_files()
-        if missed := sorted((plan.only or frozenset()) - set(run.names)):
-            self._out.warn(f"These events of the seed did not occur: {', '.join(missed)}.")
-        return self._report_failures([run]) if run.has_failed else self._report_success(run)
+        if run.has_failed:
+            return self._report_failures([run])
+        return self._conclude(run, f"Search anew with:\n  {self._command()}", plan)
 
     def _run(self, plan: Plan, *, has_short_waits: bool = False) -> Run[Result]:
         return self._print(self._runner.run(plan, has_short_waits=has_short_waits))
@@ -281,7 +290,8 @@ class Session:
             self._kept_runs[run.plan.seed].append(run)
         if run.has_failed:
             self._failures.append(run)
-            details = f"{result.describe()}\nRepeat it with:\n  {self._replay_command(run.plan)}"
+            command = self._replay_command(run.exact_plan)
+            details = f"{result.describe()}\nRepeat it with:\n  {command}"
         self._save(run.plan.seed, Case(_case_name(run), result.seconds, result.symptom, details))
         if run.has_failed and run.plan.seed and not self._has_saved_failure:
             self._has_saved_failure = True
@@ -290,11 +300,44 @@ class Session:
 
     def _save(self, seed: int, case: Case) -> None:
         self._cases[seed] = case
+        self._write_junit()
+
+    def _write_junit(self, shortfall: str = "") -> None:
         if self._junit is not None:
-            doubts = self._doubts.describe(self._doubts.current)
+            doubts = f"{self._doubts.describe(self._doubts.current)}\n{shortfall}".strip()
             write_junit(self._junit, [c._replace(doubts=doubts) for c in self._cases.values()])
 
-    def _report_success(self, run: Run[Result]) -> int:
+    def _conclude(self, run: Run[Result], advice: str, replayed: Plan | None = None) -> int:
+        """End a search without a failure. `advice` is for one that has not met its trouble."""
+        self._describe_runs(run)
+        outcome, reason = conclude(
+            self._events,
+            replayed=replayed,
+            has_planned_faults=self._has_planned_faults,
+            has_doubts=bool(self._doubts.current),
+        )
+        runs = counted(len(self._cases), "run")
+        details = f"What was tried, and what was not: {self._out.path}"
+        if outcome is Outcome.PASSED:
+            self._out.say(f"{runs} passed. {details}")
+            return PASSED
+        doubts, opinion = self._doubts.missing_topics, ""
+        if self._doubts.current and not doubts:
+            doubts, opinion = second_opinion(self._runner.examiner, self._kept_runs.values())
+        if doubts:
+            self._out.say_briefly(self._doubts.describe(doubts))
+        self._out.say(f"The search is inconclusive after {runs}. {details}")
+        if opinion and len(self._kept_runs) < len(self._cases):
+            opinion += " The later runs were not judged again."
+        if opinion:
+            self._out.say(opinion)
+        if outcome is Outcome.UNTESTED:
+            self._out.say(f"{reason} {advice}")
+            self._write_junit(reason)
+            return INCONCLUSIVE
+        return PASSED if self._accepts_doubts else INCONCLUSIVE
+
+    def _describe_runs(self, run: Run[Result]) -> None:
         for note in dict.fromkeys(chain(*(verdict.notes for verdict in run.details.verdicts))):
             self._out.say(f"Not judged: {note}. {self._remedy(note)}".strip())
         for warning in self._differences.values():
@@ -311,23 +354,9 @@ class Session:
             (self._out.say if line.startswith("Covered") else self._out.save)(line)
         kinds = Counter(event.kind for event in self._events)
         self._out.say(f"Trouble that occurred: {describe_kinds(kinds)}.")
-        runs = counted(len(self._cases), "run")
         if untested_count := list(self._is_tested.values()).count(False):
+            runs = counted(len(self._cases), "run")
             self._out.say(f"{untested_count} of {runs} had none of the planned faults.")
-        details = f"What was tried, and what was not: {self._out.path}"
-        if not self._doubts.current:
-            self._out.say(f"{runs} passed. {details}")
-            return PASSED
-        doubts, opinion = self._doubts.missing_topics, ""
-        if not doubts:
-            doubts, opinion = second_opinion(self._runner.examiner, self._kept_runs.values())
-        self._out.say_briefly(self._doubts.describe(doubts))
-        self._out.say(f"The search is inconclusive after {runs}. {details}")
-        if opinion and len(self._kept_runs) < len(self._cases):
-            opinion += " The later runs were not judged again."
-        if opinion:
-            self._out.say(opinion)
-        return INCONCLUSIVE
 
     @contextmanager
     def _keeping_results(self) -> Iterator[None]:
@@ -343,9 +372,8 @@ class Session:
             raise
 
     def _coverage(self, baseline: Run[Result]) -> Iterator[str]:
-        return describe_coverage(
-            self._task, self._runner.resources, baseline, self._events, self._options
-        )
+        tried = [event for event in self._events if event.has_met_work or not event.step]
+        return describe_coverage(self._task, self._runner.resources, baseline, tried, self._options)
 
     def _remedy(self, note: str) -> str:
         if note == UNSORTED_LISTING:
@@ -434,7 +462,7 @@ class Session:
         if self._task.promise is None or result.failure == TESTED_NOTHING:
             return
         if "Repeat it with" not in summary:
-            explanation += f"\nRepeat it with:\n  {self._replay_command(run.plan)}"
+            explanation += f"\nRepeat it with:\n  {self._replay_command(run.exact_plan)}"
         outcome = f"The application {result.failure}."
         evidence = result.error, result.failed_check, result.describe_warnings(), *result.hints
         lines = (outcome, *evidence, explanation)
@@ -478,7 +506,10 @@ class Session:
         return _NO_CLIENT.format(", or use --port for a fixed address" if has_port else "")
 
     def _replay_command(self, plan: Plan) -> str:
-        arguments = [f"--seed={plan}", *self._options]
+        return self._command(f"--seed={plan}")
+
+    def _command(self, *options: str) -> str:
+        arguments = [*options, *self._options]
         if command := self._task.application.command:
             arguments += ("--", *command)
         return shell_line(["tidings", "trouble", *arguments])

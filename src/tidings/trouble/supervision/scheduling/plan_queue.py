@@ -9,7 +9,9 @@ from typing import NamedTuple
 
 from tidings.trouble.kinds import KINDS
 from tidings.trouble.kinds.kind import KindRole
+from tidings.trouble.planning.last_input import first_input_plans
 from tidings.trouble.planning.plan import Plan
+from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.result import Result
@@ -65,13 +67,28 @@ class PlanQueue:
                 self._suspect_run = self.run_alone(plan, has_short_waits=len(suspects) == 1)
             yield self._suspect_run
 
+    def clarified(self, run: Run[Result]) -> Run[Result]:
+        """Return a run, unless it seems to hang and one of its faults can be shown to lose records.
+
+        In that case, return the run with the loss; see `last_input`.
+        """
+        if not run.details.has_hung:
+            return run
+        # With a later stage, a short wait could mistake a late output for a lost one.
+        has_stages = any(p.baseline and p.baseline.has_stages for p in run.details.promises)
+        for plan in first_input_plans(run.plan, run.events)[:SUSPECTS_MAX]:
+            earlier = self.run_alone(plan, has_short_waits=not has_stages)
+            if Breach.LOST in earlier.details.causes:
+                return earlier
+        return run
+
     def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result]]:
         """Yield the run of each plan. Closing the iterator cancels the remaining runs."""
         self.finished_count = 0
         if self._neighbors.capacity == 1 or self._neighbors.obstacle:
             for run in map(self.run_alone, plans):
                 self.finished_count += 1
-                yield run
+                yield self.clarified(run)
             return
         jobs: dict[int, _Job] = {}
         with ThreadPoolExecutor(self._neighbors.capacity, "tidings trouble") as pool:
@@ -80,7 +97,7 @@ class PlanQueue:
                     while index not in jobs or not jobs[index].future.done():
                         self._advance(jobs, pool, plans, index)
                     self.finished_count = index + sum(job.future.done() for job in jobs.values())
-                    yield self._confirmed(jobs.pop(index).future.result())
+                    yield self._confirmed(self.clarified(jobs.pop(index).future.result()))
             except KeyboardInterrupt:
                 self._neighbors.stop()  # Only this thread notices it.
                 raise
