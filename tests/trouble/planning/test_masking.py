@@ -6,7 +6,7 @@ from tests.support.trouble.forced_trouble import kind_named
 from tests.support.trouble.histories import SINK, SOURCE, History
 from tidings.trouble.history.events import SHUT_DOWN, What
 from tidings.trouble.injection.injector import TroubleEvent
-from tidings.trouble.planning.last_input import first_input_plans
+from tidings.trouble.planning.last_input import first_input_plans, late_input_plans
 from tidings.trouble.planning.masking import with_masked_faults
 from tidings.trouble.planning.moment_classes import MomentClass, target_name
 from tidings.trouble.planning.plan import Plan
@@ -65,3 +65,12 @@ def test_faults_of_a_run_that_seems_to_hang_move_to_the_first_input() -> None:
     plans = [Plan(7, frozenset([name])) for name in (names[1], names[0])]
     assert first_input_plans(Plan(7), events) == plans
     assert first_input_plans(plans[1], events[:1]) == []
+
+
+def test_run_that_seems_to_hang_in_one_of_its_partitions_gets_late_input() -> None:
+    events, late = [event_of("more partitions"), event_of("deadlock")], kind_named("late input")
+    name = target_name(MomentClass(late.at, late.name), late, 1)
+    assert late_input_plans(Plan(7), events) == [
+        Plan(7, frozenset([name, *(e.name for e in events)]))
+    ]
+    assert late_input_plans(Plan(7), events[:1]) == late_input_plans(Plan(7), events[1:]) == []

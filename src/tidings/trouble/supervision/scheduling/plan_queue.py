@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from tidings.trouble.kinds import KINDS
 from tidings.trouble.kinds.kind import KindRole
-from tidings.trouble.planning.last_input import first_input_plans
+from tidings.trouble.planning.last_input import first_input_plans, late_input_plans
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises.verdict import Breach
 from tidings.trouble.runs.search import Run
@@ -76,10 +76,11 @@ class PlanQueue:
             return run
         # With a later stage, a short wait could mistake a late output for a lost one.
         has_stages = any(p.baseline and p.baseline.has_stages for p in run.details.promises)
-        for plan in first_input_plans(run.plan, run.events)[:SUSPECTS_MAX]:
-            earlier = self.run_alone(plan, has_short_waits=not has_stages)
-            if Breach.LOST in earlier.details.causes:
-                return earlier
+        plans = first_input_plans(run.plan, run.events)[:SUSPECTS_MAX]
+        for plan in (*plans, *late_input_plans(run.plan, run.events)):
+            probe = self.run_alone(plan, has_short_waits=not has_stages)
+            if Breach.LOST in probe.details.causes:
+                return probe
         return run
 
     def run_all(self, plans: Sequence[Plan]) -> Generator[Run[Result]]:
