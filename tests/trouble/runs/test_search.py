@@ -81,7 +81,7 @@ def test_shrink_timeout_is_reported_and_failure_is_still_repeated() -> None:
 
 @pytest.mark.parametrize(("breach", "is_advised"), [(Breach.REPEATED, True), (Breach.LOST, False)])
 def test_idempotence_advice_is_given_only_for_duplicates(breach, is_advised) -> None:
-    verdict = Verdict(source="orders", sink="invoices", counts={breach: 1})
+    verdict = Verdict(source="orders", sink="invoices", counts={breach: 1}, causes={breach})
     text = describe_finding(shrink(bool), str, [verdict])
     assert (ENABLE_IDEMPOTENCE in text) == is_advised
 

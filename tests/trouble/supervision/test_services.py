@@ -123,7 +123,8 @@ def test_unchecked_delivery_failure_is_reported_as_loss(monkeypatch) -> None:
     with forced(kind_named("failed delivery")):
         excluded = run_trouble(*options, "--exclude=failed-delivery", step=step)
         result = run_trouble(*options, step=step)
-    assert (excluded.exit_code, result.exit_code) == (0, 1)
+    assert ("Trouble that occurred: none." in excluded.output, excluded.exit_code) == (True, 3)
+    assert result.exit_code == 1
     assert "lost: id 0" in result.output
     assert "never sent those records again" in result.output
     assert "retries" not in result.output

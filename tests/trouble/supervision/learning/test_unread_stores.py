@@ -75,7 +75,7 @@ def test_write_whose_effect_is_unknown_is_a_doubt(request_, is_store, is_unread)
 
 @pytest.mark.parametrize(("connection_count", "names"), [(0, ["DB"]), (1, [])])
 def test_database_that_a_service_on_the_host_never_reached_is_a_doubt(connection_count, names):
-    relay = Mock(dependency=Mock(variable="DB"), unread_requests="")
+    relay = Mock(dependency=Mock(variable="DB"), unread_requests="", has_published=False)
     relay.connection_count = connection_count
     assert list(unread_stores(relay, [Mock(relay_variable="DB")])) == names
 
@@ -87,7 +87,9 @@ def test_schema_that_is_incomplete_after_the_start_is_a_doubt(error, is_doubt) -
     thread, databases = Mock(trouble=Mock(events=())), [Mock(relay_variable="DB", has_changed=True)]
     gate = Mock(database_error='relation "migrations" does not exist')
     wiring = Wiring(RunContext(thread, Application(["billing"]), databases=databases), HOST)
-    wiring.relays.append(Mock(dependency=Mock(variable="DB"), unread_requests="", gate=gate))
+    wiring.relays.append(
+        Mock(dependency=Mock(variable="DB"), unread_requests="", has_published=False, gate=gate)
+    )
     wiring._note_end_of_start()
     gate.database_error = error or gate.database_error
     assert bool(wiring.unread_stores()) is bool(wiring.database_errors()) is is_doubt

@@ -224,7 +224,7 @@ def test_first_failure_in_the_order_of_the_plans_comes_first() -> None:
         ticket.has_begun = plan.seed != 2  # The queue then starts no further plan.
         if plan.seed == 1:
             later_has_failed.wait()
-        return Run(plan, True, [], Mock(has_overlapped=False))
+        return Run(plan, True, [], Mock(has_hung=False, has_overlapped=False))
 
     neighbors = Neighbors(["a", "b", "c"], 1, is_automatic=True)
     queue = plan_queue.PlanQueue(Mock(run=run), Mock(), neighbors)
@@ -256,7 +256,12 @@ def test_one_run_both_confirms_and_shrinks_a_failure(monkeypatch, suspects, has_
 
     def run(plan: Plan, ticket: Ticket) -> Run:
         runs.append((plan.only, ticket.has_short_waits))
-        return Run(plan, True, [], Mock(has_overlapped=ticket.priority is Priority.ORDINARY))
+        return Run(
+            plan,
+            True,
+            [],
+            Mock(has_hung=False, has_overlapped=ticket.priority is Priority.ORDINARY),
+        )
 
     neighbors = Neighbors(["a", "b"], 1, is_automatic=True)
     queue = plan_queue.PlanQueue(Mock(run=run), Scheduler(neighbors, Mock()), neighbors)
