@@ -6,10 +6,6 @@ the whole outbox. Every fault is then repaired, except a fault at the last input
 These runs target the last occurrence of a step, so inputs without effects may follow it. They have
 no other trouble, because a repeated record or a failed request would move that occurrence. They are
 additional runs, since a search has none to spare.
-
-A service that skips its last input after an error never commits it, and so looks like one that
-hangs. The same fault at the first input tells the two apart, because later commits pass that input.
-If it skips the rest of a partition, only input that arrives after the fault does so.
 """
 
 from collections import Counter
@@ -17,17 +13,14 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from tidings.trouble.cluster.moments import At
-from tidings.trouble.injection.injector import TroubleEvent
 from tidings.trouble.kinds.dependencies import (
     FailedRequest,
     KilledAtRequest,
     KilledBeforeTransaction,
 )
-from tidings.trouble.kinds.inputs import LateInput, MorePartitions
 from tidings.trouble.kinds.produce import FailedDelivery, Outage
 from tidings.trouble.kinds.restarts import KilledApplication
-from tidings.trouble.planning.masking import losing_kind
-from tidings.trouble.planning.moment_classes import MomentClass, target_name
+from tidings.trouble.planning.moment_classes import target_name
 from tidings.trouble.planning.pairs import Pair, has_effect
 from tidings.trouble.planning.plan import Plan
 
@@ -41,30 +34,6 @@ def last_input_plans(pairs: Sequence[Pair], planned: Sequence[Plan]) -> list[Pla
     count = min(LAST_INPUT_RUNS_MAX, (len(planned) + 1) // RUNS_PER_LAST_INPUT)
     first_seed = max((plan.seed for plan in planned), default=0) + 1
     return [Plan(*entry) for entry in enumerate(islice(_targets(pairs), count), first_seed)]
-
-
-def first_input_plans(plan: Plan, events: Sequence[TroubleEvent]) -> list[Plan]:
-    """Return a plan for each of a run's faults that may lose a record, the latest first.
-
-    Each plan has only that fault, at the first occurrence of its step.
-    """
-    faults = [(event.pair, losing_kind(event)) for event in reversed(events)]
-    names = [target_name(pair[0], kind, 1) for pair, kind in faults if pair and kind]
-    plans = [plan.with_only([name]) for name in dict.fromkeys(names)]
-    return [other for other in plans if other != plan]
-
-
-def late_input_plans(plan: Plan, events: Sequence[TroubleEvent]) -> list[Plan]:
-    """Return a plan with the events of a run, in which each partition gets one more record later.
-
-    There is none unless the run had more partitions, and a fault that may lose a record.
-    """
-    kinds = {event.kind for event in events}
-    if MorePartitions.name not in kinds or LateInput.name in kinds:
-        return []
-    late = target_name(MomentClass(LateInput.at, LateInput.name), LateInput(), 1)
-    names = (late, *(event.name for event in events))
-    return [plan.with_only(names)] if any(map(losing_kind, events)) else []
 
 
 def _targets(pairs: Sequence[Pair]) -> Iterator[frozenset[str]]:

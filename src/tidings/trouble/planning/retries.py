@@ -3,7 +3,7 @@
 A target does not fire if an earlier fault has cut the run's work short, or if the run has fewer
 moments of its class than the baseline. A fault that hits a request of the set-up, such as the
 creation of an account, does fire, but leaves nothing for the run to test. A fault that
-`masking` has found counts as one that did not fire.
+other trouble has masked counts as one that did not fire.
 """
 
 from collections.abc import Collection, Iterable, Sequence

@@ -30,13 +30,13 @@ from tidings.trouble.kinds.inputs import (
 )
 from tidings.trouble.kinds.produce import FailedDelivery
 from tidings.trouble.kinds.restarts import KilledApplication
-from tidings.trouble.planning.masking import with_masked_faults
 from tidings.trouble.planning.moment_classes import ObservedClass, foreseen_write
 from tidings.trouble.planning.plan import BASELINE, Plan
 from tidings.trouble.planning.seeds import Opportunity, avoid
 from tidings.trouble.promises import Promise
 from tidings.trouble.runs.idle_detection import COMMIT_TIMEOUT_S
 from tidings.trouble.runs.judging import record_promise
+from tidings.trouble.runs.masking import with_masked_faults
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.guards.fenced_shell import LACKED_PRIVILEGES, fenced_shell
 from tidings.trouble.supervision.inputs.source import InputSource

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 from tidings.trouble.kinds import KINDS
 from tidings.trouble.kinds.kind import KindRole
-from tidings.trouble.planning.last_input import first_input_plans, late_input_plans
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises.verdict import Breach
+from tidings.trouble.runs.hangs import first_input_plans, late_input_plans
 from tidings.trouble.runs.search import Run
 from tidings.trouble.supervision.learning.examiner import Examiner
 from tidings.trouble.supervision.result import Result
@@ -70,7 +70,7 @@ class PlanQueue:
     def clarified(self, run: Run[Result]) -> Run[Result]:
         """Return a run, unless it seems to hang and one of its faults can be shown to lose records.
 
-        In that case, return the run with the loss; see `last_input`.
+        In that case, return the run with the loss; see `hangs`.
         """
         if not run.details.has_hung:
             return run

@@ -6,11 +6,11 @@ from tests.support.trouble.forced_trouble import kind_named
 from tests.support.trouble.histories import SINK, SOURCE, History
 from tidings.trouble.history.events import SHUT_DOWN, What
 from tidings.trouble.injection.injector import TroubleEvent
-from tidings.trouble.planning.last_input import first_input_plans, late_input_plans
-from tidings.trouble.planning.masking import with_masked_faults
 from tidings.trouble.planning.moment_classes import MomentClass, target_name
 from tidings.trouble.planning.plan import Plan
 from tidings.trouble.promises import Promise
+from tidings.trouble.runs.hangs import first_input_plans, late_input_plans
+from tidings.trouble.runs.masking import with_masked_faults
 
 PROMISE = Promise(source=SOURCE, sink=SINK, key=("order_id",))
 

@@ -2,7 +2,7 @@
 
 A request that fails is harmless if its record was stored before a kill, or is processed again after
 one. The history does not show which record a request is for, so a fault counts as masked unless
-the history rules that out. `retries` plans a masked fault again.
+the history rules that out. A masked fault is planned again.
 """
 
 from collections import defaultdict
