@@ -2,6 +2,7 @@
 
 import os
 import re
+import threading
 from collections import ChainMap, Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -126,6 +127,7 @@ class Database:
                 if not self.is_disposable:
                     location = stack.enter_context(self._engine.copy(number, folder))
                 read = stack.enter_context(self._engine.reader(location))
+            read = stack.enter_context(_finishing_reads(read))
             yield RunDatabase(self, self._engine, location, read, is_ignored)
 
     @contextmanager
@@ -149,6 +151,29 @@ class Database:
             f". Tidings does not read the service's own configuration files: set {user} and "
             f"{password}, or put the login into the address."
         )
+
+
+@contextmanager
+def _finishing_reads(
+    read: Callable[[IsIgnored], Tables],
+) -> Iterator[Callable[[IsIgnored], Tables]]:
+    """Keep a reader open until its reading has ended, and refuse later readings.
+
+    A commit stops waiting for a slow reading, which may then outlast the run.
+    """
+    lock, is_open = threading.Lock(), True
+
+    def read_while_open(is_ignored: IsIgnored) -> Tables:
+        with lock:
+            if not is_open:
+                raise InvalidRequest("the run is over")
+            return read(is_ignored)
+
+    try:
+        yield read_while_open
+    finally:
+        with lock:
+            is_open = False
 
 
 class RunDatabase:
