@@ -2,9 +2,10 @@
 
 from collections.abc import Callable
 
-from docs.generators import apis, configs, outline, settings, store_checks, structures
+from docs.generators import apis, configs, erasure, outline, settings, store_checks, structures
 
 GENERATED_FILES: dict[str, Callable[[], str]] = {
+    "docs/guides/erasing.md": erasure.page,
     "docs/reference/kafka-support.md": apis.page,
     "docs/reference/configs.md": configs.page,
     "docs/reference/settings.md": settings.page,

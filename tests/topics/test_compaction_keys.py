@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from tests.support.batch_builders import with_log_append_time
 from tests.support.forms import forms_of
-from tidings.engine.upkeep.compaction import Expiry
+from tidings.engine.upkeep.batch_format import Expiry
 from tidings.protocol.batches import keys
 from tidings.protocol.batches.keys import KEY_BYTES_MAX, digest_of
 from tidings.protocol.batches.record_batch import (

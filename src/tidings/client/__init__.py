@@ -25,7 +25,7 @@ request over a `connection`.
 - `schemas` decodes records with the cluster's schema registry, and `schema_topic` reads the
   registry's topic.
 - `transactions` lists, describes and aborts transactions.
-- `erasure` requests an erasure pass from Tidings.
+- `erasure` requests an erasure pass from Tidings, and `erasure_remainders` says what it leaves.
 - `metrics_client` reads the metrics pages of Tidings brokers, for `brokers` and `overview`.
 - `security` holds the TLS and login settings, and `authentication` performs the login.
 - `printed_commands` builds the commands that messages advise.

@@ -49,4 +49,5 @@ async def erasure_status(cluster: Cluster, request: int | None = None) -> Erasur
     )
     (result,) = response.results
     check(_SUBJECT, result.error_code, result.error_message)
-    return msgspec.json.decode(result.configs[0].value, type=ErasureStatus)
+    status, *tables = (config.value for config in result.configs)
+    return msgspec.structs.replace(msgspec.json.decode(status, type=ErasureStatus), tables=tables)

@@ -7,9 +7,11 @@ from collections.abc import Iterator
 
 import msgspec
 
+from tidings.core.extents import compacted_part
 from tidings.core.state import State
 from tidings.crc import crc32c
 from tidings.errors import Corrupt
+from tidings.types import TopicPartition
 
 TABLES = "tables/"
 """The name prefix of table documents. The topic name follows it."""
@@ -99,13 +101,41 @@ def file_name(origin: str, number: int) -> str:
     return f"{FOLDER}{origin}/{number}"
 
 
-def reserved_files(state: State) -> Iterator[str]:
-    """Yield the names of all blobs that may hold table files. Many of them never exist."""
+def keeps_lost_rows(state: State, topic: str) -> bool:
+    """Whether a topic's table may have rows whose records were deleted or compacted."""
+    table = newest_table(state, topic)
+    if table is None or not table.records:
+        return False
+    names = (TopicPartition(topic, index) for index, offset in enumerate(table.offsets) if offset)
+    partitions = filter(None, map(state.partitions.get, names))
+    return any(part.log_start_offset or compacted_part(part.extents) for part in partitions)
+
+
+def _reservations(state: State) -> Iterator[tuple[str | None, str, bytes]]:
+    """Yield the topic, origin and document of each reservation. A deleted topic is None."""
     for name, document in state.shared.by_name.items():
         if name.startswith(RESERVED):
-            origin = name.rpartition("/")[2]
-            for number in decode_reserved(document.content).numbers:
-                yield file_name(origin, number)
+            topic_id, _, origin = name.removeprefix(RESERVED).partition("/")
+            yield state.topic_ids.get(bytes.fromhex(topic_id)), origin, document.content
+
+
+def has_files_of_deleted_topics(state: State) -> bool:
+    """Whether the table of a deleted topic may still have files."""
+    return any(topic is None for topic, _, _ in _reservations(state))
+
+
+def reserved_files(state: State) -> Iterator[str]:
+    """Yield the names of all blobs that may hold table files. Many of them never exist."""
+    for _, origin, content in _reservations(state):
+        yield from (file_name(origin, number) for number in decode_reserved(content).numbers)
+
+
+def needed_files(state: State) -> Iterator[str]:
+    """Like `reserved_files`, but without the files that only wait for their deletion."""
+    for topic, origin, content in _reservations(state):
+        if topic is not None:
+            files = decode_reserved(content)
+            yield from (file_name(origin, n) for n in files.numbers if n not in files.unneeded)
 
 
 def committed_files(state: State) -> Iterator[tuple[str, str]]:
@@ -116,12 +146,9 @@ def committed_files(state: State) -> Iterator[tuple[str, str]]:
     for topic in state.topics:
         if table := newest_table(state, topic):
             yield from ((name, topic) for name in (table.metadata, *(table.data_files or ())))
-    for name, document in state.shared.by_name.items():
-        if not name.startswith(RESERVED):
-            continue
-        topic_id, _, origin = name.removeprefix(RESERVED).partition("/")
-        if owner := state.topic_ids.get(bytes.fromhex(topic_id)):
-            files = decode_reserved(document.content)
+    for owner, origin, content in _reservations(state):
+        if owner:
+            files = decode_reserved(content)
             for number in files.numbers:
                 may_be_deleted = number in files.unneeded or number in files.metadata_files
                 if number in files.checksums and not may_be_deleted:

@@ -18,6 +18,7 @@ from tidings.engine.retries import Retries
 from tidings.engine.settings import KIB, MIB, Settings
 from tidings.errors import InvalidRequest, Unavailable
 from tidings.ports import BlobStore, OrderStore
+from tidings.protocol.erasure import StoreKind
 from tidings.stores.transfer import CELL, decode_cell
 from tidings.system import extras
 from tidings.types import Slot
@@ -79,6 +80,7 @@ class SharedStorage:
     admission: Admission
     identity: Identity
     engine: Settings
+    kinds: tuple[StoreKind, ...]
 
     @property
     def blobs(self) -> BlobStore:
@@ -153,7 +155,13 @@ async def admit(
     # Until the blob store is claimed, `tidings copy` may take the stores for empty.
     if await read_or_make_identity(order, rng) != identity:
         raise Unavailable("`tidings copy` has filled these stores meanwhile")
-    return SharedStorage(order, admission, identity, engine_on(location.order))
+    kinds = tuple(dict.fromkeys(map(_kind_of, (location.order, location.blobs))))
+    return SharedStorage(order, admission, identity, engine_on(location.order), kinds)
+
+
+def _kind_of(url: str) -> StoreKind:
+    scheme = _scheme(url)
+    return "postgres" if scheme in POSTGRES else "etcd" if scheme in ETCD else "bucket"
 
 
 def engine_on(order_url: str) -> Settings:

@@ -20,7 +20,7 @@ from tidings.engine.calls.transactions import TransactionCalls
 from tidings.engine.parts import Parts
 from tidings.engine.retries import Retries
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.engine.upkeep.delete_delay import ConfirmingBlobStore
 from tidings.engine.upkeep.planner import Event
 from tidings.errors import Unavailable

@@ -13,7 +13,7 @@ from tidings.engine.read.remote.reader import RemoteReader
 from tidings.engine.read.watch import Watchers
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.engine.upkeep.executor import Executor
 from tidings.engine.upkeep.planner import Track
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry

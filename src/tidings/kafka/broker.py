@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -46,6 +46,7 @@ from tidings.kafka.state.produce_errors import ProduceErrors
 from tidings.kafka.state.refusals import Refusals
 from tidings.kafka.state.zones import Zones
 from tidings.ports import BlobStore, Clock, OrderStore
+from tidings.protocol.erasure import StoreKind
 from tidings.protocol.security.acls import CLUSTER_NAME
 from tidings.protocol.security.principal import Client
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
@@ -104,6 +105,9 @@ class Broker:
 
     blobs: BlobStore = field(default_factory=MemoryBlobStore)
     """Stores the table files."""
+
+    store_kinds: Sequence[StoreKind] = ()
+    """The servers that hold the data."""
 
     catalog: str = ""
     """The address of the Iceberg catalog; empty if there is none."""

@@ -416,6 +416,7 @@ async def working(
         real_clock=runtime.real_clock,
         order=storage.order,
         blobs=log.blobs,
+        store_kinds=around.store_kinds,
     )
     # Retention must not run on defaults that the cluster has overridden.
     await broker.configs.load()

@@ -8,7 +8,7 @@ timestamps become relative to it.
 
 from collections.abc import Mapping
 
-from tidings.engine.upkeep.compaction import Expiry, Left
+from tidings.engine.upkeep.batch_format import Expiry, Left
 from tidings.errors import InvalidRequest
 from tidings.protocol.batches.compression import compress, decompress
 from tidings.protocol.batches.keys import KeptRecord, newest_records, note_keys
@@ -22,6 +22,7 @@ from tidings.protocol.batches.record_batch import (
     read_header,
     rewritten,
 )
+from tidings.protocol.batches.slices import IndexedBatch
 from tidings.protocol.batches.walk import TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN, RecordCursor
 
 DELETE_HORIZON = 0x40
@@ -100,6 +101,21 @@ class KeyedBatches:
         )
         max_ms = header.max_timestamp_ms
         return rewritten(data, bare, attributes=0, max_timestamp_ms=max_ms, records=b"")
+
+    def without_first(self, data: bytes, offset_count: int) -> bytes | None:
+        """See `BatchFormat`."""
+        header = read_header(data)
+        if offset_count <= header.last_offset_delta:
+            try:
+                batch = IndexedBatch(data)
+            except InvalidRequest:
+                return None
+            records, count = batch.records_in([(offset_count, header.last_offset_delta)])
+            if count == header.record_count:
+                return data
+            if count:
+                return batch.slice(records, count, compresses=True)
+        return self.empty(data) if header.record_count else data
 
 
 def _plain(header: BatchHeader, data: bytes) -> memoryview | None:

@@ -30,7 +30,8 @@ def test_erase_compacts_and_says_what_stays(run, kafka):
     assert re.match(r"Erasing takes at least 1 second, and about \d+ seconds", said)
     assert re.search(r"Everything that was deleted before 20\d\d-\S+ \S+ UTC is gone", said)
     assert "In people, delete.retention.ms keeps deleted keys until 20" in said
-    assert "Iceberg tables, older backups" in said
+    assert "Earlier backups" in said
+    assert not re.search("PostgreSQL|etcd|bucket|Iceberg|before 0.8.0|Interrupted", said)
     assert [record.value for record in kafka.records("people")] == [b"Rome", None]
     assert run("topics", "describe", "people").stdout.count("=") == configs
 

@@ -103,19 +103,6 @@ async def test_each_pass_erases_exactly_the_batches_below_the_log_start(inline_b
             assert len(await readable(log, KEPT)) == COUNT
 
 
-@on_virtual_time
-async def test_batch_with_a_live_record_stays():
-    stores = new_stores()
-    async with running(log := stores.log()):
-        await log.create_topic("a")
-        for first in (0, 2, 4):
-            await append(log, (None, mark("a", first)), (None, mark("a", first + 1)))
-        await log.delete_records(A, 3)
-        await erase(log)
-        assert stored(stores) == {2, 3, 4, 5}
-        assert await readable(log) == {3, 4, 5}
-
-
 @inline_or_in_blobs
 @on_virtual_time
 async def test_replaced_value_is_erased_from_a_partly_compacted_section(inline_bytes_max):

@@ -11,7 +11,7 @@ from tidings.core.levels import NEWEST_LEVEL
 from tidings.deployment.standalone import NoPeers, Storage
 from tidings.engine.log import Log
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.kafka.broker import Broker
 from tidings.kafka.cluster.membership import alone
 from tidings.kafka.serve import working

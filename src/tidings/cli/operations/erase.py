@@ -3,7 +3,6 @@
 import asyncio
 import math
 import sys
-from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import click
@@ -13,10 +12,11 @@ from tidings.cli.output import progress_bar, say, say_text, show_progress
 from tidings.cli.security_options import bootstrap_addresses, security_settings
 from tidings.client.cluster import join
 from tidings.client.erasure import erasure_status, request_erasure
+from tidings.client.erasure_remainders import remainders
 from tidings.client.errors import BrokerRefused
 from tidings.errors import Indeterminate, Unavailable
 from tidings.inputs.quantities import counted
-from tidings.protocol.erasure import ENDED, WAITING, ErasureStatus, KeptInTopic
+from tidings.protocol.erasure import ENDED, WAITING, ErasureStatus
 
 POLL_S = 0.5
 
@@ -38,20 +38,16 @@ _STAGES = {
 
 _GOES_ON = "The pass goes on without this command."
 
-_UNREACHED = (
-    "Erasure does not reach Iceberg tables, older backups, records from the start of an open "
-    "transaction on, or the blobs of failed uploads, which stay for up to two hours."
-)
-
 
 @click.command()
 @broker_option
 def erase(*, broker: Brokers) -> None:
     """Remove the bytes of all deleted records now.
 
-    Compacts all compacted topics, runs an erasure pass, and waits for it. The pass obeys
-    min.compaction.lag.ms, delete.retention.ms and the delete delay, and changes no config. It goes
-    on if you stop the command. You need the right to alter the cluster.
+    Compacts all compacted topics, runs an erasure pass, and waits for it. Then names what
+    stays in this deployment, and what removes it. The pass obeys min.compaction.lag.ms,
+    delete.retention.ms and the delete delay, and changes no config. It goes on if you stop the
+    command. You need the right to alter the cluster.
     """
     carry_out(_erase(broker))
 
@@ -68,11 +64,9 @@ async def _erase(brokers: Brokers) -> None:
         raise click.ClickException(
             f"Deleted records may remain: {status.failure}. Fix that, and run the command again."
         )
-    say(f"Everything that was deleted before {_time(status.started_ms)} is gone.")
-    for topic, kept in sorted(status.kept.items()):
-        for exception in _exceptions(kept):
-            say(f"{f'In {topic}' if topic else 'In further topics'}, {exception}.")
-    say_text(_UNREACHED)
+    say(f"Everything that was deleted before {_time(status.started_ms)} is gone, except for this:")
+    for remainder in remainders(status, _time):
+        say(remainder)
 
 
 async def _follow(brokers: Brokers, status: ErasureStatus) -> ErasureStatus:
@@ -113,19 +107,6 @@ def _estimate(status: ErasureStatus) -> str:
         f"Erasing takes at least {_duration(status.least_s)}{reason}, and about "
         f"{_duration(status.most_s)} if all records have to be copied."
     )
-
-
-def _exceptions(kept: KeptInTopic) -> Iterator[str]:
-    if kept.values_until_ms:
-        until = _time(kept.values_until_ms)
-        yield f"min.compaction.lag.ms keeps replaced values until {until}; erase again after that"
-    if kept.keys_until_ms:
-        until = _time(kept.keys_until_ms)
-        yield f"delete.retention.ms keeps deleted keys until {until}; erase again after that"
-    if kept.has_open_transaction:
-        yield "an open transaction keeps replaced values; erase again when it has ended"
-    if kept.has_lagging_table:
-        yield "a table or a share group still needs replaced values; erase again when it catches up"
 
 
 def _duration(seconds: float) -> str:

@@ -8,7 +8,7 @@ Start with `planner`, which says what runs next, and why.
 - `workers` maps each job to its code: `retention`; `releases` and `dead_sections`, which finds
   sections even when pages are damaged; `garbage` and `deletion`, after the `delete_delay`;
   `padding`; `rewriter` and `blob_sizes` for pages; `compactor`, `compaction` and `extent_copy` for
-  extents.
+  extents, which look into batches through a `batch_format`.
 - `erasure` starts and records passes, and an `erasure_pass` tracks what one has left to do.
 
 Two tasks need no plan:

@@ -23,8 +23,7 @@ and the share of obsolete records tells whether the compaction is worth a part o
 import asyncio
 import logging
 import zlib
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from typing import NamedTuple, Protocol
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 import msgspec
 
@@ -37,6 +36,7 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.batch_format import BatchFormat, Expiry, Left
 from tidings.engine.upkeep.copier import COPIED, Copier, Copy
 from tidings.engine.upkeep.extent_copy import NewExtent
 from tidings.engine.upkeep.findings import Horizons
@@ -81,55 +81,6 @@ class NoRoom(Unavailable):
             f"{name.partition} of {name.topic!r}: free some space, or delete records or topics"
         )
         self.size_bytes, self.gain = size_bytes, gain
-
-
-class Left(NamedTuple):
-    """The records of a batch that survive compaction."""
-
-    data: bytes
-    max_timestamp_ms: int
-    is_opaque: bool = False
-    """Whether the batch survives only because it cannot be decoded."""
-    horizon_ms: int | None = None
-    """When its tombstones expire, if it has any."""
-
-
-class Expiry(NamedTuple):
-    """The rule for removing tombstones."""
-
-    now_ms: int
-    retention_ms: int
-    """How long tombstones are retained after their first compaction."""
-    is_suspended: bool = False
-    """Whether expired tombstones are kept too."""
-
-
-class BatchFormat(Protocol):
-    """Reads and modifies the records in a batch. The engine treats batches as opaque bytes."""
-
-    def is_intact(self, data: bytes | memoryview) -> bool:
-        """Verify a batch by its own checksum. Below format level 9, the index has none."""
-
-    def is_empty(self, data: bytes) -> bool:
-        """Whether a batch has no records."""
-
-    def transaction_of(self, data: bytes) -> int:
-        """Return the producer id of a transactional batch, or -1 for any other batch."""
-
-    def note_keys(self, data: bytes, base_offset: int, newest: dict[bytes, int]) -> None:
-        """Map each record's key to its offset in `newest`. Long keys are hashed."""
-
-    def compact(
-        self, data: bytes, base_offset: int, newest: Mapping[bytes, int], expiry: Expiry
-    ) -> Left | None:
-        """Return a batch with the surviving records, or None if there are none.
-
-        If all records survive, the result contains `data` unchanged. `newest` must have been filled
-        by `note_keys`.
-        """
-
-    def empty(self, data: bytes) -> bytes:
-        """Return an empty batch that covers the same offsets as `data`."""
 
 
 class CompactionPlan(msgspec.Struct, frozen=True):
@@ -432,7 +383,7 @@ class Compaction:
             Gain.AT_ONCE if draft.repays_its_space else self._least_gain,
             GATHERED if plan.expiry is None else COPIED,
             load=lambda: pause_after(len(entries)),
-            build=lambda: with_pauses(extent.operation(self._journal.state, self._format.empty)),
+            build=lambda: with_pauses(extent.operation(self._journal.state, self._format)),
         )
         report = await self._copier.write_new_extent(copy)
         if report.outcome is Outcome.NO_ROOM:

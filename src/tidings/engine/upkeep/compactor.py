@@ -13,18 +13,19 @@ batches become gaps. Gathered extents are identified by the lane that wrote them
 (`core.extents.GATHERED`), so that if compaction is enabled later, it starts at the beginning.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from functools import reduce
 from typing import NamedTuple
 
 from tidings.core.extents import begin_before, compacted_part, end_of
 from tidings.core.pages import IndexEnd, IndexEntry, covers
-from tidings.core.partition import Partition
+from tidings.core.partition import START, Partition
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
-from tidings.engine.upkeep.compaction import BatchFormat, Compaction, CompactionPlan, Expiry, NoRoom
+from tidings.engine.upkeep.batch_format import BatchFormat, Expiry
+from tidings.engine.upkeep.compaction import Compaction, CompactionPlan, NoRoom
 from tidings.engine.upkeep.copier import Copier
 from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.engine.upkeep.findings import Findings, Horizons
@@ -158,7 +159,34 @@ class Compactor:
         await self.gather(name, tree, self._format)
         return Report(Outcome.DONE)
 
-    async def gather(self, name: TopicPartition, last: IndexEnd, batch_format: BatchFormat) -> None:
+    async def find_cut_batches(self, names: Sequence[TopicPartition]) -> list[TopicPartition]:
+        """Return the partitions whose log start offset may lie within a batch of a page."""
+        starts = {name: self._journal.state.log_start_offset(name) for name in names}
+        searches = [(name, covers(start)) for name, start in starts.items()]
+        found = await self._reader.searches.find_together(searches)
+        return [
+            name for name in names if name not in found or found[name].base_offset < starts[name]
+        ]
+
+    async def gather_cut_batch(self, name: TopicPartition) -> tuple[Report, Kept]:
+        """Move a partition's first batch into an extent, if some of its records are deleted."""
+        partition = self._journal.state.partitions.get(name)
+        entry = await self._reader.entry_at(name, START) if partition else None
+        is_current = partition is self._journal.state.partitions.get(name)
+        if partition is None or entry is None or partition.extents or not is_current:
+            return Report(Outcome.CLEAN), Kept()
+        if not entry.base_offset < partition.log_start_offset <= entry.last_offset:
+            return Report(Outcome.CLEAN), Kept()
+        if partition.stable_offset <= entry.last_offset:
+            return Report(Outcome.CLEAN), Kept(has_open_transaction=True)
+        assert self._format is not None, "gathering requires a batch format"
+        if await self.gather(name, entry, self._format) is Outcome.WAITING:
+            raise Unavailable(f"{name} keeps changing while its first batch is copied")
+        return Report(Outcome.DONE), Kept()
+
+    async def gather(
+        self, name: TopicPartition, last: IndexEnd, batch_format: BatchFormat
+    ) -> Outcome:
         """Move a partition's records into extents, up to and including those of `last`."""
         state = self._journal.state
         topic, partition = state.topics[name.topic], state.partitions[name]
@@ -175,7 +203,7 @@ class Compactor:
             expiry=None,
             before=before,
         )
-        await self._compaction(plan, batch_format, {}).run()
+        return await self._compaction(plan, batch_format, {}).run()
 
     def _compaction(
         self, plan: CompactionPlan, batch_format: BatchFormat, horizons: dict[str, Horizons]

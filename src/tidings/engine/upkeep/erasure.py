@@ -11,6 +11,7 @@ import math
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import batched
 
 import msgspec
 
@@ -193,6 +194,23 @@ class Eraser:
         copying_s = stored_bytes / COPIED_BYTES_PER_S + further_copies * delay_s
         return least_s, least_s + padding_s + copying_s
 
+    def orphans_until_ms(self) -> int:
+        """Return until when a blob that no entry names may exist, or 0 if no such blob may exist.
+
+        A pass leaves such a blob, because its writer may only be slow (X1). It can have records
+        that were stored again elsewhere, and deleted since.
+        """
+        numbers, settings = self._journal.state.blob_numbers, self._settings
+        grace_s = settings.collect_orphans_after_s
+        doomed_ms = [each.doomed_ms for each in numbers.doomed if not is_copy(each.numbers)]
+        if not self._journal.store.is_exclusive:
+            reserved = [each for each in _reservations(self._journal.state) if not is_copy(each)]
+            doomed_ms += [
+                numbers.reserved[each.origin].reserved_ms + int(1000 * grace_s) for each in reserved
+            ]
+        wait_s = max(grace_s, self._delay.current_s) + 2 * settings.collect_interval_s
+        return max(doomed_ms) + int(1000 * wait_s) if doomed_ms else 0
+
     def progress_of(self, request_version: int) -> tuple[Progress | None, bool]:
         """Return the progress of a requested pass if it has begun, and whether it has ended."""
         result = self._read(RESULT, Progress)
@@ -339,7 +357,15 @@ class Eraser:
                     if self._topic_defaults.resolve(state.topics[name.topic].configs).compacts
                 ]
             case Stage.FENCING:
-                pending.append(jobs.FenceCopies())
+                progress.covers_cut_batches = True
+                names = (
+                    name
+                    for name, partition in state.partitions.items()
+                    if 0 < partition.log_start_offset < partition.end_offset
+                    and not partition.extents
+                )
+                groups = batched(names, self._settings.collect_partitions_max, strict=False)
+                pending += [*map(jobs.FindCutBatches, groups), jobs.FenceCopies()]
             case Stage.TRIMMING:
                 pending.append(jobs.TrimSlots())
             case Stage.PURGING:
@@ -406,7 +432,7 @@ class Eraser:
             await self._save_progress(erasure)
 
     def note_kept(self, topic: str, kept: Kept) -> None:
-        """Record what the configs of a partition keep from the current pass."""
+        """Record what a partition keeps from the current pass."""
         if self.current is None or kept == Kept():
             return
         topics = self.current.progress.kept

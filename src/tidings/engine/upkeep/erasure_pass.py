@@ -1,10 +1,10 @@
-"""The progress of an erasure pass, which removes the bytes of all deleted batches from the stores.
+"""The progress of an erasure pass, which removes the bytes of all deleted records from the stores.
 
 The planner derives the jobs from the `Stage`, and their reports advance it. A pass that takes some
 time stores its progress, so that another node, or the next run of a program, can continue it.
 
     V7  when a pass is complete, no slot, page or extent that existed at its start has left a byte
-        of a batch that was deleted by then;
+        of a record that was deleted by then, except for what `Kept` names;
     V8  a node never copies from a blob that it has written in the same pass.
 """
 
@@ -36,7 +36,9 @@ class Stage(enum.IntEnum):
     COMPACTING = 0
     """Only a requested pass first compacts all compacted topics."""
     FENCING = 1
-    """Copies that began before the pass end, or are doomed (V9)."""
+    """Partly deleted batches move into extents, without their deleted records. Then the copies that
+    began before the pass end, or are doomed (V9).
+    """
     TRIMMING = 2
     """The open page is completed, so that the slots with records are trimmed."""
     PURGING = 3
@@ -48,7 +50,7 @@ class Stage(enum.IntEnum):
 
 
 class Kept(msgspec.Struct, frozen=True, array_like=True):
-    """What a requested pass has to leave in a compacted topic."""
+    """What a requested pass has to leave in a topic."""
 
     values_until_ms: int = 0
     """`min.compaction.lag.ms` keeps replaced values until then; 0 if it keeps none."""
@@ -56,6 +58,8 @@ class Kept(msgspec.Struct, frozen=True, array_like=True):
     """`delete.retention.ms` keeps the keys of tombstones until then; 0 if there are none."""
     has_open_transaction: bool = False
     has_lagging_table: bool = False
+    has_opaque_batch: bool = False
+    """Whether deleted records share a batch that cannot be decoded with live ones."""
 
     def including(self, other: Kept) -> Kept:
         """Return what two partitions keep."""
@@ -84,6 +88,10 @@ class Progress(msgspec.Struct, array_like=True):
     kept: dict[str, Kept] = {}
     failure: str = ""
     """Why deleted bytes may remain. The pass still removes those that it can."""
+    covers_cut_batches: bool = False
+    """Whether the pass removes deleted records from batches that have live ones. A node of 0.7.0
+    does not, and drops this field if it takes part.
+    """
 
 
 class ErasurePass:
@@ -116,6 +124,12 @@ class ErasurePass:
         self.progress.stage, self.pending = stage, dict.fromkeys(pending)
         self.progress.done_count, self.progress.total_count = 0, len(self.pending)
         self.advanced_s = now_s
+
+    def add(self, further: Iterable[Job]) -> None:
+        """Add jobs to the current stage."""
+        count = len(self.pending)
+        self.pending.update(dict.fromkeys(further))
+        self.progress.total_count += len(self.pending) - count
 
     def finish(self, job: Job, now_s: float) -> None:
         """Record that a pending job is no longer needed."""

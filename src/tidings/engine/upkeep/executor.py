@@ -18,7 +18,7 @@ from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep import jobs, planner
 from tidings.engine.upkeep.backlog import Backlog
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.engine.upkeep.copier import Copier
 from tidings.engine.upkeep.delete_delay import LOOKUP_S, DeleteDelay
 from tidings.engine.upkeep.erasure_pass import Stage

@@ -5,7 +5,7 @@ offsets, and is written through a lane of the same kind, so it stays compacted o
 """
 
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from tidings.core.entry import CompactRecords, InBlob, Inline
@@ -24,15 +24,13 @@ from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.engine.upkeep.copier import COPIED, Copier, Copy
 from tidings.engine.upkeep.findings import Findings, Horizons
 from tidings.engine.upkeep.free_space import FreeSpace, Gain, yield_min
 from tidings.engine.upkeep.jobs import Outcome, ReclaimExtent, Report
 from tidings.pacing import with_pauses
 from tidings.types import Offset, TopicPartition
-
-EmptyBatch = Callable[[bytes], bytes]
-"""Returns an empty batch that covers the same offsets as another."""
 
 
 class NewExtent(NamedTuple):
@@ -49,8 +47,10 @@ class NewExtent(NamedTuple):
     highest_ms: int
     end_bytes: int
 
-    def operation(self, state: State, empty: EmptyBatch) -> Steps[CompactRecords | None]:
-        """Return the operation without the batches that are deleted by now; None if stale (V9)."""
+    def operation(
+        self, state: State, batch_format: BatchFormat | None
+    ) -> Steps[CompactRecords | None]:
+        """Return the operation without the records that are deleted by now; None if stale (V9)."""
         topic, partition = state.topics.get(self.name.topic), state.partitions.get(self.name)
         if topic is None or partition is None or topic.topic_id != self.topic_id:
             return None
@@ -60,10 +60,10 @@ class NewExtent(NamedTuple):
         if start >= self.to_offset or not is_current:
             return None
         first = bisect_left(self.entries, start, key=last_offset_of)
-        entries, batches = self.entries[first:], self.batches[first:]
-        if not entries:
-            # Only a gap is left. A section cannot be empty, so its last batch stays, emptied.
-            entries, batches = self.entries[-1:], [empty(self.batches[-1])]
+        # A section cannot be empty. So if only a gap is left, the last batch stays, emptied.
+        first = min(first, len(self.entries) - 1)
+        entries, batches = self.entries[first:], list(self.batches[first:])
+        batches[0] = _without_deleted(entries[0], batches[0], start, batch_format) or batches[0]
         placed = yield from _placed(entries, batches)
         document = yield from encode_extent(self.name, placed)
         size_bytes = placed[-1].end_bytes
@@ -80,6 +80,15 @@ class NewExtent(NamedTuple):
             self.end_bytes,
             crc32c(document),
         )
+
+
+def _without_deleted(
+    entry: IndexEntry, data: bytes, start: Offset, batch_format: BatchFormat | None
+) -> bytes | None:
+    """Return a batch without its records below `start`; None if it cannot be decoded."""
+    if start <= entry.base_offset:
+        return data
+    return batch_format.without_first(data, start - entry.base_offset) if batch_format else None
 
 
 def _placed(entries: Sequence[IndexEntry], batches: Sequence[bytes]) -> Steps[list[IndexEntry]]:
@@ -105,20 +114,25 @@ def _placed(entries: Sequence[IndexEntry], batches: Sequence[bytes]) -> Steps[li
 
 
 class ExtentPurger:
-    """Removes the batches below a partition's log start offset from its first extent.
+    """Removes the records below a partition's log start offset from its first extent.
 
     Its methods raise `Unavailable`, `Indeterminate` or `Corrupt` if a store fails, or if the extent
     is replaced meanwhile.
     """
 
-    def __init__(self, journal: Journal, reader: Reader, copier: Copier, empty: EmptyBatch) -> None:
+    def __init__(
+        self, journal: Journal, reader: Reader, copier: Copier, batch_format: BatchFormat | None
+    ) -> None:
         self._journal = journal
         self._reader = reader
         self._copier = copier
-        self._empty = empty
+        self._format = batch_format
 
     async def erase(self, name: TopicPartition, findings: Findings) -> Report:
-        """Purge the extent if it has a deleted batch."""
+        """Purge the extent if it has a deleted record.
+
+        LOW_YIELD means that its only deleted records are in a batch that cannot be decoded.
+        """
         return await self._purge(name, None, findings)
 
     async def reclaim(self, job: ReclaimExtent, findings: Findings) -> Report:
@@ -155,24 +169,27 @@ class ExtentPurger:
         extent, start = partition.extents[0], partition.log_start_offset
         section = await self._reader.sections.in_document(extent.document, name, joins=False)
         assert section is not None, f"P5: {extent} has no section of {name}"
-        if section.entries[0].last_offset >= start:
+        if section.entries[0].base_offset >= start:
             return Report(Outcome.CLEAN)
         last_offset, count = section.entries[-1].last_offset, len(section.entries)
         reaches = covers(min(start, last_offset))
         entries = await with_pauses(find_in_extent(section, extent, reaches, count))
         size_bytes = stored_size(entries)
         freed_bytes = stored_size(section.entries) - size_bytes
+        if reclaiming and not freed_bytes and last_offset >= start:
+            return Report(Outcome.CLEAN)
         if reclaiming and freed_bytes < yield_min(is_urgent=reclaiming.is_urgent) * size_bytes:
             return Report(Outcome.LOW_YIELD)
         batches: list[bytes] = []
 
         async def load() -> None:
-            batches[:] = batches or await self._reader.load(entries)
+            batches[:] = await self._reader.load(entries)
 
-        if count == 1:
-            await load()
-            if self._empty(batches[0]) == batches[0]:
-                return Report(Outcome.CLEAN)
+        if not freed_bytes:
+            (data,) = await self._reader.load(entries[:1])
+            rest = _without_deleted(entries[0], data, start, self._format)
+            if rest is None or rest == data:
+                return Report(Outcome.LOW_YIELD if rest is None else Outcome.CLEAN)
         end, former = Offset(extent.last_offset + 1), [extent.document.name]
         new = NewExtent(
             name,
@@ -190,5 +207,5 @@ class ExtentPurger:
             Gain.AT_ONCE,
             COPIED if extent.is_compacted else GATHERED,
             load,
-            lambda: with_pauses(new.operation(self._journal.state, self._empty)),
+            lambda: with_pauses(new.operation(self._journal.state, self._format)),
         )

@@ -220,6 +220,18 @@ class BeginPass(Job, frozen=True):
     """Begin a pass, or resume the one whose progress is stored."""
 
 
+class FindCutBatches(Job, frozen=True):
+    """Find the partitions whose log start offset lies within a batch, reading each page once."""
+
+    partitions: tuple[TopicPartition, ...]
+
+
+class GatherCutBatch(Job, frozen=True):
+    """Move such a batch into an extent. A page cannot hold a batch whose size has changed."""
+
+    partition: TopicPartition
+
+
 class FenceCopies(Job, frozen=True):
     """Make sure that no copy that has begun takes effect later (V9)."""
 

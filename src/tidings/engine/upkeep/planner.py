@@ -379,7 +379,9 @@ def _erasure(state: State, situation: Situation) -> Steps[Plan]:
         case Stage.COMPACTING:
             return Plan()
         case Stage.FENCING:
-            return Plan([jobs.FenceCopies()])
+            # The fence comes last, because it notes which batches the pages no longer need.
+            fence = jobs.FenceCopies()
+            return Plan([job for job in erasure.pending if job != fence] or [fence])
         case Stage.TRIMMING:
             return Plan([jobs.TrimSlots()])
         case Stage.PURGING if situation.now_s < erasure.purge_from_s or findings.is_releasing:

@@ -7,12 +7,13 @@ from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep import jobs
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.engine.upkeep.compactor import Compactor
 from tidings.engine.upkeep.copier import Copier
 from tidings.engine.upkeep.dead_sections import DeadSections
 from tidings.engine.upkeep.delete_delay import LOOKUP_S, DeleteDelay, GarbageAges, SharedAges
 from tidings.engine.upkeep.erasure import Eraser
+from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.engine.upkeep.extent_copy import ExtentPurger
 from tidings.engine.upkeep.findings import Findings
 from tidings.engine.upkeep.free_space import yield_min
@@ -71,9 +72,7 @@ class Workers:
         self.garbage = Garbage(journal, reader, blobs, delay)
         self._padding = Padding(journal, reserve, submitter, settings, request_checkpoint)
         self._rewriter = Rewriter(journal, reader, blobs, copier, clock, settings=settings)
-        self._extents = ExtentPurger(
-            journal, reader, copier, batch_format.empty if batch_format else bytes
-        )
+        self._extents = ExtentPurger(journal, reader, copier, batch_format)
         self.compactor = Compactor(
             journal,
             reader,
@@ -217,6 +216,14 @@ class Workers:
                 report, kept = await self.compactor.compact_fully(job, self.findings)
                 self.eraser.note_kept(job.partition.topic, kept)
                 return report
+            case jobs.FindCutBatches(names):
+                cut = await self.compactor.find_cut_batches(names) if self._has_format else []
+                erasure.add(map(jobs.GatherCutBatch, cut))
+                return Report(Outcome.DONE)
+            case jobs.GatherCutBatch(name):
+                report, kept = await self.compactor.gather_cut_batch(name)
+                self.eraser.note_kept(name.topic, kept)
+                return report
             case jobs.FenceCopies():
                 return await self.eraser.fence_copies(erasure)
             case jobs.TrimSlots():
@@ -227,7 +234,10 @@ class Workers:
                 offsets = erasure.dead_offsets
                 return await self._rewriter.erase(page, offsets, spared=written, measures=measures)
             case jobs.EraseExtent(name):
-                return await self._extents.erase(name, self.findings)
+                report = await self._extents.erase(name, self.findings)
+                if report.outcome is Outcome.LOW_YIELD:
+                    self.eraser.note_kept(name.topic, Kept(has_opaque_batch=True))
+                return report
             case _:
                 assert isinstance(job, jobs.FinishPass), f"{job} has no worker"
                 return await self.eraser.finish(erasure)

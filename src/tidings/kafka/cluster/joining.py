@@ -210,6 +210,7 @@ class BrokerMembership:
         self.peers = peers
         self.known = presence
         self.blob_probe = blob_probe
+        self.store_kinds = storage.kinds
         self._order: FollowedOrderStore = storage.order
         self._admission = storage.admission
         self._gossip = gossip

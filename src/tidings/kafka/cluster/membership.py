@@ -11,6 +11,7 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.known_brokers import Listener
 from tidings.kafka.settings import BrokerSettings
 from tidings.ports import Peers
+from tidings.protocol.erasure import StoreKind
 from tidings.web.prometheus import Family
 
 if TYPE_CHECKING:
@@ -40,6 +41,10 @@ class ClusterMembership(Protocol):
     @property
     def blob_probe(self) -> BlobProbe | None:
         """The probe of the shared blob store; None for a single broker."""
+
+    @property
+    def store_kinds(self) -> Sequence[StoreKind]:
+        """The servers that hold the data. A single broker has none."""
 
     @property
     def may_upload(self) -> bool:
@@ -74,6 +79,7 @@ class StandaloneMembership:
 
     known = None
     blob_probe = None
+    store_kinds = ()
     may_upload = True
     drain_slack_s = 0.0
 

@@ -239,7 +239,8 @@ async def _configs_of(
         case Resource.GROUP:
             return _describe_group(broker, _required_name(resource, "group"))
         case Resource.ERASURE:
-            return [_described_status(describe_pass(broker, name))]
+            status, tables = await describe_pass(broker, name)
+            return [_described_status(status), *(_described_text("table", t) for t in tables)]
         case Resource.SHARE_STATUS:
             group_id = _required_name(resource, "group")
             return [_described_status(await describe_share_status(broker, context, group_id))]
@@ -248,9 +249,13 @@ async def _configs_of(
 
 
 def _described_status(status: msgspec.Struct) -> Values:
+    return _described_text("status", msgspec.json.encode(status).decode())
+
+
+def _described_text(name: str, value: str) -> Values:
     return {
-        "name": "status",
-        "value": msgspec.json.encode(status).decode(),
+        "name": name,
+        "value": value,
         "read_only": True,
         "config_source": 0,
         "is_sensitive": False,

@@ -3,9 +3,11 @@
 import msgspec
 from kio.schema.errors import ErrorCode
 
+from tidings.core.table_documents import has_files_of_deleted_topics, keeps_lost_rows
 from tidings.engine.calls.base import eraser_of, executor_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.refusal import ItemError
+from tidings.pacing import Pace
 from tidings.protocol.erasure import ENDED, WAITING, ErasureStatus, KeptInTopic
 
 REQUEST_DIGITS_MAX = 19
@@ -17,8 +19,8 @@ async def request_pass(broker: Broker, *, validate_only: bool) -> None:
         await eraser_of(broker.log).request()
 
 
-def describe_pass(broker: Broker, name: str) -> ErasureStatus:
-    """Return the status of the pass for a request."""
+async def describe_pass(broker: Broker, name: str) -> tuple[ErasureStatus, list[str]]:
+    """Return the status of the pass for a request, and the tables that keep deleted records."""
     eraser = eraser_of(broker.log)
     is_number = name.isascii() and name.isdecimal() and len(name) <= REQUEST_DIGITS_MAX
     request = int(name) if is_number else 0 if name else eraser.newest_request
@@ -37,10 +39,20 @@ def describe_pass(broker: Broker, name: str) -> ErasureStatus:
             total_count=progress.total_count,
             started_ms=progress.started_ms,
             failure=progress.failure,
+            covers_cut_batches=progress.covers_cut_batches,
             kept={
                 topic: KeptInTopic(**msgspec.structs.asdict(kept))
                 for topic, kept in progress.kept.items()
                 if has_ended
             },
         )
-    return status
+    if not has_ended:
+        return status, []
+    status = msgspec.structs.replace(
+        status,
+        store_kinds=list(broker.store_kinds),
+        orphans_until_ms=eraser.orphans_until_ms(),
+        has_deleted_tables=has_files_of_deleted_topics(broker.log.state),
+    )
+    topics = Pace().over(list(broker.log.state.topics))
+    return status, [topic async for topic in topics if keeps_lost_rows(broker.log.state, topic)]

@@ -27,7 +27,7 @@ from tidings.core.live_blobs import (
 )
 from tidings.core.state import State
 from tidings.core.table_documents import FOLDER as TABLE_BLOBS
-from tidings.core.table_documents import reserved_files
+from tidings.core.table_documents import needed_files
 from tidings.engine.read.index_pages import Document, blob_of
 from tidings.errors import Conflict, Corrupt
 from tidings.maintenance.copy.salvage import (
@@ -144,7 +144,7 @@ class BlobCopier:
             if await self._salvage(source, state, name):
                 del failures[name]
         # Most reserved names of table files are never used, so a missing one is not a failure.
-        await for_each(list(reserved_files(state)), lambda name: self._copy(source, name, {}))
+        await for_each(list(needed_files(state)), lambda name: self._copy(source, name, {}))
         await self._store_list()
         return failures
 

@@ -10,7 +10,7 @@ from tidings.core.pages import PageFormat
 from tidings.core.state import Applied
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
-from tidings.engine.upkeep.compaction import BatchFormat
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.errors import Corrupt
 from tidings.inputs.topic_configs import BLOB_MERGE_AGE
 from tidings.ports import Appended, AppendOutcome, BlobsLost, BlobStore, Trimmed, append_after
