@@ -51,7 +51,14 @@ def copier_between(
     source_name="old",
 ) -> Copier:
     old, new = CopyEndpoint(source_name, source, faults), CopyEndpoint("new", destination, faults)
-    return Copier(old, new, rng, lambda _text: None, page_format=SMALL_PAGES)
+    return Copier(
+        old,
+        new,
+        SimClock(asyncio.get_running_loop().time),
+        rng,
+        lambda _text: None,
+        page_format=SMALL_PAGES,
+    )
 
 
 class MigrationSimulation:
@@ -116,7 +123,7 @@ class MigrationSimulation:
         """Store a file as a table writer does, leaving most reserved names unused."""
         await self.old.blobs.put("table/writer/1", b"rows")
         content = msgspec.msgpack.encode(ReservedFiles(0, [0, 1, 2]))
-        name = reserved_name(b"t" * 16, "writer")
+        name = reserved_name(self.logs[0].state.topics["kept"].topic_id, "writer")
         await self.retry(lambda log: log.save_documents({name: content}))
 
     async def write(self, name: TopicPartition, *, retained: int = 10**9) -> None:

@@ -10,7 +10,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster, with_retries
-from tidings.client.errors import BrokerRefused, check
+from tidings.client.errors import BrokerRefused, check, explain_refused_deletion
 from tidings.errors import Unavailable
 from tidings.protocol.wire.schema import Entity
 
@@ -388,6 +388,6 @@ async def delete_group(cluster: Cluster, group: str) -> None:
     async def tell() -> None:
         coordinator = await cluster.coordinator(group)
         (result,) = (await coordinator.ask("delete_groups", groups_names=[group])).results
-        check(f"group {group}", result.error_code)
+        check(f"group {group}", result.error_code, explain_refused_deletion(result.error_code))
 
     await with_retries(tell, _RETRIABLE)

@@ -55,8 +55,8 @@ class Remainder(Enum):
     ETCD = (
         "etcd keeps old revisions in its database and write-ahead log",
         (
-            "`etcdctl compact` and then `etcdctl defrag` on each member clear the database. The log "
-            "keeps the revisions until later writes have replaced all of its files"
+            "`etcdctl compact` and then `etcdctl defrag` on each member clear the database. The "
+            "log keeps the revisions until later writes have replaced all of its files"
         ),
     )
     BUCKET = (

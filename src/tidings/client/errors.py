@@ -27,6 +27,16 @@ class BrokerRefused(Exception):
         super().__init__(f"{subject}: {reason} ({self.code.name.upper()})")
 
 
+def explain_refused_deletion(code: int) -> str | None:
+    """Return the known reason for an error in a response that has no field for a message."""
+    if code != ErrorCode.invalid_request:
+        return None
+    return (
+        "the broker refuses to delete. Tidings does that on a backup: restore the backup with "
+        "`tidings copy --keep-source`, and delete in the new copy"
+    )
+
+
 def check(subject: str, code: int, text: str | None = None) -> None:
     """Raise BrokerRefused if `code` is an error."""
     if code != ErrorCode.none:

@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 from tidings.client.admin import LATEST, TIMEOUT_MS
 from tidings.client.cluster import Cluster
 from tidings.client.configs import Config, ConfigResourceType, describe_configs
-from tidings.client.errors import BrokerRefused, check
+from tidings.client.errors import BrokerRefused, check, explain_refused_deletion
 from tidings.errors import UnknownTopicOrPartition
 from tidings.protocol.wire.schema import Entity
 
@@ -234,7 +234,11 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
             if partition.error_code:
                 subject = f"partition {partition.partition_index} of {topic}"
                 is_policy = partition.error_code == ErrorCode.policy_violation
-                cause = _explain_compaction(cluster, topic) if is_policy else None
+                cause = (
+                    _explain_compaction(cluster, topic)
+                    if is_policy
+                    else explain_refused_deletion(partition.error_code)
+                )
                 refused = refused or BrokerRefused(subject, partition.error_code, cause)
     if refused is not None:
         raise refused

@@ -103,7 +103,7 @@ _LOST = (
     "is missing here, and `tidings adopt` accepts this store as it is"
 )
 _MOVE = "Use their blob store. To move to a copy, stop all brokers first"
-_CLONE = "Give a clone its own blob store with `tidings copy --keep-source`"
+_CLONE = "Give a clone its own blob store: back it up and restore it with `tidings copy`"
 _UNCONFIRMED = "running brokers have not confirmed the new address {address}: {answer}"
 
 

@@ -6,15 +6,22 @@ stored with the data, beside the options of each broker.
 
 A broker that omits an option stands for the stored value. So that value begins to delete more only
 when every broker says so explicitly.
+
+The cell also marks a backup, in which nothing is deleted whatever the options say.
 """
 
+import logging
 from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from tidings.engine.calls.base import ban_of
+from tidings.engine.log import Log
 from tidings.errors import Corrupt
 from tidings.inputs.deleting_configs import KEEPING_ALL, MAX_LAG, MIN_LAG, TIME, most_retaining
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
+
+logger = logging.getLogger(__name__)
 
 RETENTION_CELL = "retention"
 
@@ -40,6 +47,12 @@ FOR_EXISTING_DATA = BUILT_IN | {name: KEEP_ALL[name] for name in (TIME, OFFSETS)
 Nobody has agreed to a default retention for that data. The topics' own configs still apply.
 """
 
+BACKUP_NOTICE = (
+    "this data is a backup, so nothing is deleted from it, not even by retention or compaction. "
+    "You can read and query it. To put it into service, restore it with `tidings copy "
+    "--keep-source --from BACKUP --to NEW`, and use the new copy"
+)
+
 
 class BrokerOptions(msgspec.Struct, frozen=True, array_like=True):
     """The retention options with which a broker was started. A single broker has no identity."""
@@ -57,6 +70,16 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
     """By config name. They are missing until a broker has served the data."""
     brokers: tuple[BrokerOptions, ...] = ()
     """The brokers that run, or may be restarting."""
+    is_backup: bool | None = None
+    """Set by `tidings copy` in its destination. Its versions before 0.8.0 left this out."""
+
+    @property
+    def is_unserved_older_copy(self) -> bool:
+        """Whether an earlier version has copied the data, and no broker has started on it since.
+
+        That is what its backups look like: only a copy stores values without any broker.
+        """
+        return self.is_backup is None and bool(self.values) and not self.brokers
 
     def with_brokers(
         self, brokers: Sequence[BrokerOptions], initial: Mapping[str, str]
@@ -66,7 +89,7 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
         for name in _customized(values, brokers):
             wanted = [(values | broker.explicit)[name] for broker in brokers]
             values[name] = most_retaining(name, wanted)
-        return StoredRetention(values, tuple(brokers))
+        return StoredRetention(values, tuple(brokers), self.is_backup)
 
     @property
     def customized(self) -> list[str]:
@@ -82,6 +105,13 @@ class StoredRetention(msgspec.Struct, frozen=True, array_like=True):
 def _customized(values: Mapping[str, str], brokers: Sequence[BrokerOptions]) -> list[str]:
     explicit = {name for broker in brokers for name in broker.explicit}
     return [name for name in BUILT_IN if name in explicit or values.get(name) != BUILT_IN[name]]
+
+
+def protect_backup(log: Log, retention: StoredRetention) -> None:
+    """Ban all deletions on a log that has not run yet, if its data is a backup."""
+    if retention.is_backup:
+        ban_of(log).reason = BACKUP_NOTICE
+        logger.warning("%s", BACKUP_NOTICE)
 
 
 def encode_retention(retention: StoredRetention) -> bytes:

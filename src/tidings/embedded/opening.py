@@ -25,6 +25,7 @@ from tidings.deployment.stored_retention import (
     RETENTION_CELL,
     TOPIC_DEFAULTS,
     decode_retention,
+    protect_backup,
 )
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.log import EmbeddedLog
@@ -140,7 +141,10 @@ async def _running(
     configs = decode_configs(await storage.order.read_cell(CONFIGS_CELL))
     eraser_of(log).set_max_lag(int(configs.effective.get(ERASURE_LAG, ERASURE_LAG_MS)))
     defaults = topic_defaults_of(configs.effective)
-    stored = decode_retention(await storage.order.read_cell(RETENTION_CELL)).values
+    retention = decode_retention(await storage.order.read_cell(RETENTION_CELL))
+    if not is_read_only:
+        protect_backup(log, retention)
+    stored = retention.values
     for name in _PROTECTING_CONFIGS:
         if name in stored:
             defaults.setdefault(name, most_retaining(name, [stored[name], BUILT_IN[name]]))

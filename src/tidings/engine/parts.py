@@ -137,7 +137,11 @@ class Parts:
             settings=settings,
         )
         self.producer_expiry = ProducerExpiry(
-            journal, clock, submitter=submitter, preference=preference
+            journal,
+            clock,
+            submitter=submitter,
+            preference=preference,
+            ban=self.executor.workers.ban,
         )
 
     @property

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tidings.core.membership.classic_group import GroupLimits
-from tidings.engine.calls.base import eraser_of
+from tidings.engine.calls.base import ban_of, eraser_of
 from tidings.engine.log import Log
 from tidings.engine.write.request import Sender
 from tidings.errors import Unavailable
@@ -334,7 +334,8 @@ class Broker:
         )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.coordinator.run(), name="groups")
-            tasks.create_task(retention.run(), name="offset retention")
+            if not ban_of(self.log).reason:
+                tasks.create_task(retention.run(), name="offset retention")
             tasks.create_task(mirror.run(), name="offset mirror")
             tasks.create_task(self.sharing.run(), name="sharing")
             tasks.create_task(self.transactions.run(), name="transactions")

@@ -22,6 +22,7 @@ from tidings.deployment.stored_retention import (
     StoredRetention,
     decode_retention,
     encode_retention,
+    protect_backup,
 )
 from tidings.deployment.waiting import wait_for_stores
 from tidings.engine.wakeup import Wakeup
@@ -75,6 +76,7 @@ class RetentionDefaults:
         if await wait_for_stores(lambda: self._broker.order.read(Slot(0), 1)) == []:
             self._initial = BUILT_IN
         await wait_for_stores(self._refresh)
+        protect_backup(self._broker.log, self._stored)
 
     async def run(self) -> None:
         """Follow the cell until cancelled, or until a single broker has nothing left to store."""

@@ -25,6 +25,7 @@ from typing import Any, NamedTuple
 from tidings.deployment.standalone import Storage, in_folder, new_memory
 from tidings.embedded import EmbeddedLog
 from tidings.embedded.lifetime import Lifetime
+from tidings.engine.calls.base import ban_of
 from tidings.errors import Unavailable
 from tidings.inputs.addresses import reachable_host
 from tidings.inputs.file_permissions import make_private
@@ -138,6 +139,8 @@ class BrokerThread:
         Open connections are closed, unless their clients are quarantined.
         """
         self._raise_if_crashed()
+        if clear_data:
+            ban_of(self._broker.log).check()
         self._started = Future()
         self._clears_data = clear_data
         self._quarantines_clients = quarantine_clients

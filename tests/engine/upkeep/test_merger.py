@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from tests.support.engine.compacted_topic import LoopClock
 from tests.support.engine.replay import CountedBlobs
 from tests.support.engine.single_node import make_log, read_all, running
 from tests.support.stores.scripted import ScriptedBlobs
@@ -144,7 +145,7 @@ async def test_live_copy_survives_the_deletion_of_blobs_that_it_was_about_to_rea
         source.blobs.before("get", overtake, when=lambda get: get.subject.startswith("data/"))
         faults = CopyFaults(Random(1), 0.0, None)
         ends = CopyEndpoint("source", source, faults), CopyEndpoint("backup", target, faults)
-        await Copier(*ends, Random(1), lambda _: None, page_format=FORMAT).back_up()
+        await Copier(*ends, LoopClock(), Random(1), lambda _: None, page_format=FORMAT).back_up()
         assert blob_counts(stores) == (0, 3)
     assert verify_stores(target, FORMAT).is_sound
     await assert_complete(target)

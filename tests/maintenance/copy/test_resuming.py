@@ -1,7 +1,7 @@
 """Resuming an interrupted copy: only from the same history, and despite rewritten pages."""
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from copy import deepcopy
 from random import Random
 
@@ -13,9 +13,11 @@ from tidings.core.levels import AMENDED_LEVEL, NEWEST_LEVEL
 from tidings.deployment.standalone import NoPeers
 from tidings.engine.log import Log
 from tidings.errors import Conflict, InvalidRequest
+from tidings.maintenance.copy.claim import decode_mark
 from tidings.maintenance.copy.copier import Copier
 from tidings.simulator.faults.copy_faults import CopyFaults, Killed, MemoryStores
 from tidings.simulator.judges.backup_judge import verify_stores
+from tidings.stores.transfer import CELL
 from tidings.testing.clock import SimClock
 from tidings.testing.loop import run
 from tidings.types import Slot, TopicPartition
@@ -64,15 +66,17 @@ def new_copier(source: MemoryStores, destination: MemoryStores, source_name: str
     return copier_between(source, destination, CopyFaults(rng), rng, source_name)
 
 
-async def interrupted_copy(source: MemoryStores, source_name: str) -> MemoryStores:
-    """Return the destination of a copy that was killed just before its last step."""
+async def interrupted_copy(
+    source: MemoryStores, source_name: str, step: str = "_end_copying"
+) -> MemoryStores:
+    """Return the destination of a copy that was killed, by default once it had copied all."""
 
-    async def kill() -> None:
+    async def kill(*_, **__) -> None:
         raise Killed
 
     destination = new_stores()
     victim = new_copier(source, destination, source_name)
-    victim._destination.release = kill
+    setattr(victim, step, kill)
     with pytest.raises(Killed):
         await victim.back_up()
     return destination
@@ -164,6 +168,64 @@ def test_copy_resumes_after_its_source_has_grown(count: int, source_name: str) -
         await assert_resumes(
             await clone_and_append(source, count, b"after"), destination, source_name
         )
+
+    run(main())
+
+
+@pytest.mark.parametrize("step", ["_finish", "_open_destination"])
+@pytest.mark.parametrize(("count", "source_name"), [(2, "renamed"), (60, "tuesday")])
+def test_backup_that_was_interrupted_in_its_pass_finishes_its_snapshot(step, count, source_name):
+    async def main() -> None:
+        source = await clone_and_append(new_stores(), 15, b"before")
+        destination = await interrupted_copy(source, "tuesday", step)
+        grown = await clone_and_append(source, count, b"after")
+        before = contents(destination), contents(grown)
+        with pytest.raises(InvalidRequest, match="finish it with --keep-source"):
+            await new_copier(grown, destination, source_name).move()
+        assert (contents(destination), contents(grown)) == before
+        result = await new_copier(grown, destination, source_name).back_up()
+        assert result.earlier_snapshot_ms is not None
+        assert verify_stores(destination, SMALL_PAGES).is_sound
+        assert await read_orders(destination) == [b"before"] * 15
+
+    run(main())
+
+
+@pytest.mark.parametrize("counts", [(15, 16), (16, 15), (15, 90), (90, 15)])
+def test_restore_that_was_interrupted_in_its_last_step_refuses_another_backup(counts):
+    async def main() -> None:
+        first = await clone_and_append(new_stores(), min(counts), b"monday")
+        second = await clone_and_append(first, max(counts) - min(counts), b"tuesday")
+        backups = {min(counts): new_stores(), max(counts): new_stores()}
+        for source, backup in zip((first, second), backups.values(), strict=True):
+            await new_copier(source, backup, "live").back_up()
+        wanted, other = (backups[count] for count in counts)
+        destination = await interrupted_copy(wanted, "tuesday", "_open_destination")
+        await assert_refused(other, destination, "tuesday")
+        await assert_resumes(wanted, destination, "tuesday")
+
+    run(main())
+
+
+def test_backup_that_is_killed_anywhere_keeps_no_record_that_is_deleted_later() -> None:
+    async def main() -> None:
+        source = await clone_and_append(new_stores(), 30, b"secret" * 30)
+        later = deepcopy(source)
+        async with running(later) as log:
+            await log.delete_topic(ORDERS.topic)
+        leaks, kill_count = [], 0
+        for kill_at in range(10, 400, 13):
+            destination, rng = new_stores(), Random(kill_at)
+            with suppress(Killed):
+                await copier_between(
+                    source, destination, CopyFaults(rng, 0, kill_at), rng
+                ).back_up()
+            mark = decode_mark(await destination.order.read_cell(CELL))
+            if mark and not mark.snapshot:
+                kill_count += 1
+                await new_copier(later, destination, "old").back_up()
+                leaks += [name for name, data in destination.blobs._blobs.items() if b"sec" in data]
+        assert (leaks, kill_count > 5) == ([], True)
 
     run(main())
 

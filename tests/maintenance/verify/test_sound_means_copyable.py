@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.engine.single_node import make_log, running
 from tests.support.virtual_time import on_virtual_time
+from tidings.clock import SystemClock
 from tidings.core.pages import PageFormat
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.settings import Settings
@@ -57,7 +58,7 @@ def damage(blobs: dict[str, bytes], rng: Random, *, is_deleted: bool) -> list[st
 async def back_up(source: MemoryStores, rng: Random) -> MemoryStores:
     backup, faults = new_stores(), CopyFaults(rng, 0.0, None)
     ends = CopyEndpoint("source", source, faults), CopyEndpoint("backup", backup, faults)
-    await Copier(*ends, rng, lambda _: None, page_format=PAGES).back_up()
+    await Copier(*ends, SystemClock(), rng, lambda _: None, page_format=PAGES).back_up()
     return backup
 
 

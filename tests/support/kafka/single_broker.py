@@ -58,10 +58,11 @@ async def single_broker(
 async def working_broker(stores: Storage, **settings: Any) -> AsyncIterator[Broker]:
     """Run a broker with all its background tasks, as `tidings serve` does on a folder."""
     history = await stores.order.read(0, 10_000)
+    loop = asyncio.get_running_loop()
     runtime = Runtime(
-        clock=SimClock(asyncio.get_running_loop().time),
-        # A restart needs another incarnation.
-        rng=random.Random(repr(history)),
+        clock=SimClock(loop.time),
+        # A restart needs another incarnation, also if the journal's beginning is trimmed.
+        rng=random.Random(repr(history) if isinstance(history, list) else loop.time()),
         make_workers=NoThreads,
     )
     async with working(stores, await alone(BrokerSettings(**settings), []), runtime) as broker:

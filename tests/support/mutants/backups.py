@@ -38,6 +38,13 @@ BACKUP_MUTANTS = [
         UPKEEP,
     ),
     Mutant(
+        "a resumed copy forgets the blobs that it had stored, but not listed as copied",
+        BLOBS,
+        "self._planned | self._is_verified if",
+        "self._is_verified if",
+        test=f"{RESUMING}::test_backup_that_is_killed_anywhere_keeps_no_record_that_is_deleted_later",
+    ),
+    Mutant(
         "a copy resumes from a source with a different last entry",
         COPIER,
         "            if is_proven and original != await",

@@ -14,6 +14,27 @@ ERASURE_MUTANTS = [
         ERASURE,
     ),
     Mutant(
+        "a pass leaves the purged records of a batch in a page",
+        "engine/upkeep/compactor.py",
+        "if not entry.base_offset < partition.log_start_offset <= entry.last_offset:",
+        "if entry:",
+        ERASURE,
+    ),
+    Mutant(
+        "a copy drops the first live record of a partly purged batch",
+        "engine/upkeep/extent_copy.py",
+        "without_first(data, start - entry.base_offset)",
+        "without_first(data, start - entry.base_offset + 1)",
+        ERASURE,
+    ),
+    Mutant(
+        "a backup keeps deleted records",
+        "maintenance/copy/copier.py",
+        "if snapshot.needs_erasure:",
+        "if False:",
+        ERASURE,
+    ),
+    Mutant(
         "a pass does not fence the copies of other nodes",
         "engine/upkeep/erasure.py",
         "            await self._submitter.submit([DoomBlobs(others)])\n",

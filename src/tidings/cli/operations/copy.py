@@ -21,6 +21,7 @@ from tidings.cli.operations.copy_from_kafka import (
     kafka_location,
     open_kafka,
 )
+from tidings.cli.operations.copy_result import describe_result
 from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import say, say_json, show_progress
 from tidings.cli.security_options import connection_options
@@ -109,7 +110,8 @@ class Incomplete(click.ClickException):
 @click.option(
     "--keep-source",
     is_flag=True,
-    help="Copy a snapshot and leave the source in service. Use this to create or restore a backup.",
+    help="Copy a snapshot and leave the source in service. The result is a backup, from which "
+    "nothing is deleted. If the source is a backup, the result is a restored copy.",
 )
 @click.option("--yes", is_flag=True, help="Move the data without asking for confirmation.")
 @click.option(
@@ -186,7 +188,7 @@ def copy(
             _check_not_nested(old, new)
             if not keep_source and not yes:
                 _confirm_move(old, new)
-            work = _copy(old, new, keeps_source=keep_source)
+            work = _copy(old, new, keeps_source=keep_source, is_strict=strict)
         with logs("text", "warning"), asyncio.Runner(loop_factory=loop_factory()) as runner:
             is_complete = runner.run(_without_groups(work))
     except (BrokerRefused, OldFormat) as error:
@@ -268,26 +270,27 @@ def _check_not_nested(source: StoreLocation, destination: StoreLocation) -> None
         raise InvalidRequest(f"--to must not be inside the source, {source}.")
 
 
-async def _copy(source: StoreLocation, destination: StoreLocation, *, keeps_source: bool) -> bool:
+async def _copy(
+    source: StoreLocation, destination: StoreLocation, *, keeps_source: bool, is_strict: bool
+) -> bool:
     async with AsyncExitStack() as stack:
         old = await stack.enter_async_context(_open_source(source))
         new = await stack.enter_async_context(_open_destination(destination, old.identity))
-        copier = Copier(old, new, SystemRandom(), _report)
+        copier = Copier(old, new, SystemClock(), SystemRandom(), _report)
         async with asyncio.TaskGroup() as tasks:
             progress = tasks.create_task(_show_progress(lambda: _progress(copier)))
-            is_complete = True
-            if keeps_source:
-                await copier.back_up()
-            else:
-                is_complete = await copier.move()
+            result = await (copier.back_up if keeps_source else copier.move)(is_strict=is_strict)
             progress.cancel()
-        _report(f"Copied {_progress(copier)}.")
-        if keeps_source:
-            say(f"{new.place} holds a complete copy.")
-        else:
-            moved = "All data" if is_complete else "All data that the source has not lost"
-            say(f"{moved} has moved to {new.place}. Brokers can now start there.")
-    return is_complete
+    _report(f"Copied {_progress(copier)}.")
+    if result.erasure_failure and is_strict:
+        raise Incomplete(
+            f"The copy is unfinished, because deleted records may remain in it: "
+            f"{result.erasure_failure}. Fix that, and run the same command again. To finish the "
+            "copy as it is, add --no-strict."
+        )
+    for line in describe_result(result, new.place, keeps_source=keeps_source):
+        say(line)
+    return not result.has_lost_data
 
 
 async def _copy_kafka(

@@ -310,3 +310,18 @@ def _unpacked(document: PackedGroupDocument) -> bytes:
 def generation_of(document: AnyGroupDocument) -> int:
     """Return the generation or the epoch of a group, which never decreases."""
     return document.generation if isinstance(document, GroupDocument) else document.epoch
+
+
+def without_members(document: AnyGroupDocument, now_ms: int) -> AnyGroupDocument:
+    """Return a group as if all of its members had left at this time."""
+    if not document.members:
+        return msgspec.structs.replace(document, saved_ms=now_ms)
+    epoch = generation_of(document) + 1
+    if isinstance(document, GroupDocument):
+        kind = document.protocol_type
+        return GroupDocument(
+            epoch, kind, None, None, is_assigned=False, members=[], saved_ms=now_ms
+        )
+    return msgspec.structs.replace(
+        document, epoch=epoch, target_epoch=epoch, members=[], saved_ms=now_ms
+    )

@@ -3,7 +3,16 @@
 import random
 from collections.abc import Iterable, Mapping
 
-from tidings.core.entry import ANY_TOPIC, AllocateProducerId, CreateTopic, Operation
+from tidings.core.entry import (
+    ANY_TOPIC,
+    AllocateProducerId,
+    CreateTopic,
+    DeleteGroup,
+    DeleteOffsets,
+    DeleteRecords,
+    DeleteTopic,
+    Operation,
+)
 from tidings.core.limits import TOPIC_ID_BYTES
 from tidings.core.results import ProducerIdAllocated, Result
 from tidings.core.space import Space
@@ -11,6 +20,7 @@ from tidings.core.state import State
 from tidings.engine.calls.outcomes import taken
 from tidings.engine.parts import Parts
 from tidings.engine.read.reader import Reader
+from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.upkeep.erasure import Eraser
 from tidings.engine.upkeep.executor import Executor
 from tidings.engine.write.submitter import Submitter
@@ -68,8 +78,15 @@ class Calls:
     async def _do[T: Result](
         self, operation: Operation, kind: type[T], space: Space | None = None
     ) -> T:
+        if isinstance(operation, DeleteTopic | DeleteRecords | DeleteGroup | DeleteOffsets):
+            ban_of(self).check()
         (result,) = await self._submitter.submit([operation], space)
         return taken(result, kind)
+
+
+def ban_of(log: Calls) -> DeletionBan:
+    """Return a log's ban on deletions, for front ends. See `submitter_of`."""
+    return executor_of(log).workers.ban
 
 
 def eraser_of(log: Calls) -> Eraser:

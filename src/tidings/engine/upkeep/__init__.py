@@ -9,6 +9,7 @@ Start with `planner`, which says what runs next, and why.
   sections even when pages are damaged; `garbage` and `deletion`, after the `delete_delay`;
   `padding`; `rewriter` and `blob_sizes` for pages; `compactor`, `compaction` and `extent_copy` for
   extents, which look into batches through a `batch_format`.
+- `deletion_ban` stops all upkeep that deletes something readable.
 - `erasure` starts and records passes, and an `erasure_pass` tracks what one has left to do.
 
 Two tasks need no plan:

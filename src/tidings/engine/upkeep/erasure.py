@@ -24,6 +24,7 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep import jobs
 from tidings.engine.upkeep.copier import Copier, is_copy
 from tidings.engine.upkeep.delete_delay import DeleteDelay
+from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.upkeep.erasure_pass import (
     COPIED_BYTES_PER_S,
     ErasurePass,
@@ -32,7 +33,7 @@ from tidings.engine.upkeep.erasure_pass import (
     Stage,
 )
 from tidings.engine.upkeep.garbage import garbage_in, name_of
-from tidings.engine.upkeep.jobs import Job, Outcome, Report
+from tidings.engine.upkeep.jobs import Job, Outcome, Purpose, Report
 from tidings.engine.upkeep.padding import Padding
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
@@ -110,6 +111,7 @@ class Eraser:
         copier: Copier,
         padding: Padding,
         delay: DeleteDelay,
+        ban: DeletionBan,
         topic_defaults: TopicDefaults,
         settings: Settings,
         on_change: Callable[[], None],
@@ -123,6 +125,7 @@ class Eraser:
         self._copier = copier
         self._padding = padding
         self._delay = delay
+        self._ban = ban
         self._topic_defaults = topic_defaults
         self._settings = settings
         self._on_change = on_change
@@ -350,7 +353,7 @@ class Eraser:
         state, progress = self._journal.state, erasure.progress
         pending: list[Job] = []
         match stage:
-            case Stage.COMPACTING:
+            case Stage.COMPACTING if self._ban.allows(Purpose.COMPACTION):
                 pending += [
                     jobs.CompactFully(name, partition.end_offset)
                     for name, partition in state.partitions.items()
@@ -383,6 +386,8 @@ class Eraser:
                     pending = [job for job in pending if _fingerprint(job) in awaited]
             case Stage.FINISHING:
                 pending.append(jobs.FinishPass())
+            case _:
+                pass
         erasure.enter(stage, pending, self._loop.time())
 
     def _garbage(self, end_page: int) -> Iterator[Job]:

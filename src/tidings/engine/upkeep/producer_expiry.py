@@ -13,6 +13,7 @@ from contextlib import suppress
 from tidings.core.entry import ExpireProducers
 from tidings.core.idle_producers import EARLY_EXPIRY_MS, PRODUCER_IDLE_MS_MAX
 from tidings.engine.journal import Journal
+from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.submitter import Submitter
 from tidings.errors import TidingsError
@@ -39,12 +40,19 @@ class ProducerExpiry:
     """Submits `ExpireProducers` when it is needed, if this node is the preferred publisher."""
 
     def __init__(
-        self, journal: Journal, clock: Clock, *, submitter: Submitter, preference: Preference
+        self,
+        journal: Journal,
+        clock: Clock,
+        *,
+        submitter: Submitter,
+        preference: Preference,
+        ban: DeletionBan,
     ) -> None:
         self._journal = journal
         self._clock = clock
         self._submitter = submitter
         self._preference = preference
+        self._ban = ban
         self._expiration_ms = PRODUCER_IDLE_MS_MAX
         self._is_changed = asyncio.Event()
 
@@ -63,7 +71,7 @@ class ProducerExpiry:
             with suppress(TimeoutError):
                 async with asyncio.timeout(interval_s):
                     await self._is_changed.wait()
-            if self._preference.is_own:
+            if self._preference.is_own and not self._ban.reason:
                 try:
                     for idle_ms in _steps(await self._count_by_idle_s(), self._expiration_ms):
                         await self._submitter.submit([ExpireProducers(idle_ms)])

@@ -12,6 +12,7 @@ from tidings.engine.upkeep.compactor import Compactor
 from tidings.engine.upkeep.copier import Copier
 from tidings.engine.upkeep.dead_sections import DeadSections
 from tidings.engine.upkeep.delete_delay import LOOKUP_S, DeleteDelay, GarbageAges, SharedAges
+from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.upkeep.erasure import Eraser
 from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.engine.upkeep.extent_copy import ExtentPurger
@@ -61,6 +62,7 @@ class Workers:
         self._preference = preference
         self._topic_defaults = topic_defaults
         self._has_format = batch_format is not None
+        self.ban = DeletionBan()
         self.findings = Findings()
         self.ages: SharedAges[Job] = SharedAges(delay, name_of, settings.collect_interval_s)
         # Compacted offsets, each with its partition and topic id.
@@ -91,6 +93,7 @@ class Workers:
             copier=copier,
             padding=self._padding,
             delay=delay,
+            ban=self.ban,
             topic_defaults=topic_defaults,
             settings=settings,
             on_change=on_pass_due,
@@ -101,10 +104,10 @@ class Workers:
         self.findings = Findings()
 
     def supports(self, purpose: Purpose) -> bool:
-        """Whether the stores and the batch format allow a purpose."""
+        """Whether the stores, the batch format and the ban on deletions allow a purpose."""
         can_delete = self._journal.state.page_format.has_segments
         is_possible = can_delete and (self._has_format or purpose not in _NEED_RECORDS)
-        return is_possible or purpose is Purpose.RETENTION
+        return (is_possible or purpose is Purpose.RETENTION) and self.ban.allows(purpose)
 
     async def look(self, purpose: Purpose, *, is_space_awaited: bool) -> None:
         """Update the findings that the plan of a purpose needs.

@@ -4,7 +4,7 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.core.table_documents import has_files_of_deleted_topics, keeps_lost_rows
-from tidings.engine.calls.base import eraser_of, executor_of
+from tidings.engine.calls.base import ban_of, eraser_of, executor_of
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.refusal import ItemError
 from tidings.pacing import Pace
@@ -15,6 +15,9 @@ REQUEST_DIGITS_MAX = 19
 
 async def request_pass(broker: Broker, *, validate_only: bool) -> None:
     """Store a request, which some broker of the cluster then serves."""
+    if reason := ban_of(broker.log).reason:
+        # The user expects the pass to compact first.
+        raise ItemError(ErrorCode.policy_violation, reason)
     if not validate_only:
         await eraser_of(broker.log).request()
 

@@ -5,7 +5,8 @@ therefore copied in rounds, each for a newer state. Blobs that the last state do
 deleted from the destination.
 
 Stores cannot list their blobs. To make a copy resumable, lists of the copied and verified blobs are
-also written to the destination.
+also written to the destination. Other lists name each blob before it is stored, so that no blob
+with deleted records stays behind unnoticed if the copy is killed.
 
 A lost page stays in the state after its records are deleted, until upkeep has released it.
 Like `tidings verify`, the copy needs a page only if the index leads to it for a live record.
@@ -14,6 +15,7 @@ Like `tidings verify`, the copy needs a page only if the index leads to it for a
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
+from itertools import batched
 
 import msgspec
 
@@ -41,6 +43,9 @@ from tidings.ports import BlobStore
 LIST_NAMES_MAX = 200
 """The number of copied blobs after which a list of their names is stored."""
 
+PLAN_NAMES_MAX = 10_000
+"""The number of names in a list of blobs that are about to be copied."""
+
 GROUP_BYTES_MAX = 32 * 1024 * 1024
 GROUP_BLOBS_MAX = 1024
 """A group of blobs, which a data folder stores as one pack, is complete at either limit."""
@@ -61,6 +66,11 @@ def list_blob(number: int) -> str:
     return f"copied/{number}"
 
 
+def plan_blob(number: int) -> str:
+    """Return the blob name for a list of blobs that may have been copied."""
+    return f"copied/planned-{number}"
+
+
 class BlobCopier:
     """Copies the blobs of one journal."""
 
@@ -72,6 +82,9 @@ class BlobCopier:
         self._is_verified: dict[str, bool] = {}
         # Verified blobs that are in no list yet.
         self._unlisted: list[str] = []
+        # The blobs that may be in the destination, as its lists say.
+        self._planned: dict[str, None] = {}
+        self._plan_count = 0
         self._salvaged: dict[str, None] = {}
         self._listing = asyncio.Lock()
         self.list_count = 0
@@ -104,6 +117,9 @@ class BlobCopier:
             for name in msgspec.msgpack.decode(data, type=list[str]):
                 self._is_verified[name] = is_trusted or name.startswith(UNIQUE_NAMES)
             self.list_count += 1
+        while data := await with_retries(self._destination.get, plan_blob(self._plan_count)):
+            self._planned |= dict.fromkeys(msgspec.msgpack.decode(data, type=list[str]))
+            self._plan_count += 1
 
     async def copy(self, source: ReadableBlobs, state: State) -> Failures:
         """Copy the blobs that a state needs; return those that are missing or damaged.
@@ -136,7 +152,12 @@ class BlobCopier:
             self._progress_bytes.update(dict.fromkeys(data_blobs, share_bytes))
             self.done_bytes += size_bytes - share_bytes * len(data_blobs)
 
-        await for_each(list(live_pages(state)), copy_page)
+        pages, collection = list(live_pages(state)), state.collection
+        documents = map(blob_of, map(collection.document_of, pages))
+        await self._plan([*documents, *map(collection.segment_of, pages)])
+        await for_each(pages, copy_page)
+        table_files = list(needed_files(state))
+        await self._plan([*is_live, *table_files])
         self._excuse_unneeded_pages(state, failures)
         unreadable = await self._copy_all(source, list(is_live))
         failures |= {name: reason for name, reason in unreadable.items() if is_live[name]}
@@ -144,7 +165,7 @@ class BlobCopier:
             if await self._salvage(source, state, name):
                 del failures[name]
         # Most reserved names of table files are never used, so a missing one is not a failure.
-        await for_each(list(needed_files(state)), lambda name: self._copy(source, name, {}))
+        await for_each(table_files, lambda name: self._copy(source, name, {}))
         await self._store_list()
         return failures
 
@@ -322,6 +343,7 @@ class BlobCopier:
 
     async def _store(self, name: str, data: bytes) -> None:
         """Write a blob to the destination unless it exists there, and verify the stored bytes."""
+        await self._plan([name])
         stored = None
         if name in self._is_verified:
             stored = await with_retries(self._destination.get, name)
@@ -329,6 +351,16 @@ class BlobCopier:
             await with_retries(self._put, name, data)
             stored = await with_retries(self._destination.get, name)
         _check_equal(name, data, stored)
+
+    async def _plan(self, names: list[str]) -> None:
+        """Record that blobs are about to be stored, unless that is recorded already."""
+        async with self._listing:
+            new = [name for name in names if name not in self._planned]
+            for chunk in batched(new, PLAN_NAMES_MAX, strict=False):
+                data, name = msgspec.msgpack.encode(chunk), plan_blob(self._plan_count)
+                await with_retries(self._put, name, data)
+                self._planned |= dict.fromkeys(chunk)
+                self._plan_count += 1
 
     async def _store_list(self) -> None:
         """Store the names of the blobs that were copied since the last list."""
@@ -356,10 +388,11 @@ class BlobCopier:
             Unavailable: The destination did not respond.
         """
         await with_retries(self._check_claim)
-        unneeded = [name for name in self._is_verified if name not in self._needed]
+        unneeded = [name for name in self._planned | self._is_verified if name not in self._needed]
         await for_each(unneeded, self._delete)
         for name in unneeded:
-            del self._is_verified[name]
+            self._planned.pop(name, None)
+            self._is_verified.pop(name, None)
 
     async def delete_lists(self) -> None:
         """Delete the list blobs from the destination once the copy is complete.
@@ -367,7 +400,8 @@ class BlobCopier:
         Raises:
             Unavailable: The destination did not respond. The remaining lists are harmless.
         """
-        await for_each([list_blob(number) for number in range(self.list_count)], self._delete)
+        lists = map(list_blob, range(self.list_count))
+        await for_each([*lists, *map(plan_blob, range(self._plan_count))], self._delete)
 
     async def _delete(self, name: str) -> None:
         await with_retries(self._destination.delete, name)

@@ -34,6 +34,17 @@ EMPTY_DESTINATION = (
 )
 
 
+class Snapshot(msgspec.Struct, frozen=True):
+    """The point at which a copy has stopped following its source, and writes slots of its own."""
+
+    end_slot: Slot
+    last_checksum: int | None
+    """The CRC-32C of the last copied entry, unless the source had trimmed it."""
+    taken_ms: int
+    is_restore: bool
+    needs_erasure: bool
+
+
 class Mark(Transfer, frozen=True):
     """The value of the destination's `cluster` cell while a copy is in progress."""
 
@@ -48,6 +59,7 @@ class Mark(Transfer, frozen=True):
     """The id of the source, if that is a Kafka cluster."""
     caught_up_ms: int = 0
     """The copy from Kafka has missed no tombstone that was written before this time."""
+    snapshot: Snapshot | None = None
 
 
 def decode_mark(cell: bytes | None) -> Mark | None:
@@ -114,7 +126,7 @@ class DestinationClaim:
         if await self._order.read_cell(CELL) != encode_cell(self.mark):
             raise self._fenced()
 
-    async def update(self, **fields: int) -> None:
+    async def update(self, **fields: int | Snapshot) -> None:
         """Update fields of the mark. Must not run concurrently with `check`.
 
         Raises:

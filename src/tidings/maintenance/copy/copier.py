@@ -1,14 +1,19 @@
 """Copies a journal and its blobs to other stores.
 
-A backup leaves the source unchanged. In a move, the source's brokers serve until nearly everything
-is copied. Then the source is ended: its next slot gets an end marker, beyond which no node folds,
-so nothing more is acknowledged. The rest is copied, and the destination is opened.
+A backup leaves the source unchanged, and marks its result. Any copy of a backup is a restore, whose
+result has no mark. Both end with the steps in `finishing`.
+
+In a move, the source's brokers serve until nearly everything is copied. Then the source is ended:
+its next slot gets an end marker, beyond which no node folds, so nothing more is acknowledged. The
+rest is copied, and the destination is opened.
 
     The source ends before the destination is opened.
     Until then no broker starts on the destination, and the copy can be killed and resumed.
     A copy resumes only if the destination holds a prefix of the same source.
     The destination is opened only when it has every slot before the end, and every blob that the
     state at the end needs. Each was read back and compared.
+    Once the mark has a `Snapshot`, the destination is no longer a prefix, and only that snapshot
+    can be finished.
 
 docs/decisions/0037-copying.md gives the reasons.
 """
@@ -16,11 +21,14 @@ docs/decisions/0037-copying.md gives the reasons.
 import asyncio
 from collections.abc import Callable
 from random import Random
+from typing import NamedTuple
 
 import msgspec
 
 from tidings.core.blob_names import CheckpointName, named_checkpoint
+from tidings.core.levels import BASE_LEVEL
 from tidings.core.pages import IN_SEGMENTS, PageFormat
+from tidings.crc import crc32c
 from tidings.deployment.identity import decode_identity
 from tidings.deployment.stored_configs import CONFIGS_CELL
 from tidings.deployment.stored_retention import (
@@ -29,28 +37,40 @@ from tidings.deployment.stored_retention import (
     decode_retention,
     encode_retention,
 )
+from tidings.engine.calls.base import ban_of
 from tidings.engine.journal import CHECKPOINT_CELL
+from tidings.engine.upkeep.batch_format import BatchFormat
 from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
 from tidings.maintenance.copy.blobs import BlobCopier, Failures
 from tidings.maintenance.copy.claim import (
     DestinationClaim,
     Mark,
+    Snapshot,
     check_empty,
     decode_mark,
     random_id,
+)
+from tidings.maintenance.copy.destination_log import new_log, running
+from tidings.maintenance.copy.finishing import (
+    FirstStart,
+    erase,
+    foresee_first_start,
+    remove_members,
 )
 from tidings.maintenance.copy.slots import SlotCopier, find_end
 from tidings.maintenance.copy.stores import (
     CopySource,
     Destination,
+    ReadableOrder,
     ReadOnlyStores,
     WritableStores,
     check_ranged_reads,
     set_cell,
     with_retries,
 )
-from tidings.ports import Trimmed
-from tidings.stores.transfer import CELL, Transfer, decode_cell, encode_cell, encode_end
+from tidings.ports import Clock, Trimmed
+from tidings.stores.transfer import CELL, Transfer, decode_cell, decode_end, encode_cell, encode_end
+from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Slot
 
 FIRST_SLOT = Slot(0)
@@ -62,6 +82,24 @@ INCOMPLETE_ROUNDS_MAX = 50
 """A backup gives up after this many consecutive rounds in which the source deleted a blob just
 before it was copied. Usually the first or second round is complete."""
 
+CLAIM_CHECK_S = 1.0
+"""How often the claim is checked while a log runs on the destination. Unlike a copy's own writes,
+those of a log are safe beside brokers, so they need no check each.
+"""
+
+
+class Result(NamedTuple):
+    """How a copy has ended."""
+
+    has_lost_data: bool = False
+    """Whether the source lost data so late that a move could only go on without it."""
+    erasure_failure: str = ""
+    """Why deleted records may remain in a snapshot."""
+    first_start: FirstStart | None = None
+    """Set for a restore."""
+    earlier_snapshot_ms: int | None = None
+    """The time of the snapshot, if an interrupted run had already taken it."""
+
 
 class Copier:
     """Runs one copy, either from scratch or by resuming an interrupted one."""
@@ -70,15 +108,20 @@ class Copier:
         self,
         source: CopySource,
         destination: Destination,
+        clock: Clock,
         rng: Random,
         report: Callable[[str], None],
         *,
         page_format: PageFormat = IN_SEGMENTS,
+        batch_format: BatchFormat | None = None,
     ) -> None:
         """`report` receives messages for the user. `rng` must differ between processes."""
         self._source = source
         self._destination = destination
+        self._clock = clock
         self._rng = rng
+        self._page_format = page_format
+        self._batch_format = batch_format or KeyedBatches()
         self._report = report
         # The newest checkpoint that was copied.
         self._checkpoint: CheckpointName | None = None
@@ -86,10 +129,10 @@ class Copier:
         self.blobs = BlobCopier(destination.blobs, self._claim.check)
         self.slots = SlotCopier(destination.order, self._claim.check, page_format)
 
-    async def move(self) -> bool:
+    async def move(self, *, is_strict: bool = True) -> Result:
         """Copy all data, write the source's end marker, and release the destination to brokers.
 
-        Return False if the source lost data so late that the move could only go on without it.
+        See `back_up` for `is_strict`, which matters only if the source is a backup.
 
         Raises:
             InvalidRequest: The destination holds other data, or the source has already moved.
@@ -100,6 +143,8 @@ class Copier:
             Fenced: Another process has taken over this copy.
         """
         await self._begin(may_have_moved=False)
+        if self._claim.mark.snapshot:
+            return await self._finish(Result(), is_strict=is_strict)
         await self._copy_in_rounds(self._source.stores)
         # Scripts may wait for this line, so keep its wording.
         self._report("Nearly everything is copied. The source ends now.")
@@ -115,22 +160,28 @@ class Copier:
                     f"The source has lost data, which is also missing from the copy: {reason}"
                 )
             await set_cell(source.order, CELL, encode_cell(self._forwarding_note()))
-            await self._open_destination(source)
-        return not failures
+            await self._end_copying(source, keeps_source=False)
+        return await self._finish(Result(has_lost_data=bool(failures)), is_strict=is_strict)
 
-    async def back_up(self) -> None:
+    async def back_up(self, *, is_strict: bool = True) -> Result:
         """Copy a consistent snapshot and release the destination. The source is not changed.
+
+        With `is_strict`, the destination is not released if its erasure pass fails.
 
         Raises:
             InvalidRequest, Unavailable, Corrupt, Conflict, Fenced: See `move`. Also Unavailable if
                 the source keeps deleting blobs before they are copied.
         """
         await self._begin(may_have_moved=True)
+        if earlier := self._claim.mark.snapshot:
+            result = Result(earlier_snapshot_ms=earlier.taken_ms)
+            return await self._finish(result, is_strict=is_strict)
         source = self._source.stores
         await self._copy_in_rounds(source)
         await self._copy_until_complete(source)
         await self.blobs.delete_unneeded()
-        await self._open_destination(source)
+        await self._end_copying(source, keeps_source=True)
+        return await self._finish(Result(), is_strict=is_strict)
 
     # Beginning ----------------------------------------------------------------------------------
 
@@ -153,6 +204,11 @@ class Copier:
             is_proven = True
         else:
             is_proven = await self._check_prefix(mark)
+            if mark.snapshot and not (may_have_moved or is_this_move):
+                raise InvalidRequest(
+                    f"{self._destination.place} holds an unfinished snapshot of {mark.place}: "
+                    "finish it with --keep-source, or choose an empty destination"
+                )
         mark = msgspec.structs.replace(mark, place=source.place, run=random_id(self._rng))
         await self._claim.take(cell, mark)
         await check_ranged_reads(self._destination.blobs)
@@ -189,6 +245,10 @@ class Copier:
         )
         if decode_identity(mark.identity).cluster_id != source.identity.cluster_id:
             raise mismatch
+        if mark.snapshot:
+            if not await self._is_source_of(mark.snapshot, is_elsewhere=mark.place != source.place):
+                raise mismatch
+            return True
         is_proven = True
         if end := await find_end(destination.order, FIRST_SLOT):
             last = Slot(end - 1)
@@ -203,6 +263,20 @@ class Copier:
         if not is_proven and not (mark.place == source.place and has_all_pages):
             raise mismatch
         return is_proven
+
+    async def _is_source_of(self, snapshot: Snapshot, *, is_elsewhere: bool) -> bool:
+        """Whether the source has a snapshot's last entry. A backup must have no later one.
+
+        If the entry is trimmed, the source must be where it was.
+        """
+        order = self._source.stores.order
+        checksums = await _last_checksum(order, snapshot.end_slot), snapshot.last_checksum
+        if is_elsewhere if None in checksums else checksums[0] != checksums[1]:
+            return False
+        if not snapshot.is_restore:
+            return True
+        later = await with_retries(order.read, snapshot.end_slot, 1)
+        return not isinstance(later, Trimmed) and all(map(decode_end, later))
 
     # Rounds -------------------------------------------------------------------------------------
 
@@ -298,7 +372,10 @@ class Copier:
         if self.slots.ended.copy != self._claim.mark.copy:
             raise _already_moved(self._source, self.slots.ended)
 
-    async def _open_destination(self, source: ReadOnlyStores | WritableStores) -> None:
+    async def _end_copying(
+        self, source: ReadOnlyStores | WritableStores, *, keeps_source: bool
+    ) -> None:
+        """Copy the cells. Unless this is a move of a live log, record the snapshot in the mark."""
         configs = await with_retries(source.order.read_cell, CONFIGS_CELL)
         retention = decode_retention(await with_retries(source.order.read_cell, RETENTION_CELL))
         order = self._destination.order
@@ -314,17 +391,73 @@ class Copier:
             await set_cell(order, CHECKPOINT_CELL, self._checkpoint.cell)
         if configs is not None:
             await set_cell(order, CONFIGS_CELL, configs)
-        if retention.values:
-            # Without the source's brokers, which will not run there.
-            await set_cell(
-                order, RETENTION_CELL, encode_retention(StoredRetention(retention.values))
+        is_restore = bool(retention.is_backup) or retention.is_unserved_older_copy
+        # Without the source's brokers, which will not run there.
+        kept = StoredRetention(retention.values, is_backup=keeps_source and not is_restore)
+        await set_cell(order, RETENTION_CELL, encode_retention(kept))
+        if keeps_source or is_restore:
+            end = self.slots.next_slot
+            snapshot = Snapshot(
+                end,
+                await _last_checksum(order, end),
+                self._clock.now_ms(),
+                is_restore=is_restore,
+                needs_erasure=end > 0 and not retention.is_backup,
             )
+            await self._claim.update(snapshot=snapshot)
+
+    async def _finish(self, result: Result, *, is_strict: bool) -> Result:
+        if snapshot := self._claim.mark.snapshot:
+            async with asyncio.TaskGroup() as tasks:
+                watching = tasks.create_task(self._watch_claim())
+                result = await self._prepare(snapshot, result)
+                watching.cancel()
+        if not (result.erasure_failure and is_strict):
+            await self._open_destination()
+        return result
+
+    async def _watch_claim(self) -> None:
+        while True:
+            await asyncio.sleep(CLAIM_CHECK_S)
+            await with_retries(self._claim.check)
+
+    async def _prepare(self, snapshot: Snapshot, result: Result) -> Result:
+        destination = self._destination
+        log = new_log(
+            destination,
+            self._clock,
+            self._rng,
+            page_format=self._page_format,
+            # The version that wrote the source must still be able to open its backup.
+            level=BASE_LEVEL,
+            batch_format=self._batch_format,
+        )
+        ban_of(log).reason = "a copy deletes nothing"
+        async with running(log):
+            await with_retries(self._claim.check)
+            await with_retries(remove_members, log, self._clock.now_ms())
+            if snapshot.needs_erasure:
+                self._report("Erasing the records that the source has deleted.")
+                result = result._replace(erasure_failure=await with_retries(erase, log))
+            if snapshot.is_restore:
+                first_start = await with_retries(foresee_first_start, log, destination.order)
+                result = result._replace(first_start=first_start)
+        return result
+
+    async def _open_destination(self) -> None:
+        await with_retries(self._claim.check)
         await self._destination.release()
         await self._claim.release()
         try:
             await self.blobs.delete_lists()
         except Unavailable as error:
             self._report(f"Some small temporary blobs remain in the destination: {error}")
+
+
+async def _last_checksum(order: ReadableOrder, end: Slot) -> int | None:
+    """Return the checksum of the slot before `end`, which may be empty. None if it is trimmed."""
+    entries = await with_retries(order.read, Slot(end - 1), 1) if end else []
+    return None if isinstance(entries, Trimmed) else crc32c(b"".join(entries))
 
 
 def _already_moved(source: CopySource, moved: Transfer) -> InvalidRequest:

@@ -7,7 +7,7 @@
   compaction has hidden no deletion from the copy. `schema_writes` finds the records that
   Redpanda's schema registry ignores.
 - `metadata` writes and compares topics, groups, ACLs and quotas.
-- `destination_log` runs a log on the destination.
+- `destination_log` appends to the log on the destination, and reads it back.
 - `account` says what was copied, what was left out, and what the first start will delete. The
   `accountant` computes it, with the open `transactions` and the other `leftovers`.
 """

@@ -4,8 +4,9 @@ from collections.abc import Mapping
 
 from tidings.client.users import users
 from tidings.engine.log import Log
+from tidings.maintenance.copy.destination_log import concurrently
 from tidings.maintenance.kafka_copy.account import Account, PartitionAccount, Remainder, Run
-from tidings.maintenance.kafka_copy.destination_log import concurrently, stored_batches
+from tidings.maintenance.kafka_copy.destination_log import stored_batches
 from tidings.maintenance.kafka_copy.leftovers import USERS, leftovers
 from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
 from tidings.maintenance.kafka_copy.snapshot import Snapshot

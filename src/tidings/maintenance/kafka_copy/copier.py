@@ -34,12 +34,12 @@ from tidings.maintenance.copy.claim import (
     decode_mark,
     random_id,
 )
+from tidings.maintenance.copy.destination_log import new_log, running
 from tidings.maintenance.copy.stores import Destination, check_ranged_reads, set_cell, with_retries
 from tidings.maintenance.kafka_copy import metadata
 from tidings.maintenance.kafka_copy.account import Account
 from tidings.maintenance.kafka_copy.accountant import Accountant
 from tidings.maintenance.kafka_copy.configs import retention_defaults
-from tidings.maintenance.kafka_copy.destination_log import open_log
 from tidings.maintenance.kafka_copy.records import RecordCopier
 from tidings.maintenance.kafka_copy.snapshot import LISTED_NAMES_MAX, Snapshot, describe, listed
 from tidings.maintenance.kafka_copy.source import KafkaSource
@@ -170,7 +170,7 @@ class KafkaCopier:
         await self._begin(is_move=operator is not None)
         await self._with_retries(self._prepare)
         while True:
-            async with open_log(self._destination, self._clock, self._rng) as log:
+            async with running(new_log(self._destination, self._clock, self._rng)) as log:
                 groups = self._source.groups
                 groups.seen = metadata.stored_groups(log) | groups.seen
                 records = self._record_copier(log)
@@ -182,7 +182,7 @@ class KafkaCopier:
                 else:
                     snapshot = await self._follow(log, copy_round, operator)
                 await self._with_retries(partial(self._complete, log, records, snapshot))
-            async with open_log(self._destination, self._clock, self._rng) as log:
+            async with running(new_log(self._destination, self._clock, self._rng)) as log:
                 metadata.compare(log, snapshot)
                 review = partial(self._review, log, snapshot, is_final=True)
                 current, account = await self._with_retries(review)
@@ -230,7 +230,9 @@ class KafkaCopier:
     async def _prepare(self) -> None:
         """Store the source's retention defaults."""
         await self._accountant.read_settings()
-        retention = StoredRetention(retention_defaults(self._accountant.broker_configs))
+        retention = StoredRetention(
+            retention_defaults(self._accountant.broker_configs), is_backup=False
+        )
         await set_cell(self._destination.order, RETENTION_CELL, encode_retention(retention))
 
     def _record_copier(self, log: Log) -> RecordCopier:

@@ -12,7 +12,7 @@ from tidings.engine.log import Log
 from tidings.errors import Corrupt, InvalidRequest
 from tidings.kafka.groups.entry_parts import in_parts
 from tidings.kafka.groups.live_groups import NO_DOCUMENT
-from tidings.maintenance.kafka_copy.destination_log import concurrently
+from tidings.maintenance.copy.destination_log import concurrently
 from tidings.maintenance.kafka_copy.snapshot import Commits, Diverged, Selection, Snapshot, describe
 from tidings.topics.configs import own_configs
 from tidings.topics.share_documents import ShareKey

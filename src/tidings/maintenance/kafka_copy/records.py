@@ -13,6 +13,7 @@ from tidings.core.limits import RECORD_COUNT_MAX
 from tidings.engine.log import Log, NewBatch
 from tidings.engine.read.batches import RecordBatch
 from tidings.errors import InvalidRequest, Unavailable
+from tidings.maintenance.copy.destination_log import concurrently
 from tidings.maintenance.copy.stores import CONCURRENT_BLOBS_MAX, for_each
 from tidings.maintenance.kafka_copy.account import Run
 from tidings.maintenance.kafka_copy.accountant import Accountant
@@ -26,7 +27,6 @@ from tidings.maintenance.kafka_copy.batches import (
 )
 from tidings.maintenance.kafka_copy.destination_log import (
     append_and_compare,
-    concurrently,
     stored_batches,
 )
 from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS

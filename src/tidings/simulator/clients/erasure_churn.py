@@ -1,12 +1,11 @@
 """Writes marked records, deletes them in every way, and then searches all stored bytes for them.
 
-A28  once two erasure passes have followed its deletion, no slot or blob has a batch's bytes,
+A28  once two erasure passes have followed its deletion, no slot or blob has a record's bytes,
      except a blob that a late put has stored again (A7). Every other record stays readable. A copy
      that began before a pass does not bring a deleted batch back after it.
 """
 
 import asyncio
-import re
 from contextlib import suppress
 from random import Random
 from typing import Final
@@ -17,8 +16,9 @@ from tidings.engine.log import Log, NewBatch
 from tidings.errors import TidingsError
 from tidings.ports import BlobStore
 from tidings.protocol.batches.record_batch import Compression
-from tidings.protocol.batches.records import RecordFields, encode_batch
+from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.simulator.clients.recording import within
+from tidings.simulator.judges.backup_judge import MARK
 from tidings.simulator.nodes.node_world import EngineNode, NodeWorld
 from tidings.store_wrappers import BlobStoreWrapper
 from tidings.topics.compaction_keys import KeyedBatches
@@ -37,10 +37,11 @@ COMPACTS: Final = {
     "segment.bytes": "200",
 }
 
-MARK: Final = re.compile(rb"<mark \d+>")
-
 OPERATIONS_PER_S: Final = 20.0
 CALL_S: Final = 3.0
+
+RECORDS_MAX: Final = 3
+"""The number of records in a batch, so that many purges end within one."""
 
 LAST_OPERATIONS: Final = 12
 """The number of operations after the faults, so that the last passes have work to do."""
@@ -104,27 +105,25 @@ class MarkedRecords:
         for name in NAMES:
             if name.topic not in log.state.topics:
                 await log.create_topic(name.topic, configs=COMPACTS if name == KEYED else {})
-        marks: dict[bytes, NewBatch] = {}
-        for name in rng.choices(NAMES, k=8):
-            mark, batch = self._new_mark(name, rng)
-            marks[mark] = batch
-        results = await log.append_all(list(marks.values()))
-        for (mark, batch), result in zip(marks.items(), results, strict=True):
+        names = rng.choices(NAMES, k=8)
+        batches = [self._new_batch(name, rng, rng.randint(1, RECORDS_MAX)) for name in names]
+        for batch, result in zip(batches, await log.append_all(batches), strict=True):
             if batch.partition in (KEPT, TRUNCATED) and not isinstance(result, Exception):
-                self._offsets[mark] = batch.partition, result
+                for offset, mark in enumerate(MARK.findall(batch.data), result):
+                    self._offsets[mark] = batch.partition, Offset(offset)
 
-    def _new_mark(self, name: TopicPartition, rng: Random) -> tuple[bytes, NewBatch]:
-        self._count += 1
-        mark = b"<mark %d>" % self._count
-        record = RecordFields(0, b"%d" % rng.randrange(20), mark, ())
-        return mark, NewBatch(name, encode_batch([record], Compression.NONE))
+    def _new_batch(self, name: TopicPartition, rng: Random, count: int) -> NewBatch:
+        marks = [b"<mark %d>" % (self._count + index) for index in range(count)]
+        self._count += count
+        records = [RecordFields(0, b"%d" % rng.randrange(20), mark, ()) for mark in marks]
+        return NewBatch(name, encode_batch(records, Compression.NONE), count)
 
     async def _overlap(self, node: EngineNode, rng: Random) -> None:
         """Delete a record and erase it while a node is copying it."""
         log, storage = node.running_log, self._world.storage
-        marks = dict(self._new_mark(OVERLAPPED, rng) for _ in range(OVERLAPPED_COUNT))
-        await log.append_all(list(marks.values()), create_topics=True)
-        deleted, last = next(iter(marks)), Offset(OVERLAPPED_COUNT - 1)
+        batches = [self._new_batch(OVERLAPPED, rng, 1) for _ in range(OVERLAPPED_COUNT)]
+        await log.append_all(batches, create_topics=True)
+        (deleted,), last = MARK.findall(batches[0].data), Offset(OVERLAPPED_COUNT - 1)
         log.blobs.inner = held = _HeldCopies(log.blobs.inner, deleted)
 
         async def copy() -> None:
@@ -188,7 +187,11 @@ class MarkedRecords:
             offset = log.state.log_start_offset(name)
             while offset < log.state.end_offset(name):
                 for batch in await log.fetch(name, offset, 10_000):
-                    marks.update(MARK.findall(batch.data))
+                    marks.update(
+                        record.value or b""
+                        for delta, record in decode_batch(batch.data)
+                        if batch.base_offset + delta >= offset
+                    )
                     offset = Offset(batch.last_offset + 1)
         return marks
 

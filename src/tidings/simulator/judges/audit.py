@@ -24,7 +24,7 @@ A13  the records of one producer and partition are stored in the order in which 
 A14  a waiting consumer receives a committed record before its `max_wait_ms` expires;
 A15  the stores are consistent at all times, because all nodes can be killed at any moment;
 A16  a backup is consistent, however often it was interrupted and resumed. If the source has
-        stopped, the backup has the same state and returns the same records;
+        stopped, clients see the same state and records in it. It has no deleted record;
 A19  while stores keep failing a little, records are delivered, the journal stays short, garbage is
         deleted, and each store gets at most twice the requests that it would get without faults;
 A20  a failover or restore of the order store costs only the slots that it lacks: every node serves

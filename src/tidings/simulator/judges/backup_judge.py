@@ -1,16 +1,20 @@
 """Runs `tidings verify` and `tidings copy` on the stores of a simulated run (A15, A16)."""
 
 import asyncio
+import re
 from contextlib import suppress
 from random import Random
 from typing import Final
 
 from tidings.core.entry import decode_entry
 from tidings.core.pages import PageFormat
+from tidings.core.state import State
 from tidings.engine.journal import CHECKPOINT_CELL, Journal
 from tidings.engine.read.batches import RecordBatch
 from tidings.engine.read.readers import new_reader
 from tidings.engine.settings import Settings
+from tidings.engine.upkeep.delete_delay import AGES_DOCUMENT
+from tidings.engine.upkeep.erasure import LAST_PASS
 from tidings.maintenance.copy.claim import decode_mark
 from tidings.maintenance.copy.copier import Copier
 from tidings.maintenance.copy.slots import find_start
@@ -18,11 +22,12 @@ from tidings.maintenance.verify import index
 from tidings.maintenance.verify.report import Report
 from tidings.ports import Trimmed
 from tidings.simulator.faults.copy_faults import CopyEndpoint, CopyFaults, Killed, MemoryStores
-from tidings.simulator.judges.audit import digest
+from tidings.simulator.nodes.batches import SimulatedBatches
 from tidings.simulator.nodes.storage import Storage
 from tidings.simulator.trace import Trace
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore, at_once
 from tidings.stores.transfer import CELL
+from tidings.testing.clock import SimClock
 from tidings.types import Offset, Slot, TopicPartition
 
 VERIFY_INTERVAL_S: Final = 1.0
@@ -42,6 +47,9 @@ FAILURE_RATE: Final = 0.01
 
 SETTLE_S: Final = 10.0
 """The time within which all in-flight store calls of a killed node arrive."""
+
+MARK: Final = re.compile(rb"<mark \d+>")
+"""The value of a record that is searched for in the stores once it is deleted."""
 
 _ALL: Final = 2**40
 
@@ -69,6 +77,10 @@ class BackupJudge:
         await asyncio.sleep(SETTLE_S)
         source = self._storage.stores()
         self._verify(source, "A15: the stores are damaged")
+        mark = decode_mark(at_once(self._backup.order.read_cell(CELL)))
+        if mark and mark.snapshot:
+            # That backup is of an earlier state.
+            await self._copy(source, None)
         for _ in range(self._rng.randint(0, KILLS_MAX)):
             await self._copy(source, self._draw_kill())
             if self._is_complete:
@@ -100,22 +112,39 @@ class BackupJudge:
         copier = Copier(
             CopyEndpoint("source", source, faults),
             CopyEndpoint("backup", self._backup, faults),
+            SimClock(asyncio.get_running_loop().time),
             self._rng,
             lambda message: self._trace.add("backup", "reports", message),
             page_format=self._page_format,
+            batch_format=SimulatedBatches(),
         )
         with suppress(Killed):
-            await copier.back_up()
+            result = await copier.back_up()
+            assert not result.erasure_failure, f"A16: {result.erasure_failure}"
         if self._is_complete:
             self._verify(self._backup, "A16: the backup is damaged")
+            await self._check_erased()
+
+    async def _check_erased(self) -> None:
+        if stored := set(MARK.findall(b"".join(_stored_bytes(self._backup)))):
+            _, records = await _read_all(self._backup, self._page_format, keeps_cut_batches=True)
+            live = b"".join(batch.data for batches in records.values() for batch in batches)
+            left = stored.difference(MARK.findall(live))
+            assert not left, f"A16: the backup has the deleted records {sorted(left)}"
+            self._trace.count("backup searched")
 
     def _verify(self, stores: MemoryStores, message: str) -> None:
         report = verify_stores(stores, self._page_format)
         assert report.is_sound, f"{message}: {report.lines()[0]}"
 
 
+class _ListedBlobs(MemoryBlobStore):
+    def values(self) -> list[bytes]:
+        return list(self._blobs.values())
+
+
 def _empty_stores() -> MemoryStores:
-    return MemoryStores(MemoryOrderStore(), MemoryBlobStore())
+    return MemoryStores(MemoryOrderStore(), _ListedBlobs())
 
 
 def verify_stores(stores: MemoryStores, page_format: PageFormat) -> Report:
@@ -131,10 +160,42 @@ def verify_stores(stores: MemoryStores, page_format: PageFormat) -> Report:
     return report
 
 
+def _stored_bytes(stores: MemoryStores) -> list[bytes]:
+    start = at_once(find_start(stores.order, Slot(-1), Slot(_ALL)))
+    slots = at_once(stores.order.read(start, _ALL))
+    assert not isinstance(slots, Trimmed), "nothing was trimmed since the search"
+    assert isinstance(stores.blobs, _ListedBlobs), "only a backup is searched"
+    return [*slots, *stores.blobs.values()]
+
+
+def _visible(state: State) -> object:
+    """Return what clients can observe of a state, besides its records and group members."""
+    partitions = {
+        name: (
+            part.log_start_offset,
+            part.end_offset,
+            part.producers.known,
+            part.isolation.open_since,
+        )
+        for name, part in state.partitions.items()
+    }
+    groups = {name: (group.committed, group.pending) for name, group in state.groups.items()}
+    documents = {
+        name: document
+        for name, document in state.shared.by_name.items()
+        if not name.startswith((LAST_PASS, AGES_DOCUMENT))
+    }
+    transactions = dict(state.transactions.by_id)
+    return dict(state.topics), partitions, groups, documents, transactions, state.next_producer_id
+
+
 async def _read_all(
-    stores: MemoryStores, page_format: PageFormat
-) -> tuple[bytes, dict[TopicPartition, list[RecordBatch]]]:
-    """Return the digest of the state and all batches, as a newly started node reads them."""
+    stores: MemoryStores, page_format: PageFormat, *, keeps_cut_batches: bool = False
+) -> tuple[object, dict[TopicPartition, list[RecordBatch]]]:
+    """Return the visible state and all batches, as a newly started node reads them.
+
+    By default, this leaves out a batch with deleted records, which a backup stores without them.
+    """
     settings = Settings()
     journal = Journal(stores.order, stores.blobs, settings, page_format)
     reader = new_reader(journal, stores.blobs, settings)
@@ -143,9 +204,10 @@ async def _read_all(
         following = tasks.create_task(journal.run())
         await journal.recovered.wait()
         for name in journal.state.partitions:
-            offset, records[name] = journal.state.log_start_offset(name), []
+            start = offset = journal.state.log_start_offset(name)
+            records[name] = []
             while batches := await reader.fetch(name, offset, _ALL):
-                records[name] += batches
+                records[name] += [b for b in batches if keeps_cut_batches or b.base_offset >= start]
                 offset = Offset(batches[-1].last_offset + 1)
         following.cancel()
-    return digest(journal.state), records
+    return _visible(journal.state), records

@@ -35,6 +35,7 @@ from tidings.errors import Corrupt
 from tidings.ports import BlobStore, OrderStore
 from tidings.simulator.faults.fault_model import FaultModel
 from tidings.simulator.judges.audit import Auditor
+from tidings.simulator.nodes.batches import SimulatedBatches
 from tidings.simulator.nodes.faulty_stores import FaultyOrderStore
 from tidings.simulator.nodes.incarnation import Incarnation
 from tidings.simulator.nodes.network import SimNetwork
@@ -44,7 +45,6 @@ from tidings.simulator.trace import Trace
 from tidings.simulator.world import SimNode, World
 from tidings.stores.maelstrom_kv import MaelstromBlobStore, MaelstromOrderStore
 from tidings.testing.clock import EPOCH_MS
-from tidings.topics.compaction_keys import KeyedBatches
 from tidings.types import Slot, TopicPartition
 
 RECORDS_SHARE: Final = 0.25
@@ -107,24 +107,6 @@ class _AuditedJournal(JournalDesign):
         except Corrupt as error:
             self._auditor.lost.append(str(error))
             raise
-
-
-class SimulatedBatches(KeyedBatches):
-    """A batch format that allows bare numbers, which have no header with a producer id."""
-
-    def is_intact(self, data: bytes | memoryview) -> bool:
-        """See `BatchFormat`. Plain text has no checksum."""
-        return bytes(data).isascii() or super().is_intact(data)
-
-    def is_empty(self, data: bytes) -> bool:
-        """See `BatchFormat`. Plain text is a record."""
-        return not data.isascii() and super().is_empty(data)
-
-    def transaction_of(self, data: bytes) -> int:
-        """See `BatchFormat`. Nodes skip work that needs the producer of a bare number."""
-        if data.isdigit():
-            raise Corrupt("a bare number has no producer")
-        return super().transaction_of(data)
 
 
 class NodeWorld(World[EngineNode]):
