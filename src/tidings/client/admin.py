@@ -154,7 +154,7 @@ async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = Non
         "delete_topics", topic_names=[topic], topics=[reference], timeout=TIMEOUT_MS
     )
     (result,) = response.responses
-    check(f"topic {topic}", result.error_code)
+    check(f"topic {topic}", result.error_code, explain_refused_deletion(result.error_code))
 
 
 async def offsets(

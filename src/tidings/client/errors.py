@@ -28,7 +28,7 @@ class BrokerRefused(Exception):
 
 
 def explain_refused_deletion(code: int) -> str | None:
-    """Return the known reason for an error in a response that has no field for a message."""
+    """Return the known reason for an error in the response to a deletion, which has no message."""
     if code != ErrorCode.invalid_request:
         return None
     return (

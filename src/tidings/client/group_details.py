@@ -9,7 +9,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster, with_retries
-from tidings.client.errors import BrokerRefused, check
+from tidings.client.errors import BrokerRefused, check, explain_refused_deletion
 from tidings.client.share_offsets import SharePosition, move_share_group, share_positions
 from tidings.client.topics import PartitionKey, offsets_of, summaries
 from tidings.errors import InvalidRequest
@@ -361,7 +361,7 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
         response = await coordinator.ask(
             "offset_delete", group_id=group, topics=[{"name": topic, "partitions": partitions}]
         )
-        check(f"group {group}", response.error_code)
+        check(f"group {group}", response.error_code, explain_refused_deletion(response.error_code))
         for partition in response.topics[0].partitions:
             check(f"topic {topic}", partition.error_code)
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 from contextlib import suppress
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -205,6 +206,28 @@ def test_table_writes_pause_when_disk_is_nearly_full() -> None:
             assert TableRetention(world.log, lambda: 0).first(TopicPartition(TOPIC, 0)) is None
             world.order.free_bytes = 10**12
             assert (await world.wait_until_written()).offsets == [3, 0]
+            writer_task.cancel()
+            driver.cancel()
+
+    run(main())
+
+
+def test_table_retention_drops_nothing_in_a_backup(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "DROP_INTERVAL_S", CLEANUP_S)
+    monkeypatch.setattr(writer, "ban_of", lambda _: SimpleNamespace(reason="this is a backup"))
+
+    async def main() -> None:
+        async with asyncio.timeout(DAY_S), asyncio.TaskGroup() as tasks:
+            world = TableWorld(0, tasks)
+            driver = tasks.create_task(world.log.run())
+            await world.create()
+            await world.log.alter_topic(TOPIC, {**CONFIGS, "table.retention": "20s"})
+            await world.produce(0, 3)
+            writer_task = tasks.create_task(world.write("n0", 0, None, None))
+            await world.wait_until_written()
+            await asyncio.sleep(writer.DROP_INTERVAL_S + 1)
+            await world.log.barrier()
+            assert world.states[-1][1].files == 1
             writer_task.cancel()
             driver.cancel()
 

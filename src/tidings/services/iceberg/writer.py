@@ -13,6 +13,7 @@ from typing import Protocol
 
 from tidings.core.table_documents import TableDocument, newest_table
 from tidings.core.topics import Topic
+from tidings.engine.calls.base import ban_of
 from tidings.engine.journal import Jumped
 from tidings.engine.log import Log
 from tidings.errors import TidingsError, UnknownTopicOrPartition
@@ -244,7 +245,7 @@ class Writer:
 
     def _retention_ms(self, topic: Topic) -> int | None:
         retention_ms = self._log.config_of(topic).table_retention_ms
-        return None if retention_ms == UNLIMITED else retention_ms
+        return None if retention_ms == UNLIMITED or ban_of(self._log).reason else retention_ms
 
     def _is_due(self, topic: str, topic_state: Topic, document: TableDocument | None) -> bool:
         if document is not None and not behind(self._log.state, topic, document):
