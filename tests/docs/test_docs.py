@@ -157,6 +157,8 @@ def check_command(words: list[str]) -> None:  # noqa: C901 -- one case for each 
             pass  # These need a cluster and a registry; `make kubernetes` tests the manifests.
         case ["docker", "run", *rest]:
             check_arguments(rest[rest.index("tidings") + 1 :] or ["serve"])  # the image's default
+        case ["psql" | "pg_dump" | "pg_restore", *_]:
+            pass  # test_real_backups.py runs them
         case ["openssl" | "cat" | "printf" | "chmod", *_]:
             pass  # test_security_page.py runs them
         case ["python3", "-m", "venv", "venv", "&&", ".", "venv/bin/activate"]:

@@ -68,7 +68,7 @@ def test_backup_can_be_read_in_every_front_end_which_all_refuse_to_delete(tmp_pa
         run_ok("consume", "orders", "--group", "readers", "--commit", *to)
         for command in (
             ["topics", "delete", "orders", "--yes"],
-            ["topics", "purge", "orders", "--yes"],
+            ["topics", "purge", "orders", "--before=1", "--yes"],
             ["groups", "delete", "readers", "--yes"],
             ["erase"],
         ):

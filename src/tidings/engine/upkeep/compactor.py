@@ -170,10 +170,12 @@ class Compactor:
 
     async def gather_cut_batch(self, name: TopicPartition) -> tuple[Report, Kept]:
         """Move a partition's first batch into an extent, if some of its records are deleted."""
-        partition = self._journal.state.partitions.get(name)
-        entry = await self._reader.entry_at(name, START) if partition else None
-        is_current = partition is self._journal.state.partitions.get(name)
-        if partition is None or entry is None or partition.extents or not is_current:
+        topic = self._journal.state.topics.get(name.topic)
+        entry = await self._reader.entry_at(name, START) if topic else None
+        state = self._journal.state
+        is_same = topic is not None and topic.topic_id in state.topic_ids
+        partition = state.partitions.get(name) if is_same else None
+        if partition is None or entry is None or partition.extents:
             return Report(Outcome.CLEAN), Kept()
         if not entry.base_offset < partition.log_start_offset <= entry.last_offset:
             return Report(Outcome.CLEAN), Kept()
