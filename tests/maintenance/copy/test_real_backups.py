@@ -69,7 +69,7 @@ def test_backup_can_be_read_in_every_front_end_which_all_refuse_to_delete(tmp_pa
         for command in (
             ["topics", "delete", "orders", "--yes"],
             ["topics", "purge", "orders", "--before=1", "--yes"],
-            ["groups", "delete", "readers", "--yes"],
+            ["groups", "delete", "readers"],
             ["erase"],
         ):
             status, output = run(*command, *to)
