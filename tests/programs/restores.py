@@ -241,7 +241,13 @@ def upgrade_from_older_releases(folder: Path, postgres: Server) -> None:
             with serving(stores) as broker:
                 for prefix in ("one", "two", "six", "ten"):
                     records |= fill(broker.address, prefix)
-            assert journal_level(postgres, database) == NEWEST_LEVEL
+
+                def has_newest_level(address: str = broker.address, name: str = database) -> bool:
+                    write(address, "any", 1, topic="levels")
+                    return journal_level(postgres, name) == NEWEST_LEVEL
+
+                # The level rises only after a grace period, in which the old broker may return.
+                wait_until(has_newest_level)
             check_restored(stores, records)
 
 

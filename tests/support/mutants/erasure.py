@@ -30,8 +30,8 @@ ERASURE_MUTANTS = [
     Mutant(
         "a backup keeps deleted records",
         "maintenance/copy/copier.py",
-        "if snapshot.needs_erasure:",
-        "if False:",
+        "if snapshot.needs_erasure and",
+        "if False and",
         ERASURE,
     ),
     Mutant(

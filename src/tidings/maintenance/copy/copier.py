@@ -436,7 +436,8 @@ class Copier:
         async with running(log):
             await with_retries(self._claim.check)
             await with_retries(remove_members, log, self._clock.now_ms())
-            if snapshot.needs_erasure:
+            # Without segments, records stay in the journal, and no store deletes anything.
+            if snapshot.needs_erasure and self._page_format.has_segments:
                 self._report("Erasing the records that the source has deleted.")
                 result = result._replace(erasure_failure=await with_retries(erase, log))
             if snapshot.is_restore:
