@@ -54,7 +54,7 @@ def test_level_7_group_is_amended_and_survives_verify_and_copy(tmp_path: Path) -
         asyncio.run(leave(kafka.bootstrap_servers, members[:4]))
     for command in (
         ["verify", str(folder)],
-        ["copy", "--from", str(folder), "--to", str(copy), "--keep-source"],
+        ["copy", "--from", str(folder), "--to", str(copy), "--yes"],
     ):
         result = CliRunner().invoke(main, command)
         assert result.exit_code == 0, result.output

@@ -6,6 +6,7 @@ from functools import cached_property
 from types import SimpleNamespace
 from typing import Any
 
+from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.write.places import Places
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 
@@ -13,7 +14,8 @@ from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 class ConfiguredLog:
     is_exclusive = True
     _eraser = SimpleNamespace(set_max_lag=lambda _: None, last_pass=None)
-    _parts = SimpleNamespace(executor=SimpleNamespace(workers=SimpleNamespace(eraser=_eraser)))
+    _workers = SimpleNamespace(eraser=_eraser, ban=DeletionBan())
+    _parts = SimpleNamespace(executor=SimpleNamespace(workers=_workers))
 
     @cached_property
     def _topic_defaults(self) -> TopicDefaults:
