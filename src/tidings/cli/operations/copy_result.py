@@ -32,8 +32,9 @@ def _describe_restore(first_start: FirstStart) -> Iterator[str]:
         yield f"The first start deletes up to {counted(count, 'record')} of {topic} by retention."
     if first_start.expired_counts:
         yield (
-            "To keep those that have no retention of their topic's own, start with --retention-ms "
-            "-1 --retention-bytes -1. To read all of them, start a broker on the backup itself."
+            "To turn the default retention off, start with --retention-ms -1 --retention-bytes -1. "
+            "A topic's own configs and dynamic broker configs still apply. To read all records, "
+            "start a broker on the backup itself."
         )
     else:
         yield "No record has passed its retention yet."
