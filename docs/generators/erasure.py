@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tidings.client.erasure_remainders import Remainder
+from tidings.client.erasure_remainders import ERASE_AGAIN, Remainder
 
 _HEAD = "| what stays | what removes it |\n|---|---|\n"
 
@@ -14,5 +14,6 @@ def page() -> str:
 
 
 def _row(remainder: Remainder) -> str:
-    what, remedy = remainder.what.format(topic="TOPIC", time="TIME"), remainder.remedy
+    what = remainder.what.format(topic="TOPIC", time="TIME")
+    remedy = remainder.remedy.format(again=ERASE_AGAIN)
     return f"| {what}. | {remedy[0].upper()}{remedy[1:]}. |\n"

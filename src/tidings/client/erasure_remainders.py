@@ -1,37 +1,42 @@
 """What an erasure pass leaves, and what removes it. The guide's table is generated from this."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 
 from tidings.protocol.erasure import ErasureStatus, KeptInTopic, StoreKind
 
+ERASE_AGAIN = "erase again"
+
 
 class Remainder(Enum):
-    """Something that may still hold deleted records. The texts may name a `topic` and a `time`."""
+    """Something that may still hold deleted records. The texts may name a `topic` and a `time`.
+
+    In a remedy, `again` stands for the repetition of the command that has run the pass.
+    """
 
     YOUNG_VALUES = (
         "In {topic}, `min.compaction.lag.ms` keeps replaced values until {time}",
-        "erase again after that",
+        "{again} after that",
     )
     TOMBSTONES = (
         "In {topic}, `delete.retention.ms` keeps deleted keys until {time}",
-        "erase again after that",
+        "{again} after that",
     )
     OPEN_TRANSACTION = (
         "In {topic}, an open transaction keeps replaced values or purged records",
-        "erase again when it has ended",
+        "{again} when it has ended",
     )
     HELD_VALUES = (
         "In {topic}, a table or a share group still needs replaced values",
-        "erase again when it catches up",
+        "{again} when it catches up",
     )
     OPAQUE_BATCH = (
         "In {topic}, purged records share a batch that cannot be decoded with live ones",
-        "purge the rest of that batch, and erase again",
+        "purge the rest of that batch, and {again}",
     )
     OLDER_BROKER = (
         "A broker before 0.8.0 leaves purged records that share a batch with a live one",
-        "erase again after the upgrade",
+        "{again} after the upgrade",
     )
     TABLE = (
         "The Iceberg table of {topic} keeps its rows of purged, expired and replaced records",
@@ -75,9 +80,10 @@ class Remainder(Enum):
     def __init__(self, what: str, remedy: str) -> None:
         self.what, self.remedy = what, remedy
 
-    def sentence(self, topic: str = "", time: str = "") -> str:
+    def sentence(self, topic: str = "", time: str = "", again: str = ERASE_AGAIN) -> str:
         """Return what stays, and what removes it."""
-        return f"{self.what.format(topic=topic, time=time)}; {self.remedy}.".replace("`", "")
+        text = f"{self.what}; {self.remedy}.".replace("`", "")
+        return text.format(topic=topic, time=time, again=again)
 
 
 _OF_STORE: dict[StoreKind, Remainder] = {
@@ -89,8 +95,7 @@ _OF_STORE: dict[StoreKind, Remainder] = {
 
 def remainders(status: ErasureStatus, time_of: Callable[[int], str]) -> Iterator[str]:
     """Describe what a finished pass has left. `time_of` formats Unix milliseconds."""
-    for topic, kept in sorted(status.kept.items()):
-        yield from _in_topic(topic or "further topics", kept, time_of)
+    yield from kept_in_topics(status.kept, time_of)
     if not status.covers_cut_batches:
         yield Remainder.OLDER_BROKER.sentence()
     # Whatever an older broker does not report may apply.
@@ -108,14 +113,19 @@ def remainders(status: ErasureStatus, time_of: Callable[[int], str]) -> Iterator
     yield Remainder.BACKUPS.sentence()
 
 
-def _in_topic(topic: str, kept: KeptInTopic, time_of: Callable[[int], str]) -> Iterator[str]:
-    if kept.values_until_ms:
-        yield Remainder.YOUNG_VALUES.sentence(topic, time_of(kept.values_until_ms))
-    if kept.keys_until_ms:
-        yield Remainder.TOMBSTONES.sentence(topic, time_of(kept.keys_until_ms))
-    if kept.has_open_transaction:
-        yield Remainder.OPEN_TRANSACTION.sentence(topic)
-    if kept.has_lagging_table:
-        yield Remainder.HELD_VALUES.sentence(topic)
-    if kept.has_opaque_batch:
-        yield Remainder.OPAQUE_BATCH.sentence(topic)
+def kept_in_topics(
+    by_topic: Mapping[str, KeptInTopic], time_of: Callable[[int], str], again: str = ERASE_AGAIN
+) -> Iterator[str]:
+    """Describe what a pass had to leave in topics. The empty name stands for further topics."""
+    for name, kept in sorted(by_topic.items()):
+        topic = name or "further topics"
+        if kept.values_until_ms:
+            yield Remainder.YOUNG_VALUES.sentence(topic, time_of(kept.values_until_ms), again)
+        if kept.keys_until_ms:
+            yield Remainder.TOMBSTONES.sentence(topic, time_of(kept.keys_until_ms), again)
+        if kept.has_open_transaction:
+            yield Remainder.OPEN_TRANSACTION.sentence(topic, again=again)
+        if kept.has_lagging_table:
+            yield Remainder.HELD_VALUES.sentence(topic, again=again)
+        if kept.has_opaque_batch:
+            yield Remainder.OPAQUE_BATCH.sentence(topic, again=again)

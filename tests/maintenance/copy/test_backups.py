@@ -11,6 +11,7 @@ from tests.support.engine.compacted_topic import EAGER_COMPACTION, batch_of, rea
 from tests.support.engine.erasure import mark, marks_in
 from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
+from tidings.cli.operations.copy_result import describe_result
 from tidings.core.membership.document import (
     ConsumerGroupDocument,
     ConsumerMemberDocument,
@@ -28,11 +29,14 @@ from tidings.deployment.stored_retention import (
     decode_retention,
     encode_retention,
 )
-from tidings.errors import InvalidRequest
-from tidings.maintenance.copy import copier
+from tidings.engine.upkeep.erasure_pass import Progress
+from tidings.errors import InvalidRequest, Unavailable
+from tidings.maintenance.copy import copier, finishing
 from tidings.maintenance.copy.claim import decode_mark
 from tidings.maintenance.copy.copier import Copier
 from tidings.maintenance.copy.finishing import FirstStart
+from tidings.ports import Unsettled
+from tidings.protocol.batches.record_batch import read_header, rewritten
 from tidings.simulator.faults.copy_faults import CopyEndpoint, CopyFaults, MemoryStores
 from tidings.stores.transfer import CELL
 from tidings.testing.clock import SimClock
@@ -194,7 +198,7 @@ async def test_backup_keeps_a_held_format_level():
 @on_virtual_time
 async def test_backup_whose_pass_fails_stays_closed_unless_it_is_not_strict(monkeypatch):
     async def fail(_log):
-        return "a blob cannot be deleted"
+        return Progress(0, 0, failure="a blob cannot be deleted")
 
     monkeypatch.setattr(copier, "erase", fail)
     source, backup = await live_data(), new_memory()
@@ -202,3 +206,51 @@ async def test_backup_whose_pass_fails_stays_closed_unless_it_is_not_strict(monk
         result = await new_copier(source, backup).back_up(is_strict=is_strict)
         assert result.erasure_failure == "a blob cannot be deleted"
         assert (decode_mark(await backup.order.read_cell(CELL)) is not None) == is_strict
+
+
+@on_virtual_time
+async def test_backup_names_the_purged_records_that_it_has_to_keep():
+    source, whole = new_memory(), batch_of([(b"key", mark("orders", n)) for n in range(3)])
+    async with working_broker(source) as broker:
+        await broker.log.create_topic("orders", configs={"retention.ms": "-1"})
+        # The records are not what the codec in the header says.
+        opaque = rewritten(whole, read_header(whole), attributes=1, max_timestamp_ms=0)
+        await broker.log.append(ORDERS, opaque, 3)
+        await broker.log.delete_records(ORDERS, 1)
+    backup, result = await copy_of(source)
+    assert 0 in stored(backup, "orders")
+    assert (
+        "In orders, purged records share a batch that cannot be decoded with live ones; purge the "
+        "rest of that batch, and make a new backup."
+    ) in describe_result(result, "backup", keeps_source=True)
+
+
+@pytest.mark.parametrize("method", ["blobs.put", "order.append", "order.trim"])
+@on_virtual_time
+async def test_backup_stops_if_its_destination_fails_during_the_pass_and_resumes(
+    method, monkeypatch
+):
+    source, backup = await live_data(), new_memory()
+    store, name = method.split(".")
+
+    async def fail(*_, **__):
+        if name == "append":
+            return Unsettled("the disk is full")
+        raise Unavailable("the disk is full")
+
+    async def erase_on_a_full_disk(log):
+        patch.setattr(getattr(backup, store), name, fail)
+        return await finishing.erase(log)
+
+    with (
+        monkeypatch.context() as patch,
+        pytest.RaisesGroup(
+            pytest.RaisesExc(Unavailable, match="disk is full. Run the same command"),
+            flatten_subgroups=True,
+        ),
+    ):
+        patch.setattr(copier, "erase", erase_on_a_full_disk)
+        async with asyncio.timeout(HOUR_S):
+            await new_copier(source, backup).back_up()
+    assert not (await new_copier(source, backup).back_up()).erasure_failure
+    assert (stored(backup, "gone"), stored(backup, "orders")) == (set(), {2, 3, 4})

@@ -32,7 +32,7 @@ from tidings.client.quotas import change_quota, quotas
 from tidings.client.share_offsets import move_share_group
 from tidings.deployment.standalone import new_memory
 from tidings.errors import Corrupt, Fenced, InvalidRequest, Unavailable
-from tidings.maintenance.copy.destination_log import new_log, running
+from tidings.maintenance.copy.destination_log import running_log
 from tidings.maintenance.kafka_copy import copier, metadata, records
 from tidings.maintenance.kafka_copy.batches import fillers
 from tidings.maintenance.kafka_copy.snapshot import Diverged
@@ -441,7 +441,7 @@ async def test_expired_records_are_copied_with_a_warning():
         await asyncio.sleep(1)
         account = await copy.run(broker, lambda: True)
     assert any("orders are beyond their retention" in line for line in account.lines())
-    async with running(new_log(copy, broker.clock, Random(9))) as log:
+    async with running_log(copy, broker.clock, Random(9)) as log:
         assert log.state.log_start_offset(ORDERS) == 0
 
 

@@ -3,9 +3,13 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
+from msgspec.structs import asdict
+
+from tidings.client.erasure_remainders import kept_in_topics
 from tidings.inputs.quantities import counted
 from tidings.maintenance.copy.copier import Result
 from tidings.maintenance.copy.finishing import FirstStart
+from tidings.protocol.erasure import KeptInTopic
 
 
 def describe_result(result: Result, place: str, *, keeps_source: bool) -> Iterator[str]:
@@ -17,13 +21,19 @@ def describe_result(result: Result, place: str, *, keeps_source: bool) -> Iterat
         yield f"{moved} has moved to {place}. Brokers can now start there."
     if result.erasure_failure:
         yield f"Deleted records may remain in it: {result.erasure_failure}."
+    kept = {topic: KeptInTopic(**asdict(each)) for topic, each in result.kept.items()}
+    yield from kept_in_topics(kept, _time_of, again="make a new backup")
     if result.first_start:
         yield from _describe_restore(result.first_start)
     elif keeps_source:
         yield "It is a backup: brokers delete nothing there. To restore it, copy it again."
         if result.earlier_snapshot_ms is not None:
-            time = datetime.fromtimestamp(result.earlier_snapshot_ms // 1000, UTC)
-            yield f"It has the data of {time:%Y-%m-%d %H:%M:%S} UTC, from the interrupted run."
+            time = _time_of(result.earlier_snapshot_ms)
+            yield f"It has the data of {time}, from the interrupted run."
+
+
+def _time_of(time_ms: int) -> str:
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
 def _describe_restore(first_start: FirstStart) -> Iterator[str]:

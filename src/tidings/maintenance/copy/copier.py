@@ -19,8 +19,9 @@ docs/decisions/0037-copying.md gives the reasons.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from random import Random
+from types import MappingProxyType
 from typing import NamedTuple
 
 import msgspec
@@ -37,9 +38,9 @@ from tidings.deployment.stored_retention import (
     decode_retention,
     encode_retention,
 )
-from tidings.engine.calls.base import ban_of
 from tidings.engine.journal import CHECKPOINT_CELL
 from tidings.engine.upkeep.batch_format import BatchFormat
+from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.errors import Conflict, Corrupt, InvalidRequest, Unavailable
 from tidings.maintenance.copy.blobs import BlobCopier, Failures
 from tidings.maintenance.copy.claim import (
@@ -50,7 +51,7 @@ from tidings.maintenance.copy.claim import (
     decode_mark,
     random_id,
 )
-from tidings.maintenance.copy.destination_log import new_log, running
+from tidings.maintenance.copy.destination_log import running_log
 from tidings.maintenance.copy.finishing import (
     FirstStart,
     erase,
@@ -95,6 +96,8 @@ class Result(NamedTuple):
     """Whether the source lost data so late that a move could only go on without it."""
     erasure_failure: str = ""
     """Why deleted records may remain in a snapshot."""
+    kept: Mapping[str, Kept] = MappingProxyType({})
+    """By topic, the deleted records that the pass on a snapshot had to leave."""
     first_start: FirstStart | None = None
     """Set for a restore."""
     earlier_snapshot_ms: int | None = None
@@ -423,7 +426,7 @@ class Copier:
 
     async def _prepare(self, snapshot: Snapshot, result: Result) -> Result:
         destination = self._destination
-        log = new_log(
+        async with running_log(
             destination,
             self._clock,
             self._rng,
@@ -431,15 +434,15 @@ class Copier:
             # The version that wrote the source must still be able to open its backup.
             level=BASE_LEVEL,
             batch_format=self._batch_format,
-        )
-        ban_of(log).reason = "a copy deletes nothing"
-        async with running(log):
+            ban="a copy deletes nothing",
+        ) as log:
             await with_retries(self._claim.check)
             await with_retries(remove_members, log, self._clock.now_ms())
             # Without segments, records stay in the journal, and no store deletes anything.
             if snapshot.needs_erasure and self._page_format.has_segments:
                 self._report("Erasing the records that the source has deleted.")
-                result = result._replace(erasure_failure=await with_retries(erase, log))
+                erased = await with_retries(erase, log)
+                result = result._replace(erasure_failure=erased.failure, kept=erased.kept)
             if snapshot.is_restore:
                 first_start = await with_retries(foresee_first_start, log, destination.order)
                 result = result._replace(first_start=first_start)

@@ -19,6 +19,7 @@ from tidings.deployment.stored_retention import (
 )
 from tidings.engine.calls.base import eraser_of
 from tidings.engine.log import Log
+from tidings.engine.upkeep.erasure_pass import Progress
 from tidings.errors import Corrupt
 from tidings.kafka.groups.live_groups import document_of
 from tidings.maintenance.copy.destination_log import concurrently
@@ -54,15 +55,15 @@ async def remove_members(log: Log, now_ms: int) -> None:
     await concurrently(log.state.groups, empty)
 
 
-async def erase(log: Log) -> str:
-    """Run an erasure pass. Return why deleted records may remain, or an empty string."""
+async def erase(log: Log) -> Progress:
+    """Run an erasure pass. The result says which deleted records remain, and why."""
     eraser = eraser_of(log)
     await eraser.request()
     request = eraser.newest_request
     while True:
         progress, has_ended = eraser.progress_of(request)
         if progress and has_ended:
-            return progress.failure
+            return progress
         await asyncio.sleep(POLL_S)
 
 

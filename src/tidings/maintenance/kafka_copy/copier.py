@@ -34,7 +34,7 @@ from tidings.maintenance.copy.claim import (
     decode_mark,
     random_id,
 )
-from tidings.maintenance.copy.destination_log import new_log, running
+from tidings.maintenance.copy.destination_log import running_log
 from tidings.maintenance.copy.stores import Destination, check_ranged_reads, set_cell, with_retries
 from tidings.maintenance.kafka_copy import metadata
 from tidings.maintenance.kafka_copy.account import Account
@@ -170,7 +170,7 @@ class KafkaCopier:
         await self._begin(is_move=operator is not None)
         await self._with_retries(self._prepare)
         while True:
-            async with running(new_log(self._destination, self._clock, self._rng)) as log:
+            async with running_log(self._destination, self._clock, self._rng) as log:
                 groups = self._source.groups
                 groups.seen = metadata.stored_groups(log) | groups.seen
                 records = self._record_copier(log)
@@ -182,7 +182,7 @@ class KafkaCopier:
                 else:
                     snapshot = await self._follow(log, copy_round, operator)
                 await self._with_retries(partial(self._complete, log, records, snapshot))
-            async with running(new_log(self._destination, self._clock, self._rng)) as log:
+            async with running_log(self._destination, self._clock, self._rng) as log:
                 metadata.compare(log, snapshot)
                 review = partial(self._review, log, snapshot, is_final=True)
                 current, account = await self._with_retries(review)
