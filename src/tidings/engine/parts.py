@@ -67,7 +67,7 @@ class Parts:
         self.gossip = Gossip(
             incarnation, peers, journal, self.blob_gossip, preference=preference, settings=settings
         )
-        blob_writer = BlobWriter(blobs, settings)
+        blob_writer = BlobWriter(blobs, settings, journal.barrier)
 
         def lane(name: str) -> Lane:
             return Lane(

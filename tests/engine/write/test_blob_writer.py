@@ -12,12 +12,14 @@ from tidings.engine.retries import Retries, RetryingBlobStore
 from tidings.engine.settings import MIB, Settings
 from tidings.engine.write.blob_writer import URGENT_ATTEMPTS_MAX, BlobWriter, NotStored
 from tidings.engine.write.link import STALL_S_MIN
+from tidings.errors import Corrupt
+from tidings.stores.memory import MemoryBlobStore
 
 HEDGING = Settings(hedges_uploads=True)
 
 
-def writer_of(blobs, settings):
-    return BlobWriter(RetryingBlobStore(blobs, Retries(settings, Random(1))), settings)
+def writer_of(blobs, settings, barrier=lambda: asyncio.sleep(0)):
+    return BlobWriter(RetryingBlobStore(blobs, Retries(settings, Random(1))), settings, barrier)
 
 
 async def timed_put(writer, size_bytes=1000, *, is_urgent=False):
@@ -139,3 +141,15 @@ async def test_slow_put_succeeds_once_the_timeout_has_grown():
     for _ in range(3):
         await timed_put(writer, MIB)
     assert blobs.sent_bytes == 3 * MIB
+
+
+@on_virtual_time
+async def test_unused_blob_stays_if_the_order_store_has_gone_back():
+    async def barrier():
+        raise Corrupt("the store was rolled back")
+
+    blobs = MemoryBlobStore()
+    await blobs.put("unused", b"records")
+    with pytest.raises(Corrupt):
+        await writer_of(blobs, Settings(), barrier).delete("unused")
+    assert await blobs.get("unused") == b"records"

@@ -92,7 +92,7 @@ class Upkeep:
         self._journal = journal
         self._blobs = blobs
         # Segments take longer than data blobs, so their puts are timed separately.
-        self._writer = BlobWriter(blobs, settings)
+        self._writer = BlobWriter(blobs, settings, journal.barrier)
         self._page_blobs = PageBlobs(journal, blobs, settings)
         self._builder = PageBuilder(journal)
         self._executor = executor

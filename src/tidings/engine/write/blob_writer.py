@@ -45,8 +45,11 @@ class NotStored(Unavailable):
 class BlobWriter:
     """Writes one kind of a node's blobs, and learns how long their puts take."""
 
-    def __init__(self, blobs: RetryingBlobStore, settings: Settings) -> None:
+    def __init__(
+        self, blobs: RetryingBlobStore, settings: Settings, barrier: Callable[[], Awaitable[None]]
+    ) -> None:
         self._blobs = blobs
+        self._barrier = barrier
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._stalls = OutageLog(logger, "gave up on blob uploads", "uploads complete again")
@@ -104,6 +107,9 @@ class BlobWriter:
         In an outage, the blob is deleted later.
         """
         try:
+            # If the order store has gone back, an append that was still on its way may have
+            # named the blob.
+            await self._barrier()
             await self._blobs.delete(name)
         except Unavailable as error:
             self._failed_deletions.note_failure(error)
