@@ -104,7 +104,7 @@ format: setup
 	$(BIN)/ruff format .
 	$(BIN)/python -m tests.programs.biome check --write
 
-generated: setup  ## Regenerate the reference pages and the command-line help.
+generated: setup  ## Regenerate the reference pages, the command-line help and the types of messages.
 	$(BIN)/python -m docs.generators
 
 docs: generated  ## Build the documentation site. A broken link is an error.

@@ -1,8 +1,17 @@
-"""Generates the reference pages and the command-line help from the source: `make generated`."""
+"""Generates the reference pages, the command-line help and the message types: `make generated`."""
 
 from collections.abc import Callable
 
-from docs.generators import apis, configs, erasure, outline, settings, store_checks, structures
+from docs.generators import (
+    apis,
+    configs,
+    erasure,
+    messages,
+    outline,
+    settings,
+    store_checks,
+    structures,
+)
 
 GENERATED_FILES: dict[str, Callable[[], str]] = {
     "docs/guides/erasing.md": erasure.page,
@@ -12,5 +21,7 @@ GENERATED_FILES: dict[str, Callable[[], str]] = {
     "docs/reference/store-checks.md": store_checks.page,
     "docs/stored-structures.md": structures.page,
     "src/tidings/cli/outline.json": outline.outline_text,
+    "src/tidings/client/messages.pyi": messages.client_stub,
+    "src/tidings/kafka/messages.pyi": messages.broker_stub,
 }
 """The function that returns each file's content, by its path in the checkout."""
