@@ -15,7 +15,7 @@ from tests.support.engine.compacted_topic import (
 )
 from tests.support.engine.single_node import A, running
 from tests.support.virtual_time import on_virtual_time
-from tidings.engine.upkeep.retention import EMPTY_BATCH_BYTES
+from tidings.engine.upkeep.due import EMPTY_BATCH_BYTES
 from tidings.protocol.batches.compression import DECOMPRESSED_BYTES_MAX
 from tidings.protocol.batches.gaps import empty_batch
 from tidings.protocol.batches.record_batch import Compression

@@ -20,10 +20,9 @@ SHORT = FreeSpace(700, 800, is_short=True)
 NEVER = 10**6
 
 
-def planned(purpose, state):
-    situation = Situation(
-        0, 0.0, AMPLE, Findings(), SETTINGS, TopicDefaults({"retention.ms": "-1"})
-    )
+def planned(purpose, state, retention_ms="-1", **fields):
+    defaults = TopicDefaults({"retention.ms": retention_ms})
+    situation = Situation(0, 0.0, AMPLE, Findings(), SETTINGS, defaults, **fields)
     return list(run_steps(plan(purpose, state, situation)).jobs)
 
 
@@ -38,6 +37,11 @@ def test_changes_wait_for_a_timer_only_while_there_is_space():
     assert not woken_by(Event.CONFIGS_CHANGED, TIGHT)
     for event in Event.CONFIGS_CHANGED, Event.DISK_FILLED, Event.COLLECTION_TIMER:
         assert {Purpose.RETENTION, Purpose.COMPACTION} <= set(woken_by(event, SHORT))
+
+
+def test_padding_waits_for_a_round_that_collects_nothing():
+    assert Purpose.PADDING not in woken_by(Event.GARBAGE_COLLECTED, SHORT)
+    assert Purpose.PADDING in woken_by(Event.NOTHING_COLLECTED, AMPLE)
 
 
 def test_copy_may_use_more_of_the_reserve_the_sooner_it_frees_space():
@@ -63,5 +67,7 @@ async def test_only_topics_with_work_get_jobs_and_the_largest_excess_comes_first
     search, *expiries = planned(Purpose.RETENTION, log.state)
     assert [job.partition.topic for job in expiries] == ["large-excess", "small-excess", "by-age"]
     assert search.partitions == tuple(job.partition for job in expiries)
+    assert len(planned(Purpose.RETENTION, log.state, "1000")) == 1 + 5
+    assert len(planned(Purpose.RETENTION, log.state, "1000", applies_defaults=False)) == 1 + 3
     compacted = jobs.CompactPartition(TopicPartition("compacted", 0))
     assert planned(Purpose.COMPACTION, log.state) == [compacted]

@@ -2,7 +2,8 @@
 
 Start with `planner`, which says what runs next, and why.
 
-- `planner` turns the state, the `free_space` and the node's `findings` into `jobs`.
+- `planner` turns the state, the `free_space` and the node's `findings` into `jobs`. `due` has the
+  rules for retention and compaction.
 - `executor` runs them from a `backlog` for each purpose. `schedule` times the regular scans, and
   `copier` admits every copy of live records.
 - `workers` maps each job to its code: `retention`; `releases` and `dead_sections`, which finds

@@ -27,10 +27,11 @@ from tidings.engine.settings import Settings
 from tidings.engine.upkeep.batch_format import BatchFormat, Expiry
 from tidings.engine.upkeep.compaction import Compaction, CompactionPlan, NoRoom
 from tidings.engine.upkeep.copier import Copier
+from tidings.engine.upkeep.due import FOREVER_MS, CompactionDue, compaction_due, dirty_share
 from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.engine.upkeep.findings import Findings, Horizons
 from tidings.engine.upkeep.jobs import CompactFully, Outcome, Report
-from tidings.engine.upkeep.planner import FOREVER_MS, dirty_share, joined_extents, sparse_tree
+from tidings.engine.upkeep.planner import joined_extents, sparse_tree
 from tidings.errors import Unavailable
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 from tidings.ports import Clock
@@ -79,9 +80,9 @@ class Compactor:
         self._topic_defaults = topic_defaults
         self._format = batch_format
         self._settings = settings
-        # Spares the index reads of candidates whose records wait for days.
+        # Records may stay too new for days, and this spares their index reads in every round.
         self._active: dict[TopicPartition, _ActiveSegment] = {}
-        # Spares reading all records again while the same range still does not fit.
+        # While the same range still does not fit on the disk, its records are not read again.
         self._refused: dict[TopicPartition, tuple[Hashable, NoRoom]] = {}
         # See `Log.hold_records`.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
@@ -132,7 +133,7 @@ class Compactor:
         report = await self._compact(plan, findings)
         if report.outcome is Outcome.WAITING:
             raise Unavailable(f"{plan.name} keeps changing while it is compacted")
-        # Its tombstones may expire at once.
+        # The job runs again, because the new extent's tombstones may expire at once.
         return Report(Outcome.MORE)
 
     async def expire_tombstones(self, name: TopicPartition, findings: Findings) -> Report:
@@ -232,7 +233,7 @@ class Compactor:
         try:
             return Report(await self._compaction(plan, self._format, findings.horizons).run())
         except NoRoom as error:
-            # Without its traceback, which refers to all keys.
+            # The error is copied without its traceback, which would keep all keys in memory.
             self._refused[plan.name] = version, NoRoom(plan.name, error.size_bytes, error.gain)
             raise
 
@@ -262,11 +263,12 @@ class Compactor:
         if end <= dirty:
             return None
         end_bytes = await self._reader.bytes_before(name, end)
-        if dirty_share(target.partition, end_bytes) <= config.min_cleanable_dirty_ratio:
+        due = compaction_due(config, dirty_share(target.partition, end_bytes))
+        if due is CompactionDue.IF_LATE:
             late_ms = target.now_ms - config.max_compaction_lag_ms
             if await self._first_after(name, dirty, Offset(dirty + 1), late_ms) == dirty:
                 return None
-        return plan.up_to(end)
+        return None if due is CompactionDue.NO else plan.up_to(end)
 
     def _before_hold(self, name: TopicPartition, dirty: Offset, end: Offset) -> Offset:
         """Do not compact away records that a table or a share group still needs."""

@@ -24,7 +24,7 @@ from tidings.engine.upkeep.delete_delay import LOOKUP_S, DeleteDelay
 from tidings.engine.upkeep.erasure_pass import Stage
 from tidings.engine.upkeep.garbage import combined
 from tidings.engine.upkeep.jobs import Job, Outcome, Purpose, Report
-from tidings.engine.upkeep.planner import Event, Plan, Situation, Track
+from tidings.engine.upkeep.planner import Collected, Event, Plan, Situation, Track
 from tidings.engine.upkeep.retention import log_deletions
 from tidings.engine.upkeep.schedule import Schedule
 from tidings.engine.upkeep.workers import Workers
@@ -83,9 +83,14 @@ class _Agenda:
         self.has_advanced = False
         """Whether a job of the current plan has made progress."""
         self._wakeup = wakeup
-        # Set when the next plan, and the current one, has been carried out.
+        # These events are set when the next plan, and the current one, has been carried out.
         self._next_done = asyncio.Event()
         self._done: asyncio.Event | None = None
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether the last plan has left nothing to do, now or in a moment."""
+        return self.plan.is_final and not self.has_advanced
 
     def request(self, due_s: float = -math.inf) -> asyncio.Event:
         """Ask for a plan, and return an event that is set when its jobs have ended."""
@@ -106,6 +111,7 @@ class _Agenda:
 
     def restart(self) -> None:
         """Drop the current plan, if there is one, and ask for another."""
+        self.plan = Plan()
         if self._done is not None:
             self.end()
             self.request()
@@ -189,12 +195,13 @@ class Executor:
             event: Schedule(preference, interval_s, is_alone=journal.store.is_exclusive)
             for event, interval_s in intervals_s.items()
         }
-        # Set after the first round of each timer.
+        # Each event is set after the first round of its timer, which `tidied` waits for.
         self._has_looked = {event: asyncio.Event() for event in self._schedules}
         self._started_s = math.inf
-        # The operations that record the jobs since the last submission.
+        # These operations record finished jobs. They wait here, so that one entry takes many.
         self._unrecorded: list[entry.Operation] = []
         self._has_more_to_release = False
+        self._collected = Collected.NOTHING
         self._space_waiter_count = 0
         self._logged_problem = ""
         self._pass_ended = asyncio.Event()
@@ -228,6 +235,7 @@ class Executor:
 
     def _observe_jump(self) -> None:
         self._unrecorded.clear()
+        self._collected = Collected.NOTHING
         for agenda in self._agendas.values():
             agenda.restart()
 
@@ -260,7 +268,7 @@ class Executor:
             await schedule.next()
             done = self.wake(event)
             if event is Event.COLLECTION_TIMER:
-                # Its other purposes may take long, and continue by themselves.
+                # The timer waits only for this purpose, because the others may take long.
                 done = [self._agendas[Purpose.GARBAGE].request()]
             for each in done:
                 await each.wait()
@@ -300,7 +308,7 @@ class Executor:
                         self._agendas[Purpose.RELEASE].request()
                         await self._collect()
                         await reclaiming.request().wait()
-                        if self.workers.findings.is_settled:
+                        if reclaiming.is_settled:
                             return
                         await asyncio.sleep(LOOKUP_S / 4)
         finally:
@@ -331,8 +339,9 @@ class Executor:
         agenda = self._agendas[purpose]
         try:
             if not agenda.backlog.jobs:
+                previous = agenda.plan
                 agenda.begin()
-                agenda.plan = await self._plan(purpose)
+                agenda.plan = await self._plan(purpose, previous)
                 agenda.backlog.fill(agenda.plan.jobs, agenda.plan.count_max)
             await self._run_jobs(purpose, agenda)
         except TidingsError as error:
@@ -350,13 +359,14 @@ class Executor:
             self._follow_up(purpose, agenda)
             agenda.end()
 
-    async def _plan(self, purpose: Purpose) -> Plan:
+    async def _plan(self, purpose: Purpose, previous: Plan) -> Plan:
         if not self.workers.supports(purpose):
             return Plan()
         await self.workers.look(purpose, is_space_awaited=self._space_waiter_count > 0)
-        return await with_pauses(planner.plan(purpose, self._journal.state, self._situation()))
+        situation = self._situation(previous)
+        return await with_pauses(planner.plan(purpose, self._journal.state, situation))
 
-    def _situation(self) -> Situation:
+    def _situation(self, previous: Plan) -> Situation:
         now_s, eraser = self._loop.time(), self.workers.eraser
         # The first round applies only the limits that a topic sets itself, so that opening old data
         # with other defaults does not delete it immediately.
@@ -374,6 +384,8 @@ class Executor:
             sole_incarnation=self._sole_incarnation,
             is_pass_due=eraser.is_due,
             erasure=eraser.current,
+            collected=self._collected,
+            previous_jobs=previous.jobs,
         )
 
     async def _run_jobs(self, purpose: Purpose, agenda: _Agenda) -> None:
@@ -418,10 +430,10 @@ class Executor:
         if purpose is Purpose.RELEASE:
             self._has_more_to_release = True
         elif purpose is Purpose.RECLAIMING:
-            # It still has the best yield.
+            # The job runs again first, because its target still has the best yield.
             agenda.backlog.jobs.appendleft(job)
         elif isinstance(job, jobs.CompactPartition):
-            # It may never catch up, so the next plan must include the other partitions.
+            # The job may never catch up, so the next plan must include the other partitions.
             agenda.request()
         else:
             agenda.backlog.jobs.append(job)
@@ -429,7 +441,7 @@ class Executor:
     def _follow_up(self, purpose: Purpose, agenda: _Agenda) -> None:
         """Decide what follows a plan whose jobs have ended."""
         if purpose is Purpose.GARBAGE:
-            self.wake(Event.GARBAGE_COLLECTED)
+            self.wake(Event.GARBAGE_COLLECTED if self._collected else Event.NOTHING_COLLECTED)
         elif purpose is Purpose.RECLAIMING:
             self._follow_reclaiming(agenda)
         elif purpose is Purpose.ERASURE:
@@ -444,8 +456,6 @@ class Executor:
 
     def _follow_reclaiming(self, agenda: _Agenda) -> None:
         findings, plan = self.workers.findings, agenda.plan
-        findings.is_settled = plan.is_final and not agenda.has_advanced
-        findings.has_just_located = any(isinstance(job, jobs.LocateStarts) for job in plan.jobs)
         if agenda.has_advanced:
             agenda.request()
             return
@@ -474,10 +484,12 @@ class Executor:
 
     async def _record_collection(self, agenda: _Agenda) -> None:
         """Submit the releases and deletions, and continue at once if they were cut short."""
-        findings, releasing = self.workers.findings, self._agendas[Purpose.RELEASE]
+        releasing = self._agendas[Purpose.RELEASE]
         operations, self._unrecorded = combined(self._unrecorded), []
         has_more, self._has_more_to_release = self._has_more_to_release, False
-        findings.is_collecting, has_released = bool(operations), False
+        collected, has_released = Collected.SOMETHING if operations else Collected.NOTHING, False
+        # The other tracks plan during the submission, and must not take releasing for finished.
+        self._collected = collected and max(collected, self._collected)
         # The delete delay may have changed by the next turn, so that needs a new plan.
         is_cut_short = bool(agenda.backlog.jobs) and agenda.has_advanced
         agenda.backlog.jobs.clear()
@@ -492,14 +504,15 @@ class Executor:
                 )
         except TidingsError as error:
             logger.warning("could not record deletions yet: %s", error)
-            findings.is_releasing = False
+            self._collected = collected
             return
-        findings.is_releasing = has_released and (has_more or bool(releasing.backlog.jobs))
+        is_releasing = has_released and (has_more or releasing.backlog.jobs)
+        self._collected = Collected.A_PART if is_releasing else collected
         if has_more and has_released:
             releasing.request()
         if is_cut_short:
             agenda.request()
-        if findings.is_collecting:
+        if collected:
             # The delay of the pages that have just died begins now, rather than in the next round.
             self.workers.look_at_garbage()
             self.wake(Event.GARBAGE_CHANGED, CHANGE_DELAY_SHARE * self._settings.collect_interval_s)

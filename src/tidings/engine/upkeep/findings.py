@@ -67,13 +67,7 @@ class Findings:
     def __init__(self) -> None:
         self.due_garbage: Mapping[Job, None] = {}
         """The garbage whose delete delay has ended."""
-        self.is_collecting = False
-        """Whether the last round has released or deleted anything, so that more may follow."""
-        self.is_releasing = False
-        """Whether the last round has left dead sections for the next one."""
         self.live_sections: dict[TopicPartition, LiveSection] = {}
-        self.is_settled = False
-        """Whether reclaiming has found nothing more to free."""
         self.is_recovering = False
         """Whether space was needed, and has been tight since."""
         self.purgeable_offsets: Mapping[TopicPartition, Offset] = {}
@@ -81,8 +75,7 @@ class Findings:
         self.has_recent_compactions = False
         """Whether such an offset is left out, because lookups may still need the batches."""
         self.prefixes: dict[LiveStart, DeadPrefix | None] = {}
-        """None for a start that could not be located."""
-        self.has_just_located = False
+        """The dead batches before each start, or None if the start could not be located."""
         self.page_attempts: dict[int, Attempt] = {}
         self.extent_attempts: dict[TopicPartition, Attempt] = {}
         self.padding_due_s = math.inf

@@ -37,6 +37,13 @@ from tidings.core.state import State
 from tidings.core.steps import ENTRIES_PER_STEP, Steps
 from tidings.engine.settings import MIB, Settings
 from tidings.engine.upkeep import jobs
+from tidings.engine.upkeep.due import (
+    FOREVER_MS,
+    CompactionDue,
+    compaction_due,
+    dirty_share,
+    retention_thresholds,
+)
 from tidings.engine.upkeep.erasure_pass import ErasurePass, Stage
 from tidings.engine.upkeep.findings import Findings
 from tidings.engine.upkeep.free_space import FreeSpace
@@ -44,8 +51,6 @@ from tidings.engine.upkeep.jobs import Job, LiveStart, Outcome, Purpose, Report
 from tidings.engine.upkeep.padding import is_worth_padding
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
 from tidings.types import TopicPartition
-
-FOREVER_MS = 2**63 - 1
 
 FIRST_GROUP_PARTITIONS = 64
 GROUP_GROWTH = 8
@@ -78,6 +83,7 @@ class Event(enum.Enum):
     COLLECTION_TIMER = enum.auto()
     COMPACTION_TIMER = enum.auto()
     GARBAGE_COLLECTED = enum.auto()
+    NOTHING_COLLECTED = enum.auto()
     CHECKPOINT_WRITTEN = enum.auto()
     GARBAGE_CHANGED = enum.auto()
     CONFIGS_CHANGED = enum.auto()
@@ -99,7 +105,9 @@ def woken_by(event: Event, space: FreeSpace) -> tuple[Purpose, ...]:
         Event.RETENTION_TIMER: (Purpose.RETENTION,),
         Event.COLLECTION_TIMER: (*configs, *collection),
         Event.COMPACTION_TIMER: Track.EXTENTS.value,
-        Event.GARBAGE_COLLECTED: (Purpose.PADDING, *copies),
+        Event.GARBAGE_COLLECTED: copies,
+        # Padding waits for an idle round, because collection may still free enough space.
+        Event.NOTHING_COLLECTED: (Purpose.PADDING, *copies),
         Event.CHECKPOINT_WRITTEN: (Purpose.CHECKPOINTS,),
         Event.GARBAGE_CHANGED: collection if space.is_tight() else (),
         Event.CONFIGS_CHANGED: configs,
@@ -108,6 +116,16 @@ def woken_by(event: Event, space: FreeSpace) -> tuple[Purpose, ...]:
         Event.PASS_COMPACTS: (Purpose.COMPACTION,),
         Event.PASS_WAITS: (Purpose.RELEASE, Purpose.GARBAGE),
     }[event]
+
+
+class Collected(enum.IntEnum):
+    """What the last round of garbage collection has done."""
+
+    NOTHING = 0
+    SOMETHING = 1
+    """It has released or deleted something, so more garbage may follow."""
+    A_PART = 2
+    """It has also left dead sections for the next round to release."""
 
 
 class Situation(NamedTuple):
@@ -129,6 +147,9 @@ class Situation(NamedTuple):
     is_pass_due: bool = False
     erasure: ErasurePass | None = None
     """The pass that this node is running."""
+    collected: Collected = Collected.NOTHING
+    previous_jobs: Sequence[Job] = ()
+    """The jobs of the previous plan for the same purpose."""
 
 
 class Plan(NamedTuple):
@@ -154,16 +175,14 @@ def plan(purpose: Purpose, state: State, situation: Situation) -> Steps[Plan]:
 def _retention(state: State, situation: Situation) -> Steps[Plan]:
     """Look at each partition with a limit. Those that exceed `retention.bytes` most come first."""
     excess: dict[TopicPartition, int] = {}
-    for chunk in _chunks(state.partitions.items()):
+    defaults, now_ms = situation.topic_defaults, situation.now_ms
+    for chunk in _chunks(state.partitions):
         yield
-        for name, partition in chunk:
-            config = _config(state, situation, name)
-            if not (config and config.deletes and partition.size_bytes):
-                continue
-            if 0 <= config.retention_bytes < partition.size_bytes:
-                excess[name] = partition.size_bytes - config.retention_bytes
-            elif config.retention_ms >= 0:
-                excess[name] = 0
+        for name in chunk:
+            if due := retention_thresholds(
+                state, name, defaults, now_ms, applies_defaults=situation.applies_defaults
+            ):
+                excess[name] = due.excess_bytes
     planned: list[Job] = []
     for group in _groups(sorted(excess, key=excess.__getitem__, reverse=True), situation.settings):
         planned.append(jobs.SearchExpired(group, situation.applies_defaults))
@@ -242,7 +261,7 @@ def _is_abandoned(origin: str, since_ms: int, situation: Situation) -> bool:
 def _padding(state: State, situation: Situation) -> Steps[Plan]:
     """Complete the open page if it is mostly garbage, or if the disk is nearly full."""
     yield
-    if situation.findings.is_collecting or not is_worth_padding(state, situation.space):
+    if not is_worth_padding(state, situation.space):
         return Plan()
     if situation.now_s >= situation.findings.padding_due_s:
         return Plan([jobs.PadPage(state.open_page, is_for_shortage=False)])
@@ -267,14 +286,16 @@ def _reclaiming(state: State, situation: Situation) -> Steps[Plan]:
     """
     findings, space = situation.findings, situation.space
     is_urgent = findings.is_recovering
-    if not space.is_disk or (findings.is_collecting and not is_urgent):
+    if not space.is_disk or (situation.collected and not is_urgent):
         return Plan(is_final=True)
     packs = jobs.ShrinkPacks(is_urgent=is_urgent)
     if not (is_urgent or (yield from _is_mostly_garbage(state, situation.settings))):
         return Plan([packs], is_final=True)
     shares, starts = yield from _dead_extents(state, is_urgent=is_urgent)
     starts += findings.purgeable_offsets.items()
-    if not (findings.has_just_located or all(start in findings.prefixes for start in starts)):
+    # Starts may move all the time, so two plans in a row never only locate them.
+    has_just_located = any(isinstance(job, jobs.LocateStarts) for job in situation.previous_jobs)
+    if not (has_just_located or all(start in findings.prefixes for start in starts)):
         return Plan([packs, jobs.LocateStarts(tuple(starts))])
     shares |= yield from _dead_pages(state, findings, starts)
     planned: list[Job] = []
@@ -288,7 +309,7 @@ def _reclaiming(state: State, situation: Situation) -> Steps[Plan]:
             in_vain.append(attempt.report)
         else:
             planned.append(job)
-    is_changing = findings.is_collecting or findings.has_recent_compactions
+    is_changing = bool(situation.collected) or findings.has_recent_compactions
     is_final = not (planned or is_changing or state.unwritten)
     is_stuck = space.is_short and not (planned or is_changing or is_worth_padding(state, space))
     problem = _why_full(state, in_vain) if is_stuck else ""
@@ -384,9 +405,9 @@ def _erasure(state: State, situation: Situation) -> Steps[Plan]:
             return Plan([job for job in erasure.pending if job != fence] or [fence])
         case Stage.TRIMMING:
             return Plan([jobs.TrimSlots()])
-        case Stage.PURGING if situation.now_s < erasure.purge_from_s or findings.is_releasing:
-            return Plan()
         case Stage.PURGING:
+            if situation.now_s < erasure.purge_from_s or situation.collected is Collected.A_PART:
+                return Plan()
             return Plan((yield from _ready_purges(state, erasure)))
         case Stage.DELETING:
             due = findings.due_garbage
@@ -462,7 +483,8 @@ def _is_merged(state: State, page: int) -> bool:
 def _compaction(state: State, situation: Situation) -> Steps[Plan]:
     """Compact what a requested pass waits for, and then the dirtiest partitions.
 
-    The state has no ages of records, so `compactor` checks whether a candidate is due.
+    The share counts all records. Only the index shows which of them are too new to be compacted, so
+    a job may find that the others are not due.
     """
     shares: dict[TopicPartition, float] = {}
     for chunk in _chunks(state.partitions.items()):
@@ -472,20 +494,12 @@ def _compaction(state: State, situation: Situation) -> Steps[Plan]:
             if not (config and config.compacts):
                 continue
             share = dirty_share(partition, partition.end_bytes)
-            has_deadline = config.max_compaction_lag_ms < FOREVER_MS
-            if share > config.min_cleanable_dirty_ratio or (share and has_deadline):
+            if compaction_due(config, share) is not CompactionDue.NO:
                 shares[name] = share
     erasure = situation.erasure
     requested = erasure.pending if erasure and erasure.stage is Stage.COMPACTING else ()
     dirtiest = map(jobs.CompactPartition, sorted(shares, key=shares.__getitem__, reverse=True))
     return Plan([*requested, *dirtiest])
-
-
-def dirty_share(partition: Partition, end_bytes: int) -> float:
-    """Return the fraction of the bytes below a position that is not compacted yet."""
-    start_bytes, extents = partition.start_bytes, compacted_part(partition.extents)
-    clean_bytes = max(start_bytes, extents[-1].end_bytes if extents else start_bytes)
-    return (end_bytes - clean_bytes) / (end_bytes - start_bytes) if end_bytes > clean_bytes else 0.0
 
 
 def _tombstones(state: State, situation: Situation) -> Steps[Plan]:

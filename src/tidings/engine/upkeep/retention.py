@@ -19,49 +19,18 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from tidings.core.entry import DeleteRecords
-from tidings.core.pages import IndexEnd, IndexEntry, IndexPredicate, from_offset
+from tidings.core.pages import IndexEntry, IndexPredicate, from_offset
 from tidings.core.partition import Partition
 from tidings.engine.journal import Journal
 from tidings.engine.read.reader import Reader
+from tidings.engine.upkeep.due import Thresholds, retention_thresholds
 from tidings.engine.upkeep.jobs import ExpireRecords, Outcome, Report, SearchExpired
-from tidings.inputs.topic_configs import UNLIMITED, TopicDefaults
+from tidings.inputs.topic_configs import TopicDefaults
 from tidings.pacing import Pace, slices
 from tidings.ports import Clock
 from tidings.types import Offset, TopicPartition
 
 logger = logging.getLogger(__name__)
-
-EMPTY_BATCH_BYTES = 61
-"""The size of a Kafka batch without records."""
-
-
-class _Due(msgspec.Struct, frozen=True):
-    """The thresholds below which a partition's records have expired."""
-
-    before_ms: int
-    """Batches whose newest record is older than this timestamp have expired; -1 for no limit."""
-    below_bytes: int
-    """Batches that end at or before this byte position have expired; -1 for no limit."""
-
-    def includes(self, earlier: _Due) -> bool:
-        """Whether everything that has expired by earlier thresholds has expired by these too."""
-        return earlier.before_ms <= self.before_ms and earlier.below_bytes <= self.below_bytes
-
-    def may_keep(self, part: IndexEnd) -> bool:
-        """Whether the index may have reached a batch that has not expired."""
-        return part.highest_ms >= self.before_ms and part.end_bytes > self.below_bytes
-
-    def keeps(self, entry: IndexEntry) -> bool:
-        """Whether such a batch is kept. The highest timestamp so far may be a deleted batch's."""
-        return entry.max_timestamp_ms >= self.before_ms
-
-    def is_recent_gap(self, entry: IndexEntry) -> bool:
-        """Whether a batch only stands for a gap, and was appended within the retention time.
-
-        Compaction leaves such batches without a timestamp, and a copy from Kafka with timestamp 0.
-        """
-        is_filler = entry.max_timestamp_ms == 0 and entry.where.size_bytes == EMPTY_BATCH_BYTES
-        return (is_filler or entry.max_timestamp_ms < 0) and entry.appended_ms >= self.before_ms
 
 
 class _Searched(msgspec.Struct):
@@ -69,7 +38,7 @@ class _Searched(msgspec.Struct):
 
     partition: Partition
     start: Offset
-    due: _Due
+    due: Thresholds
     kept: IndexEntry | None = None
     """The first batch from `start` on that `due.may_keep`."""
     last: IndexEntry | None = None
@@ -87,7 +56,7 @@ class Retention:
         self._clock = clock
         self._topic_defaults = topic_defaults
         self._searched: dict[TopicPartition, _Searched] = {}
-        # Returns the offset from which a partition's records are still needed, if any are.
+        # See `Log.hold_records`.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
 
     async def search(self, job: SearchExpired) -> Report:
@@ -143,28 +112,16 @@ class Retention:
         due = self._due(name, applies_defaults=True)
         return await self._find_expired(name, due, None) if due else None
 
-    def _due(self, name: TopicPartition, *, applies_defaults: bool) -> _Due | None:
-        """Return the thresholds of a partition, or None if none of its records can expire."""
-        topic = self._journal.state.topics.get(name.topic)
-        partition = self._journal.state.partitions.get(name)
-        if topic is None or partition is None or not partition.size_bytes:
-            return None
-        config = self._topic_defaults.resolve(topic.configs)
-        retention_ms, retention_bytes = config.retention_ms, config.retention_bytes
-        if not applies_defaults:
-            retention_ms = retention_ms if "retention.ms" in topic.configs else UNLIMITED
-            retention_bytes = retention_bytes if "retention.bytes" in topic.configs else UNLIMITED
-        if not config.deletes or (retention_ms < 0 and retention_bytes < 0):
-            return None
-        return _Due(
-            UNLIMITED if retention_ms < 0 else self._clock.now_ms() - retention_ms,
-            UNLIMITED if retention_bytes < 0 else partition.end_bytes - retention_bytes,
+    def _due(self, name: TopicPartition, *, applies_defaults: bool) -> Thresholds | None:
+        state, now_ms = self._journal.state, self._clock.now_ms()
+        return retention_thresholds(
+            state, name, self._topic_defaults, now_ms, applies_defaults=applies_defaults
         )
 
     async def _find_expired(
-        self, name: TopicPartition, due: _Due, searched: _Searched | None
+        self, name: TopicPartition, due: Thresholds, searched: _Searched | None
     ) -> DeleteRecords | None:
-        # Read these now: the partition may change while the index is read.
+        # These values are read first, because the partition may change while the index is read.
         state = self._journal.state
         topic, partition = state.topics[name.topic], state.partitions[name]
         start, compacted = partition.log_start_offset, partition.compacted_offset

@@ -65,7 +65,7 @@ class Workers:
         self.ban = DeletionBan()
         self.findings = Findings()
         self.ages: SharedAges[Job] = SharedAges(delay, name_of, settings.collect_interval_s)
-        # Compacted offsets, each with its partition and topic id.
+        # A compacted offset must age before its batches are purged, because lookups may need them.
         self._compacted: GarbageAges[tuple[TopicPartition, bytes, Offset]] = GarbageAges(
             delay, LOOKUP_S
         )
@@ -124,7 +124,7 @@ class Workers:
                 self.look_at_garbage()
             case Purpose.GARBAGE:
                 self.look_at_garbage()
-            case Purpose.PADDING if not findings.is_collecting:
+            case Purpose.PADDING:
                 await self._reserve.look()
                 findings.padding_due_s = self._padding.due_s()
             case Purpose.RECLAIMING:
