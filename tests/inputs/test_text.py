@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tidings.errors import InvalidRequest
 from tidings.inputs.text import CHUNK_BYTES, as_utf8, decode_text
 
-MARKED = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
+MARKED = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be", "gb18030"]
 
 
 class ShortReads(io.BytesIO):
@@ -24,7 +24,7 @@ class ShortReads(io.BytesIO):
 @given(
     text=st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"])),
     encoding=st.sampled_from(MARKED),
-    stated=st.sampled_from([None, "cp1252"]),
+    stated=st.sampled_from([None, "cp1252", "gb18030"]),
     chunk_bytes=st.integers(1, 7),
 )
 def test_byte_order_mark_decides_the_encoding(text, encoding, stated, chunk_bytes) -> None:
@@ -40,7 +40,7 @@ def test_stated_encoding_is_converted_across_chunks(encoding, chunk_bytes) -> No
     assert as_utf8(ShortReads(text.encode(encoding), chunk_bytes), encoding).read() == text.encode()
 
 
-@pytest.mark.parametrize("data", [b"", b"\xff", b"\0\0\xfe", b"K\xf6ln\n", b"\x841\x953\n"])
+@pytest.mark.parametrize("data", [b"", b"\xff", b"\0\0\xfe", b"K\xf6ln\n", b"\x841\x95\n"])
 def test_bytes_without_a_mark_pass_unchanged(data) -> None:
     assert as_utf8(ShortReads(data, 1)).read() == data
 

@@ -15,9 +15,6 @@ CHUNK_BYTES = 256 * 1024
 
 _MARK_BYTES_MAX = 4
 
-_CODECS = {"utf_8": "utf-8-sig", "utf_16": "utf-16", "utf_32": "utf-32"}
-"""The codecs that remove each byte-order mark. UTF-7's is left out: base64 can start with it."""
-
 _ESCAPE = re.compile(rb"\\(x[0-9a-fA-F]{2}|[\\t0])")
 _ESCAPES = {b"t": b"\t", b"0": b"\0", b"\\": b"\\"}
 
@@ -69,7 +66,8 @@ def decode_text(data: bytes) -> str:
     Raises:
         UnicodeDecodeError: The data is not valid in the detected encoding.
     """
-    return data.decode(_marked_encoding(data) or "utf-8")
+    marked, rest = _read_mark(data)
+    return rest.decode(marked or "utf-8")
 
 
 def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
@@ -84,10 +82,17 @@ def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
     return io.BufferedReader(_ChunkStream(utf8_chunks(file, encoding, CHUNK_BYTES)), CHUNK_BYTES)
 
 
-def _marked_encoding(start: bytes) -> str | None:
-    from charset_normalizer.utils import identify_sig_or_bom  # noqa: PLC0415 -- a faster start
+def _read_mark(start: bytes) -> tuple[str | None, bytes]:
+    """Return the encoding that a byte-order mark names, if any, and the bytes for its codec."""
+    from charset_normalizer import utils  # noqa: PLC0415 -- a faster start
 
-    return _CODECS.get(identify_sig_or_bom(start)[0] or "")
+    name, mark = utils.identify_sig_or_bom(start)
+    if name is None or name == "utf_7":
+        # The mark of UTF-7 is ignored, because base64 can start with it.
+        return None, start
+    # The codecs of UTF-16 and UTF-32 need the mark for the byte order, and remove it themselves.
+    rest = start.removeprefix(mark) if utils.should_strip_sig_or_bom(name) else start
+    return codecs.lookup(name).name, rest
 
 
 def utf8_chunks(file: BinaryIO, encoding: str | None, read_bytes: int) -> Iterator[bytes]:
@@ -98,10 +103,10 @@ def utf8_chunks(file: BinaryIO, encoding: str | None, read_bytes: int) -> Iterat
         start += chunk
         if len(start) >= _MARK_BYTES_MAX or b"\n" in start:
             break
-    marked = _marked_encoding(start)
+    marked, start = _read_mark(start)
     encoding = marked or encoding
-    if encoding is None or marked == "utf-8-sig":
-        yield from filter(None, chain([start.removeprefix(codecs.BOM_UTF8)], chunks))
+    if encoding is None or marked == "utf-8":
+        yield from filter(None, chain([start], chunks))
         return
     try:
         yield from map(str.encode, codecs.iterdecode(chain([start], chunks), encoding))

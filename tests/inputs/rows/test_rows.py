@@ -174,6 +174,13 @@ def test_json_numbers_keep_all_digits(data, row_format) -> None:
     assert documents(data, row_format) == ROWS
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-32-be", "gb18030"])
+@pytest.mark.parametrize(("text", "row_format"), [("[1]\n[2]\n", "jsonl"), ("[1,\n2]\n", "json")])
+def test_json_lines_are_detected_after_any_byte_order_mark(text, row_format, encoding) -> None:
+    file = io.BytesIO(f"\ufeff{text}".encode(encoding))
+    assert (detect_format("rows.json", file), file.tell()) == (row_format, 0)
+
+
 @pytest.mark.parametrize(
     ("data", "row_format", "message"),
     [

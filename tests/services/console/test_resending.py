@@ -270,10 +270,10 @@ def test_console_and_command_share_one_account(kafka, console):
     }
 
 
-def upload(console, topic, text, query=""):
+def upload(console, topic, text, query="", encoding="utf-8"):
     url = f"{console.url}/api/topics/{topic}/upload?name=a.json&{query}"
     with urllib.request.urlopen(
-        urllib.request.Request(url, text.encode(errors="surrogateescape"), CSRF_HEADER)
+        urllib.request.Request(url, text.encode(encoding, "surrogateescape"), CSRF_HEADER)
     ) as response:
         return json.load(response)
 
@@ -318,6 +318,14 @@ def test_upload_keeps_the_binary_data_of_kcat_and_warns_of_decoded_keys(kafka, c
     (record,) = kafka.records(orders)
     assert (record.value.decode(), record.headers) == ("Köln", (("time", b"\1\xa2"),))
     assert "--key-schema" in upload(console, orders, text, "preview=1")["notes"][-1]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "gb18030"])
+def test_upload_recognizes_records_after_any_byte_order_mark(kafka, console, encoding):
+    line = '{"topic":"t","partition":0,"offset":4,"tstype":"create","ts":1,"broker":1,'
+    line += '"key":"k","payload":"Köln"}\n'
+    upload(console, orders := new_topic(kafka), f"\ufeff{line}", encoding=encoding)
+    assert [(each.key, each.value.decode()) for each in kafka.records(orders)] == [(b"k", "Köln")]
 
 
 @pytest.mark.parametrize("path", ["", ".jsonl", "/0/0", "/0/0?download=value"])

@@ -7,7 +7,7 @@ from typing import BinaryIO
 from tidings.errors import InvalidRequest
 from tidings.inputs.rows.json_rows import open_json, open_json_lines, starts_with_json_lines
 from tidings.inputs.rows.model import RowFile, RowOptions
-from tidings.inputs.text import CHUNK_BYTES, utf8_chunks
+from tidings.inputs.text import CHUNK_BYTES, as_utf8, utf8_chunks
 
 ROW_FORMATS = ("csv", "json", "jsonl", "parquet")
 
@@ -35,21 +35,23 @@ def detect_format(name: str, file: BinaryIO) -> str | None:
     """Return the format of a seekable file, or None if it is not one of `ROW_FORMATS`.
 
     Raises:
-        InvalidRequest: The file is in a binary format that cannot be read.
+        InvalidRequest: The file is in a binary format that cannot be read, or is invalid in the
+            encoding that its byte-order mark names.
     """
     position = file.tell()
     start = file.read(len(_PARQUET))
     file.seek(max(file.seek(0, os.SEEK_END) - len(_PARQUET), 0))
     is_parquet = start == file.read() == _PARQUET
     file.seek(position)
-    sample = file.read(_SAMPLE_BYTES)
-    file.seek(position)
     for magic, description in _UNSUPPORTED.items():
         if start.startswith(magic):
             raise InvalidRequest(f"the file is {description}.")
     by_name = _BY_SUFFIX.get(PurePath(name).suffix.lower())
-    if by_name == "json" and starts_with_json_lines(sample):
-        return "jsonl"
+    if by_name == "json":
+        sample = as_utf8(file).read(_SAMPLE_BYTES)
+        file.seek(position)
+        if starts_with_json_lines(sample):
+            return "jsonl"
     return "parquet" if is_parquet else by_name
 
 

@@ -2,7 +2,6 @@
 
 import json
 import re
-from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
@@ -38,8 +37,8 @@ def open_json_lines(file: BinaryIO, encoding: str | None) -> RowFile:
 
 
 def starts_with_json_lines(sample: bytes) -> bool:
-    """Whether each of the first two non-blank lines is a complete JSON document."""
-    lines = [line[0] for line in islice(_LINE.finditer(sample.removeprefix(BOM_UTF8)), 2)]
+    """Whether each of the first two non-blank lines of UTF-8 is a complete JSON document."""
+    lines = [line[0] for line in islice(_LINE.finditer(sample), 2)]
     try:
         return len([msgspec.json.decode(line, type=msgspec.Raw) for line in lines]) > 1
     except ValueError, RecursionError:

@@ -2,12 +2,10 @@
 
 import asyncio
 import io
-from codecs import BOM_UTF8
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import BinaryIO
 
 import msgspec
 from starlette.concurrency import run_in_threadpool
@@ -41,7 +39,7 @@ from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.quantities import counted
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
 from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
-from tidings.inputs.text import read_encoding
+from tidings.inputs.text import as_utf8, read_encoding
 from tidings.protocol.batches.headers import Headers
 from tidings.services.connection_pool import ConnectionPool
 from tidings.services.console.content import PREVIEW_CHARACTERS
@@ -184,11 +182,12 @@ async def _load(
     return JsonResponse(result | ({"warnings": warnings} if warnings else {}), 201)
 
 
-def _has_records(file: BinaryIO) -> bool:
-    """Return whether the first JSON document of a file is a complete record."""
-    if file.read(_START_BYTES).removeprefix(BOM_UTF8).lstrip()[:1] in (b"{", b"["):
+def _has_records(text: bytes) -> bool:
+    """Return whether the first JSON document of a file in UTF-8 is a complete record."""
+    if text[:_START_BYTES].lstrip()[:1] in (b"{", b"["):
         with suppress(InvalidRequest, StopIteration):
-            return is_record_line(next(open_file(file, "json", RowOptions()).rows()).document)
+            rows = open_file(io.BytesIO(text), "json", RowOptions()).rows()
+            return is_record_line(next(rows).document)
     return False
 
 
@@ -217,12 +216,13 @@ class _Upload:
             encoder = schemas.registered.encoder(subject, None, query.get("message") or None)
             self._encoders = Encoders(value=encoder)
         chosen = choice_of(request, "format", ("", *ROW_FORMATS, _RECORDS, _WHOLE))
-        if chosen in ("", _RECORDS) and is_from_kcat(data) and not query.get("encoding"):
-            data = b"".join(map(with_base64, io.BytesIO(data)))
+        if chosen in ("", _RECORDS):
+            text = as_utf8(io.BytesIO(data)).read()
+            if is_from_kcat(text) and not query.get("encoding"):
+                data = text = b"".join(map(with_base64, io.BytesIO(text)))
+            if not chosen and _has_records(text):
+                chosen = _RECORDS
         file = io.BytesIO(data)
-        if not chosen and _has_records(file):
-            chosen = _RECORDS
-        file.seek(0)
         found = chosen or detect_format(query.get("name", ""), file)
         if found is None and data:
             raise InvalidRequest("Cannot detect the format from the file name. Choose a format.")
