@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from tests.support.cluster.admitted_brokers import (
-    BEFORE_0_6,
+    BEFORE_0_7,
     BUCKET_URL,
     machines,
     new_stores,
@@ -200,7 +200,7 @@ async def test_ambiguous_address_of_an_older_version_counts_only_after_a_clean_s
     stores = new_stores(order="postgres:///log?host=a")
     await claim_store(stores._replace(user=Owner("first", BUCKET_URL, ("/log",))))
     async with machines() as hosts:
-        old = await hosts.start(stores, version=BEFORE_0_6)
+        old = await hosts.start(stores, version=BEFORE_0_7)
         other = with_cloned_order(stores, "postgres:///log?host=b") if is_clone else stores
         await old.stop()
         assert await deletes(await hosts.start(other)) != is_clone

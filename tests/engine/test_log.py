@@ -8,7 +8,6 @@ import pytest
 from tests.engine.upkeep.test_pages_and_checkpoints import BUSY, fill_pages
 from tests.support.engine.single_node import (
     A,
-    RecordingPeers,
     WatchedBlobs,
     WatchedOrder,
     make_log,
@@ -296,20 +295,6 @@ async def test_z4_first_write_to_old_data_has_the_result_that_it_has_on_new_data
             results.append(repr(await FIRST_WRITES[write](log)))
         assert [entry.level for entry in order.entries()] == [stored_level, NEWEST_LEVEL]
     assert results[0] == results[1]
-
-
-@on_virtual_time
-async def test_z4_first_write_to_old_data_is_not_left_to_a_peer() -> None:
-    """A peer of 0.6.0 that has just started would publish it at the old level."""
-    for node_id in (names := ("n0", "n1")):
-        blobs = await with_topic_at_level(order := WatchedOrder(), FIRST_LEVEL)
-        peer = RecordingPeers(next(name for name in names if name != node_id), names)
-        waiting = make_log(order, blobs, peers=peer, life=2, known_level=FIRST_LEVEL)
-        own = RecordingPeers(node_id, names)
-        own.send = lambda _, message, to=waiting, source=node_id: to.handle_message(source, message)
-        async with running(waiting, log := make_log(order, blobs, peers=own, life=3)):
-            await log.save_documents({"a": b"1"})
-        assert order.entries()[1].level == NEWEST_LEVEL
 
 
 @on_virtual_time

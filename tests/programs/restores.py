@@ -43,8 +43,8 @@ BATCHES = 9000
 
 LARGE_BYTES = 200_000
 
-OLDER_RELEASES = {"c6c2f1be": 8, "b0504b2f": 10, "16ab6081": 10}
-"""A build of 0.1.0, then 0.2.0 and 0.5.0, with their format levels."""
+OLDER_RELEASES = {"c6c2f1be": 8, "b0504b2f": 10, "16ab6081": 10, "6ca36f2d": 10}
+"""A build of 0.1.0, then 0.2.0, 0.5.0 and 0.6.0, with their format levels."""
 
 
 def fill(address: str, prefix: str) -> Records:

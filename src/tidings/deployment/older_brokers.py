@@ -2,14 +2,14 @@
 
 import asyncio
 
-from tidings.core.levels import BASE_LEVEL
 from tidings.deployment.liveness import Life, Liveness
 from tidings.deployment.proof import BUSY_POLL_INTERVAL_S, POLL_INTERVAL_S, SILENCE_S
-from tidings.deployment.registrations import CELL, Registration, decode_brokers
+from tidings.deployment.registrations import CELL, Release, decode_brokers
 from tidings.errors import InvalidRequest
 from tidings.ports import OrderStore
 
-OLDEST_PEER_VERSION = "0.6.0"
+OLDEST_PEER_RELEASE: Release = (0, 7)
+"""The oldest release whose brokers may run beside this one."""
 
 
 async def refuse_older_brokers(order: OrderStore) -> None:
@@ -27,31 +27,18 @@ async def refuse_older_brokers(order: OrderStore) -> None:
     while True:
         brokers = decode_brokers(await order.read_cell(CELL))
         liveness.note(brokers, loop.time())
-        lives = {
-            liveness.judge(broker.node_id, SILENCE_S): problem
+        older = {
+            liveness.judge(broker.node_id, SILENCE_S): broker
             for broker in brokers
-            if (problem := _problem_of(broker))
+            if broker.release < OLDEST_PEER_RELEASE and not broker.is_unregistered
         }
-        if Life.ALIVE in lives:
-            raise InvalidRequest(lives[Life.ALIVE])
-        if Life.UNKNOWN not in lives:
+        if running := older.get(Life.ALIVE):
+            version = "{}.{}.0".format(*OLDEST_PEER_RELEASE)
+            raise InvalidRequest(
+                f"Broker {running.node_id} at {running.host}:{running.port} runs a version of "
+                f"Tidings before {version}. Stop all such brokers, or first upgrade them to "
+                f"{version} one at a time."
+            )
+        if Life.UNKNOWN not in older:
             return
         await asyncio.sleep(BUSY_POLL_INTERVAL_S)
-
-
-def _problem_of(broker: Registration) -> str | None:
-    """Say why this version cannot run beside a broker, and what to do."""
-    name = f"Broker {broker.node_id} at {broker.host}:{broker.port}"
-    if broker.is_unregistered:
-        return None
-    if not broker.tests_blob_store:
-        return (
-            f"{name} runs a version of Tidings before {OLDEST_PEER_VERSION}. Stop all such "
-            f"brokers, or first upgrade them to {OLDEST_PEER_VERSION} one at a time."
-        )
-    if broker.newest_level < BASE_LEVEL:
-        return (
-            f"{name} holds format level {broker.newest_level}, but this version needs level "
-            f"{BASE_LEVEL}. Restart all such brokers without --hold-format-level."
-        )
-    return None

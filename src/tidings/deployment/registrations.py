@@ -29,9 +29,6 @@ RELEASE: Release = (0, 8)
 _NOBODY = ""
 """The placeholder incarnation of an unregistered broker."""
 
-_PSEUDO_LISTENER = "+"
-"""The last listener in a registration of version 0.6.0, which only repeats other fields."""
-
 
 class Registration(msgspec.Struct, frozen=True, array_like=True):
     """The registration of a broker. Fields may be added at the end, with defaults."""
@@ -59,10 +56,11 @@ class Registration(msgspec.Struct, frozen=True, array_like=True):
     generation: str | None = None
     """The generation that the broker last joined, or an empty string."""
     has_peer_heartbeats: bool = True
-    """Version 0.6.0 sends peer heartbeats only to brokers that set this."""
-    tests_blob_store: bool = False
-    """Whether the broker tests the blob store when a peer asks it to, as all do since 0.6.0."""
+    """No broker reads this field. It stays because the later fields are stored by position."""
+    tests_blob_store: bool = True
+    """Version 0.7.0 refuses to start beside a broker that does not set this."""
     release: Release = (0, 6)
+    """The broker's release. Those before 0.7.0 do not store it, and get the default."""
 
     @classmethod
     def unregistered(cls, node_id: int, newest_level: int) -> Registration:
@@ -143,16 +141,9 @@ def _stored(cell: bytes | None) -> dict[Registration, msgspec.Raw]:
     if cell is None:
         return {}
     try:
-        return {_without_repeats(_decode(raw)): raw for raw in _decode_cell(cell)}
+        return {_decode(raw): raw for raw in _decode_cell(cell)}
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise Corrupt(f"the cell {CELL} holds no valid broker registrations: {error}") from error
-
-
-def _without_repeats(broker: Registration) -> Registration:
-    """Drop what version 0.6.0 adds to `listeners`: the pseudo-listener, and the first listener."""
-    repeats = _PSEUDO_LISTENER, broker.listener
-    listeners = tuple(listener for listener in broker.listeners if listener.name not in repeats)
-    return msgspec.structs.replace(broker, listeners=listeners)
 
 
 def registered(brokers: Sequence[Registration], own: Registration) -> list[Registration]:

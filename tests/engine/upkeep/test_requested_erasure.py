@@ -8,6 +8,7 @@ from tests.support.engine.erasure import mark
 from tests.support.engine.single_node import RecordingPeers, make_log, running
 from tests.support.virtual_time import on_virtual_time
 from tidings.engine.calls.base import eraser_of
+from tidings.engine.upkeep.erasure import TAKEOVER_INTERVALS_MIN
 from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.errors import Corrupt
 
@@ -109,7 +110,7 @@ async def test_failed_pass_reports_its_failure():
 
 
 @on_virtual_time
-async def test_another_node_soon_serves_a_request_that_the_preferred_one_ignores():
+async def test_another_node_takes_over_a_request_that_the_preferred_one_ignores():
     stores, node_ids = new_stores(), ("n0", "n1")
     async with running(log := stores.log()):
         await fill(log)
@@ -127,4 +128,4 @@ async def test_another_node_soon_serves_a_request_that_the_preferred_one_ignores
         requested_ms = LoopClock().now_ms()
         result = await erase_now(second)
         assert (result.failure, stored(stores)) == ("", set())
-        assert 3000 <= result.started_ms - requested_ms < 10_000
+        assert 0 <= result.started_ms - requested_ms - 1000 * TAKEOVER_INTERVALS_MIN < 10_000

@@ -12,7 +12,6 @@ from tidings.deployment.registrations import (
     registered,
 )
 from tidings.errors import Corrupt, Unavailable
-from tidings.kafka.known_brokers import Listener
 
 
 def broker(node_id: int, beat: int = 0, incarnation: str = "a") -> Registration:
@@ -32,14 +31,9 @@ def test_unknown_registration_fields_survive_a_rewrite_by_another_broker() -> No
     assert decode_brokers(changed) == [broker(1), broker(2, beat=5)]
 
 
-@pytest.mark.parametrize("listener", ["", "login"])
-def test_listeners_that_version_0_6_repeats_are_dropped(listener: str) -> None:
-    inside = Listener("inside", 2, "inside")
-    meant = msgspec.structs.replace(broker(1), listener=listener, listeners=(inside,))
-    named = [each for each in meant.every_listener if each.name]
-    stored = msgspec.structs.replace(meant, listeners=(*named, Listener("{}", 0, "+")))
-    assert decode_brokers(msgspec.msgpack.encode([stored])) == [meant]
-    assert decode_brokers(encode_brokers([meant])) == [meant]
+def test_registration_has_the_flag_that_version_0_7_requires_of_its_peers() -> None:
+    (fields,) = msgspec.msgpack.decode(encode_brokers([broker(1)]))
+    assert fields[15] is True
 
 
 @pytest.mark.parametrize("cell", [b"", b"\xc1", b"\x91\x01", msgspec.msgpack.encode({"a": 1})])

@@ -160,8 +160,7 @@ async def test_confirmation_for_a_former_run_or_an_invalid_message_is_ignored(ca
         for name in ("former", "current", "peer")
     )
     registrations = [
-        Registration(1, name, "host", 1, "host", 9, None, 0, has_peer_heartbeats=True)
-        for name in ("peer", "former")
+        Registration(1, name, "host", 1, "host", 9, None, 0) for name in ("peer", "former")
     ]
     former.set_peers(registrations[:1])
     current.set_peers(registrations[:1])

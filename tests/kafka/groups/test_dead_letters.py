@@ -5,7 +5,6 @@ from contextlib import suppress
 from functools import partial
 from random import Random
 
-import msgspec
 import pytest
 from kio.schema.errors import ErrorCode
 
@@ -366,32 +365,8 @@ async def test_removing_the_topic_from_the_group_drops_the_waiting_records(broke
 
 
 @with_share_group()
-async def test_release_0_6_0_reads_a_waiting_record_as_available(broker):
-    class Released(msgspec.Struct, frozen=True, array_like=True):
-        start_offset: int
-        runs: list[tuple[int, int, int]] = []
-
-    await set_configs(broker, {NAME: "dlq.a"})
-    await append(broker, b"bad")
-    await reject_all(broker)
-    assert decode_share_partition(stored(broker)).failed
-    assert msgspec.msgpack.decode(stored(broker), type=Released) == Released(0, [(1, 0, 1)])
-
-
-def test_configs_are_refused_beside_an_older_broker_and_for_internal_topics(monkeypatch):
-    @with_share_group()
-    async def test(broker):
-        assert (
-            "must not start with '__'" in (await set_configs(broker, {NAME: "__a"})).error_message
-        )
-        monkeypatch.setattr(type(broker.brokers), "oldest_release", (0, 6))
-        for configs in ({NAME: "dlq.a"}, {"share.redelivery.backoff.ms": "1"}):
-            assert "upgrade all brokers" in (await set_configs(broker, configs)).error_message
-        assert (await set_configs(broker, {NAME: ""})).error_code is ErrorCode.none
-        monkeypatch.setattr(type(broker.brokers), "oldest_release", (0, 7))
-        assert (await set_configs(broker, {NAME: "dlq.a"})).error_code is ErrorCode.none
-
-    test()
+async def test_internal_topic_is_refused_for_dead_letters(broker):
+    assert "must not start with '__'" in (await set_configs(broker, {NAME: "__a"})).error_message
 
 
 @with_share_group(redelivery_backoff_ms="1000")

@@ -40,11 +40,9 @@ async def running_world(seed=0):
             task.cancel()
 
 
-def start_writer(world, **options):
+def start_writer(world):
     format_ = PlainFormat(world.blobs.get, WIDTH)
-    own = writer.Writer(
-        world.log, world.blobs, world.clock, format_, lambda _: True, rng=Random(1), **options
-    )
+    own = writer.Writer(world.log, world.blobs, world.clock, format_, lambda _: True, rng=Random(1))
     world.start(own.run())
     return own
 
@@ -179,15 +177,15 @@ async def test_repair_that_fails_lets_new_records_in(monkeypatch, caplog, error)
 
 
 @on_virtual_time
-async def test_old_tables_are_repaired_one_at_a_time_after_the_upgrade(monkeypatch):
+async def test_old_tables_are_repaired_one_at_a_time(monkeypatch):
     async def raw_rows(*_):
         return 7
 
     monkeypatch.setattr(PlainFormat, "raw_rows", raw_rows)
     monkeypatch.setattr(plain_format, "STEP_S", 5)
-    topics, is_upgraded, held = [TOPIC, "b", "c"], [False], []
+    topics, held = [TOPIC, "b", "c"], []
     async with running_world() as world:
-        own = start_writer(world, may_repair=lambda: is_upgraded[0])
+        own = start_writer(world)
         for topic in topics[1:]:
             await world.log.create_topic(topic, configs=CONFIGS)
             await append(world, topic)
@@ -204,9 +202,7 @@ async def test_old_tables_are_repaired_one_at_a_time_after_the_upgrade(monkeypat
             }
             return [sample.value for sample in families["tidings_table_raw_rows"].samples]
 
-        await asyncio.sleep(60)
-        assert (counts(), [document.held_ms for document in documents()]) == ([], [0, 0, 0])
-        is_upgraded[0] = True
+        assert counts() == []
         while not all(document.is_repaired for document in documents()):
             held.append((sum(bool(document.held_ms) for document in documents()), sum(counts())))
             await asyncio.sleep(0.1)

@@ -16,7 +16,7 @@ from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.admission import Admission, is_admission_blob
 from tidings.deployment.location import ClusterLocation
 from tidings.deployment.ownership import StorePair
-from tidings.deployment.registrations import Registration
+from tidings.deployment.registrations import RELEASE, Registration
 from tidings.errors import TidingsError, Unavailable
 from tidings.kafka.cluster.node_ids import register
 from tidings.kafka.cluster.presence import Presence
@@ -106,10 +106,10 @@ async def write_record(stores: StorePair) -> None:
         await log.append(A, b"too large for an entry", create_topic=True)
 
 
-CURRENT = {"newest_level": NEWEST_LEVEL, "tests_blob_store": True}
+CURRENT = {"newest_level": NEWEST_LEVEL, "release": RELEASE}
 """The fields of a registration that tell versions apart."""
 
-BEFORE_0_6 = CURRENT | {"tests_blob_store": False}
+BEFORE_0_7 = {"newest_level": 10, "release": (0, 6)}
 
 
 class Broker:

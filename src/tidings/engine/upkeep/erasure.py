@@ -65,9 +65,6 @@ TAKEOVER_INTERVALS_MIN = 120
 but at least this many collection intervals. A requested pass is left for only that minimum.
 """
 
-UNANSWERED_INTERVALS = 3
-"""The same for a request that no node has begun to serve. Nodes of 0.6.0 ignore requests."""
-
 STALLED_INTERVALS_MAX = 60
 """A stage fails after this many collection intervals without progress, besides the delete delay."""
 
@@ -322,8 +319,6 @@ class Eraser:
         wait_s = TAKEOVER_INTERVALS_MIN * self._settings.collect_interval_s
         if not self._open_request():
             wait_s = max(wait_s, self._share_s(TAKEOVER_SHARE))
-        elif self._stored_progress() is None:
-            wait_s = UNANSWERED_INTERVALS * self._settings.collect_interval_s
         is_late = now_s - self._due_since_s >= self._preference.rank * wait_s
         return self._preference.is_own or is_late
 
@@ -475,7 +470,7 @@ class Eraser:
         self._enter(erasure, progress.stage)
         self.current, self.is_due = erasure, False
         if progress.request_version:
-            # So the other nodes know that the request is being served.
+            # Without stored progress, a node of 0.7.0 would soon take the request over.
             await self._save_progress(erasure)
         return Report(Outcome.DONE)
 

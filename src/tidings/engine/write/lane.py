@@ -46,9 +46,8 @@ from tidings.core.entry import (
     RewritePage,
     Submission,
 )
-from tidings.core.levels import BASE_LEVEL
 from tidings.core.results import Done, Reason, Refused, Result
-from tidings.core.state import Applied, State
+from tidings.core.state import Applied
 from tidings.crc import crc32c
 from tidings.engine.journal import Journal
 from tidings.engine.settings import Settings
@@ -242,9 +241,7 @@ class Lane:
             self._outstanding, self._begun_s = submission, self._loop.time()
             outcome: asyncio.Future[list[Result] | None] = self._loop.create_future()
             self._outcome = outcome
-            may_forward = self._gossip.has_peers and not (
-                _replaces_records(operations) or _is_old_data(self._journal.state)
-            )
+            may_forward = self._gossip.has_peers and not _replaces_records(operations)
             wanted_part = partial(_wanted_part, submission, outcome, wanted)
             self._spread = None
             if may_forward and self._settings.spreads_submissions:
@@ -428,14 +425,6 @@ def _replaces_records(operations: list[Operation]) -> bool:
     cannot always tell (U6), because a node that has just loaded a checkpoint has no anchor.
     """
     return bool(operations) and type(operations[0]) in (CompactRecords, RewritePage)
-
-
-def _is_old_data(state: State) -> bool:
-    """Whether a peer of version 0.6.0 could publish the next entry below `BASE_LEVEL` (Z4).
-
-    On such data, that version keeps the journal's level for a minute after its start.
-    """
-    return state.level < BASE_LEVEL and state.next_slot > 0
 
 
 def _same(one: Submission, other: Submission) -> bool:

@@ -107,7 +107,6 @@ async def join(
         newest_level=settings.hold_format_level or NEWEST_LEVEL,
         listener=name,
         generation=storage.admission.generation_id,
-        tests_blob_store=True,
         release=RELEASE,
     )
     own = await wait_for_stores(

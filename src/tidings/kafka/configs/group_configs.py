@@ -192,7 +192,6 @@ GROUP_CONFIGS: dict[str, Config] = {
             "with each attempt, up to an hour. Kafka does not have this config.",
             minimum=0,
             maximum=BACKOFF_MS_MAX,
-            first_release=(0, 7),
         ),
         Config(
             name=MEMBER_LOCKS,
@@ -216,7 +215,6 @@ GROUP_CONFIGS: dict[str, Config] = {
             meaning="The topic that gets a dead letter for each record that a share group rejects, "
             "or delivers too often.",
             check=_check_dead_letter_topic,
-            first_release=(0, 7),
         ),
         Config(
             name=LETTER_COPY,
@@ -225,7 +223,6 @@ GROUP_CONFIGS: dict[str, Config] = {
             treatment=Treatment.OBEYED,
             broker_name=None,
             meaning="Whether a dead letter has the key and value of its record.",
-            first_release=(0, 7),
         ),
     )
 } | INTERNAL_CONFIGS

@@ -77,13 +77,8 @@ class Writer:
         is_preferred: Callable[[str], bool],
         *,
         rng: random.Random,
-        may_repair: Callable[[], bool] = lambda: True,
     ) -> None:
-        """`is_preferred` returns whether this broker is the preferred writer of a topic's table.
-
-        `may_repair` returns False while an older broker would disturb the repair of a table.
-        """
-        self._may_repair = may_repair
+        """`is_preferred` returns whether this broker is the preferred writer of a topic's table."""
         self._log = log
         self._blobs = blobs
         self._clock = clock
@@ -146,9 +141,9 @@ class Writer:
                 continue
             topic_state = self._log.state.topics[topic]
             if self._is_preferred(topic) and not self._log.config_of(topic_state).table_rebuild:
-                # This table's own mark is from before a restart.
+                # This table's own mark does not count, because it is from before a restart.
                 others = (other for name, other in documents.items() if name != topic)
-                if self._may_repair() and not any(map(self._is_held, others)):
+                if not any(map(self._is_held, others)):
                     await self._attempt(topic, self._table(topic, topic_state).repair())
                     return
 

@@ -23,9 +23,6 @@ CHECK_INTERVAL_S = 1.0
 DOCUMENTS = "table"
 """The common prefix of all table-related document names."""
 
-WIDENING_RELEASE = (0, 7)
-"""The first release that widens fields. Tables are not repaired beside an older broker."""
-
 
 def catalog_part(
     host: str,
@@ -74,15 +71,7 @@ async def _write(url_affixes: tuple[str, str], broker: Broker, address: WebAddre
     log, clock = broker.log, broker.clock
     process = WorkerProcess(log, partial(read_file, log, broker.blobs), clock, url_affixes)
     is_preferred = partial(_is_preferred, broker)
-    writer = Writer(
-        log,
-        broker.blobs,
-        clock,
-        process,
-        is_preferred,
-        rng=broker.rng,
-        may_repair=lambda: broker.brokers.oldest_release >= WIDENING_RELEASE,
-    )
+    writer = Writer(log, broker.blobs, clock, process, is_preferred, rng=broker.rng)
     metrics = partial(families, log, clock, writer)
     broker.more_metrics.append(metrics)
     try:
