@@ -39,6 +39,7 @@ def assert_valid(results: Json) -> None:
 
 
 # The test of the README runs `journal` in the same way.
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "design", sample(["gossip"], sweep=["naive", "offset-list", "gossip", "journal"])
@@ -53,6 +54,7 @@ def test_design_with_latency_and_partitions_is_valid(design: str, tmp_path: Path
         assert results["messages"]["lost"] > 0, "the partitions dropped no messages"
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.extended
 @pytest.mark.parametrize("design", sample(["journal"], sweep=["gossip", "journal"]))
 def test_design_with_kills_and_pauses_is_valid(design: str, tmp_path: Path) -> None:

@@ -111,6 +111,7 @@ def test_restored_state_indexes_non_durable_pages() -> None:
         assert entries == state.partitions[name].locate(covers(start), 10)
 
 
+@pytest.mark.guarantee(name="node-same-records")
 def test_restored_state_folds_like_the_original() -> None:
     state = busy_state()
     restored_state = round_trip(state)

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -270,6 +271,7 @@ print(zlib.crc32(encode_checkpoint(take_checkpoint(state))))
 """
 
 
+@pytest.mark.guarantee(name="node-same-records")
 def test_checkpoint_does_not_depend_on_the_hash_seed() -> None:
     stored = [
         subprocess.run(

@@ -77,6 +77,7 @@ def test_page_slots_is_part_of_the_stored_format() -> None:
     assert PAGE_SLOTS == 256
 
 
+@pytest.mark.guarantee(name="node-gapless-polls")
 @given(record_counts)
 def test_s1_search_finds_the_section_of_every_offset(counts: list[int]) -> None:
     pages = pages_of(counts)

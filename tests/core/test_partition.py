@@ -24,6 +24,7 @@ def bounds(entries: list[IndexEntry]) -> list[tuple[int, int]]:
     return [(entry.base_offset, entry.last_offset) for entry in entries]
 
 
+@pytest.mark.guarantee(name="dense-offsets")
 @given(st.lists(st.integers(1, 2**31 - 1)))
 def test_p1_batch_is_appended_at_the_end_offset(counts: list[int]) -> None:
     partition = Partition()
@@ -76,6 +77,7 @@ def test_locate_respects_its_limit() -> None:
     assert bounds(partition_with(2, 3, 1).locate(covers(Offset(1)), 2)) == [(0, 1), (2, 4)]
 
 
+@pytest.mark.guarantee(name="dense-offsets")
 def test_p2_entries_cover_start_to_end_without_a_gap() -> None:
     partition = partition_with(2, 3, 1)
     partition.seal(0)

@@ -81,6 +81,7 @@ def test_results_follow_submission_and_operation_order() -> None:
     ]
 
 
+@pytest.mark.guarantee(name="node-applied-once")
 def test_f2_repeated_submission_is_dropped() -> None:
     state = state_with_topics("a")
     repeated = submission(batch())
@@ -127,6 +128,7 @@ def test_f2_repeat_is_dropped_after_its_origin_expired() -> None:
     assert apply(state, early) == [None]
 
 
+@pytest.mark.guarantee(name="node-applied-once")
 def test_f2_repeat_is_dropped_even_if_last_slots_decrease() -> None:
     state = state_with_topics("a")
     first = submission(batch(), number=1, last_slot=PAGE_SLOTS + 9)
@@ -172,6 +174,7 @@ def test_creating_an_existing_topic_changes_nothing() -> None:
     assert state.topics["a"].partition_count == 2
 
 
+@pytest.mark.guarantee(name="node-dense-offsets")
 def test_append_assigns_consecutive_offsets_per_partition() -> None:
     state = state_with_topics("a", "b")
     results = fold(state, batch(A, 3), batch(B), batch(A))
@@ -250,6 +253,7 @@ def test_commit_sets_the_offsets_of_its_group() -> None:
     assert state.committed_offset("other", A) is None
 
 
+@pytest.mark.guarantee(name="node-rising-commits")
 def test_f3_backward_commit_is_ignored_by_default() -> None:
     state = state_with_topics("a", "b")
     fold(state, commit((A, 3)))
@@ -276,6 +280,7 @@ def test_duplicate_partitions_in_a_commit_are_applied_in_order() -> None:
     assert state.committed_offset("g", A) == 3
 
 
+@pytest.mark.guarantee(name="node-atomic-commits")
 @pytest.mark.parametrize("bad", [(B, 1), (TopicPartition("a", 1), 1)])
 def test_commit_with_an_unknown_partition_commits_nothing(bad: tuple[TopicPartition, int]) -> None:
     state = state_with_topics("a")
@@ -360,6 +365,7 @@ def test_p3_prune_drops_nothing_before_pages_are_durable() -> None:
     assert state.index_size == 21
 
 
+@pytest.mark.guarantee(name="node-commits-delete-nothing")
 def test_prune_drops_entries_below_the_lowest_committed_offset() -> None:
     state, pages = state_with_sealed_batches()
     full_index = read_index(state, {}, A)

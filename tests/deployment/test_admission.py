@@ -47,6 +47,7 @@ async def run_check(command: str, stores, hosts) -> None:
 COMMANDS = pytest.mark.parametrize("command", ["serve", "adopt", "copy"])
 
 
+@pytest.mark.guarantee(name="cloned-stores")
 @COMMANDS
 @pytest.mark.parametrize("url", ["s3://copy/log", BUCKET_URL], ids=["other URL", "same URL"])
 @pytest.mark.parametrize("replication", ["none", "into the copy", "from the copy"])
@@ -367,6 +368,7 @@ async def test_adopt_refuses_an_empty_path_beside_brokers_that_do_not_respond() 
 # Clones of the order store ----------------------------------------------------------------------
 
 
+@pytest.mark.guarantee(name="cloned-stores")
 @on_virtual_time
 async def test_clone_lists_none_of_the_copied_registrations() -> None:
     stores = new_stores()

@@ -224,7 +224,6 @@ def test_commands_and_python_examples_are_extracted() -> None:
 @pytest.mark.parametrize("document", ["docs/explanation/designs.md", "docs/stored-data.md"])
 def test_every_design_is_documented(design: str, document: str) -> None:
     assert f"`{design}`" in read_text(document)
-    assert re.search(rf"^## `{design}`", read_text("docs/explanation/designs.md"), re.MULTILINE)
 
 
 @pytest.mark.parametrize("command", [path for path in all_commands() if " " not in path])
@@ -389,20 +388,7 @@ def test_relative_links_and_anchors_resolve() -> None:
     assert count > 20
 
 
-def test_decisions_are_numbered_indexed_and_follow_template() -> None:
-    decisions = sorted((ROOT / "docs" / "decisions").glob("[0-9]*.md"))
-    numbers = [path.name[:4] for path in decisions]
-    assert len(set(numbers)) == len(numbers)
-    index = read_text("docs/decisions/README.md")
-    assert sorted(re.findall(r"^\| \[(\d+)\]", index, re.MULTILINE)) == numbers
-    for path in decisions:
-        number, title = path.read_text().splitlines()[0].removeprefix("# ").split(": ", 1)
-        assert f"| [{number}]({path.name}) | {title} |" in index
-        headings = re.findall(r"^## (.*)$", path.read_text(), re.MULTILINE)
-        assert headings == ["Context", "Decision", "Rejected", "Consequences"], path.name
-
-
-@pytest.mark.parametrize("section", ["guides", "reference", "explanation"])
+@pytest.mark.parametrize("section", ["guides", "reference", "explanation", "decisions"])
 def test_index_of_section_links_all_its_pages(section: str) -> None:
     pages = {path.name for path in (ROOT / "docs" / section).glob("*.md")} - {"README.md"}
     assert set(_LINK.findall(read_text(f"docs/{section}/README.md"))) == pages

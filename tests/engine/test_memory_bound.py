@@ -93,6 +93,7 @@ async def read_everything(log: Log) -> None:
         assert await log.fetch(TopicPartition("t", partition), end, KIB) == []
 
 
+@pytest.mark.guarantee(name="node-bounded-memory")
 @pytest.mark.extended
 @on_virtual_time
 async def test_memory_stays_bounded_over_80_000_messages() -> None:

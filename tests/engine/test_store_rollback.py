@@ -125,6 +125,7 @@ async def test_stale_compaction_cannot_overwrite_records_written_after_rollback(
             assert await read_all(restarted) == [b"kept", b"next"]
 
 
+@pytest.mark.guarantee(name="lost-data-stops-node")
 @pytest.mark.parametrize("append_count", [1, 2, 3, 50])
 @on_virtual_time
 async def test_node_detects_rollback_after_slots_are_refilled(append_count: int) -> None:

@@ -6,6 +6,8 @@ Each run ends by checking that all nodes serve every acknowledged record within 
 from collections import Counter
 from typing import Any
 
+import pytest
+
 from tests.support.sweeps import seeds
 from tidings.core.pages import PAGE_SLOTS
 from tidings.engine.settings import Settings
@@ -68,16 +70,19 @@ def test_world_with_constant_latency_is_valid() -> None:
     run_seeds(10, node_count=5, latency="constant", latency_s=0.1)
 
 
+@pytest.mark.guarantee(name="node-applied-once")
 def test_world_with_mostly_indeterminate_appends_is_valid() -> None:
     chances = {"append-dropped": 0.2, "append-unanswered": 0.3, "append-late": 0.2}
     run_seeds(12, tuple(chances), latency="exponential", latency_s=0.01, chances=chances)
 
 
+@pytest.mark.guarantee(name="node-listed-commits")
 def test_world_with_network_partitions_is_valid() -> None:
     kinds = dict.fromkeys(("halves", "one-way", "bridge", "alone"), 2.0)
     run_seeds(12, (*kinds, "message-cut-off"), node_count=5, intervals_s=kinds)
 
 
+@pytest.mark.guarantee(name="node-no-loss")
 def test_world_with_node_crashes_is_valid() -> None:
     run_seeds(12, ("crash", "crash-all"), intervals_s={"crash": 1.0, "crash-all": 2.0})
 
@@ -96,10 +101,12 @@ def test_world_with_lost_duplicated_and_delayed_gossip_is_valid() -> None:
     run_seeds(12, tuple(chances), latency="exponential", latency_s=0.05, chances=chances)
 
 
+@pytest.mark.guarantee(name="node-eventual-reads")
 def test_world_without_gossip_is_valid() -> None:
     run_seeds(12, latency="exponential", latency_s=0.01, settings=Settings(gossip=False))
 
 
+@pytest.mark.guarantee(name="node-no-loss")
 def test_world_with_all_faults_is_valid() -> None:
     run_seeds(20, tuple(TROUBLES), intervals_s=ALL_FAULT_INTERVALS_S, **UNRELIABLE_NETWORK)
 
@@ -115,6 +122,7 @@ def test_world_with_all_faults_and_no_gossip_is_valid() -> None:
     )
 
 
+@pytest.mark.guarantee(name="node-commits-delete-nothing")
 def test_world_with_tiny_limits_is_valid() -> None:
     run_seeds(
         5, ("page durable",), settings=TINY, inline_bytes_max=2, filled_slots=ALMOST_FULL_PAGE

@@ -96,6 +96,7 @@ async def test_records_survive_upgrade_and_old_blobs_are_collected() -> None:
     assert [name for name in vars(stores.blobs)["_blobs"] if "-" not in name] == ["owner"]
 
 
+@pytest.mark.guarantee(name="verified-reads")
 @pytest.mark.parametrize("amount", [12, 13, 30, 31])
 @on_virtual_time
 async def test_damaged_batch_without_index_checksum_is_not_served(amount: int) -> None:

@@ -10,6 +10,7 @@ from tidings.simulator.mistake_simulation import MISTAKES, MISTAKES_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 
 
+@pytest.mark.guarantee(name="verified-reads")
 @pytest.mark.extended
 @pytest.mark.parametrize(
     ("design", "candidates", "expected"),

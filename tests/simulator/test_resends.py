@@ -3,11 +3,14 @@
 from collections import Counter
 from itertools import chain
 
+import pytest
+
 from tests.support.sweeps import seeds
 from tidings.simulator.resend_simulation import RESENDS, RESENDS_EXPECTED
 from tidings.simulator.runs import draw_plan, simulate
 
 
+@pytest.mark.guarantee(name="batch-order")
 def test_no_record_is_stored_after_a_newer_one() -> None:
     counts: Counter[str] = Counter()
     further = seeds(8, until=lambda: all(map(counts.get, RESENDS_EXPECTED)))

@@ -24,6 +24,7 @@ def test_rollback_stops_affected_nodes_and_loses_nothing_else() -> None:
     assert counts["store went back"] == SEEDS
 
 
+@pytest.mark.guarantee(name="failover")
 @pytest.mark.extended
 def test_failover_costs_only_the_lost_slots() -> None:
     counts: Counter[str] = Counter()

@@ -48,6 +48,7 @@ def assert_valid(design: str, seed: int, *, ok_share: float, **conditions: Any) 
     return outcome
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("node_count", [1, 2, 5])
 @pytest.mark.parametrize("design", CORRECT)
@@ -55,6 +56,7 @@ def test_design_without_latency_is_valid(design: str, node_count: int, seed: int
     assert_valid(design, seed, ok_share=1, node_count=node_count)
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(
     ("latency_ms", "distribution"),
@@ -77,6 +79,7 @@ def test_design_with_latency_and_partitions_is_valid(
     assert any(event.f == "start-partition" for event in outcome.history)
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS_WITH_LIVE_NODE)
 @pytest.mark.parametrize("latency_ms", [0, 10, 100])
@@ -150,6 +153,7 @@ def crash_before_write(seed: int, *, share: float = 0.05) -> tuple[Intercept, li
     return intercept, crashes
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.parametrize("seed", range(sample(2, sweep=6)))
 @pytest.mark.parametrize("design", ["offset-list", "gossip"])
 def test_design_with_crashes_before_write_is_valid(design: str, seed: int) -> None:
@@ -174,6 +178,7 @@ def test_local_index_on_one_node_is_valid(seed: int) -> None:
     assert_valid("local-index", seed, ok_share=1, node_count=1, latency_ms=10)
 
 
+@pytest.mark.guarantee(name="other-designs")
 @pytest.mark.parametrize("node_count", [2, 5])
 def test_local_index_on_several_nodes_skips_records(node_count: int) -> None:
     verdict, _ = simulate("local-index", 0, node_count=node_count)

@@ -43,6 +43,7 @@ async def poll_fresh(design: Design) -> list[tuple[int, Any]]:
     return (await design.poll({"k": 0})).get("k", [])
 
 
+@pytest.mark.guarantee(name="other-designs")
 @both_designs
 @pytest.mark.parametrize("loss", [Loss.REQUEST, Loss.REPLY])
 @pytest.mark.parametrize("type_", ["cas", "read", "write"])

@@ -137,6 +137,7 @@ async def test_request_that_was_sent_before_init_gets_no_reply(body: Body) -> No
         assert [reply["dest"] for reply in node.replies] == ["c9", "c1"]
 
 
+@pytest.mark.guarantee(name="node-one-reply")
 @on_virtual_time
 async def test_each_request_type_gets_its_reply() -> None:
     async with running_node() as node:
@@ -196,6 +197,7 @@ async def test_invalid_request_gets_a_protocol_error(body: Body, code: int) -> N
         assert reply["text"]
 
 
+@pytest.mark.guarantee(name="node-definite-errors")
 @pytest.mark.parametrize(
     ("failure", "code"),
     [
@@ -231,6 +233,7 @@ async def test_unserializable_reply_becomes_crash_error() -> None:
         assert (await node.request_reply(send))["code"] == 13
 
 
+@pytest.mark.guarantee(name="node-one-reply")
 @on_virtual_time
 async def test_hung_request_is_answered_before_the_client_timeout() -> None:
     async with running_node() as node:
@@ -271,6 +274,7 @@ async def test_expired_request_is_not_started(
         assert node.replies[-1]["body"]["type"] == "init_ok"
 
 
+@pytest.mark.guarantee(name="node-one-reply")
 @pytest.mark.parametrize(
     "body",
     [
@@ -444,6 +448,7 @@ arbitrary_lines = st.binary(max_size=30) | st.builds(
 )
 
 
+@pytest.mark.guarantee(name="node-malformed-input")
 @pytest.mark.extended
 @settings(max_examples=80)
 @given(st.lists(arbitrary_lines, max_size=8))

@@ -10,6 +10,7 @@ from tidings.challenge.node.designs.journal import JournalDesign
 from tidings.challenge.workbench.settings import Fault
 
 
+@pytest.mark.guarantee(name="node-own-writes")
 def test_poll_after_acknowledged_send_returns_the_record(monkeypatch: pytest.MonkeyPatch) -> None:
     matches = []
     send = JournalDesign.send

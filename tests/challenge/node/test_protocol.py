@@ -144,6 +144,7 @@ def test_parse_accepts_unknown_fields_and_empty_maps() -> None:
     assert parse({"key": "", "msg": None}, Send) == Send("", None)
 
 
+@pytest.mark.guarantee(name="node-definite-errors")
 def test_definite_errors_map_to_definite_codes() -> None:
     error_types = [
         error_type

@@ -46,6 +46,7 @@ def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
     assert (client.last.assignment, len(broker.saved)) == (None, save_count)
 
 
+@pytest.mark.guarantee(name="partition-handover")
 def test_m7_partition_moves_only_after_revocation_is_acknowledged() -> None:
     broker = Broker(a=4)
     first, second = Client(broker, "m1", "a"), Client(broker, "m2", "a")

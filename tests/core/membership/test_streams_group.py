@@ -42,6 +42,7 @@ def test_unchanged_heartbeat_saves_nothing_and_returns_no_assignment() -> None:
     assert (thread.last.tasks, len(broker.saved)) == (None, save_count)
 
 
+@pytest.mark.guarantee(name="partition-handover")
 def test_m7_task_moves_only_after_its_owner_has_closed_it() -> None:
     broker = broker_with_topics()
     first, second = Thread(broker, "m1"), Thread(broker, "m2")

@@ -48,6 +48,7 @@ AFTER_CHECK_S = 2
 """Delay after a compaction check that keeps the next action from racing with it."""
 
 
+@pytest.mark.guarantee(name="compaction")
 @pytest.mark.extended
 @given(
     rounds=st.lists(st.lists(batches, max_size=6), min_size=1, max_size=6),

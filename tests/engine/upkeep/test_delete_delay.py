@@ -74,6 +74,7 @@ async def compact(log: Log) -> None:
     await log.append(COMPACTED, batch(0))
 
 
+@pytest.mark.guarantee(name="failover")
 @pytest.mark.parametrize(
     ("others", "make_garbage", "kind"),
     [

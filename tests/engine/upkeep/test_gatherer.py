@@ -74,6 +74,7 @@ async def test_gathered_extents_are_compacted_after_policy_change(
         assert all(extent.is_compacted for extent in extents_of(log))
 
 
+@pytest.mark.guarantee(name="dense-offsets")
 @on_virtual_time
 async def test_gathering_keeps_committed_records_and_drops_aborted_ones() -> None:
     log = Stores().log(**SETTINGS)

@@ -132,6 +132,7 @@ async def test_blob_of_refused_entry_is_deleted_immediately() -> None:
         assert await read_all(log) == [b"first", b"third"]
 
 
+@pytest.mark.guarantee(name="bounded-stores")
 @on_virtual_time
 async def test_blob_of_dead_writer_is_deleted_by_another_node() -> None:
     order, blobs = new_stores()
@@ -154,6 +155,7 @@ async def test_blob_of_dead_writer_is_deleted_by_another_node() -> None:
         assert await read_all(log) == [b"first"]
 
 
+@pytest.mark.guarantee(name="wrong-clocks")
 @on_virtual_time
 async def test_paused_writer_stores_blob_again_if_its_number_was_doomed() -> None:
     """All batches, large and small, still end up in the log once and in order."""

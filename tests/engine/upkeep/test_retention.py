@@ -250,6 +250,7 @@ async def test_blobs_of_a_deleted_topic_are_deleted() -> None:
         assert await read_all(log) == [b"large"]
 
 
+@pytest.mark.guarantee(name="bounded-stores")
 @pytest.mark.extended
 @on_virtual_time
 async def test_state_stays_bounded_under_continuous_appends() -> None:

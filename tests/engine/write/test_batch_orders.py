@@ -6,6 +6,7 @@ from tests.support.engine.batch_orders import explore
 from tests.support.engine.producer_models import Library
 
 
+@pytest.mark.guarantee(name="refused-batches")
 @pytest.mark.extended
 @pytest.mark.parametrize(("batch_count", "faults_max"), [(3, 0), (2, 1)])
 @pytest.mark.parametrize("library", Library)

@@ -197,6 +197,7 @@ async def front_end_refuses_by_topic_id(node):
     return node.send(1)
 
 
+@pytest.mark.guarantee(name="refused-batches")
 @pytest.mark.parametrize(
     "refusal",
     [
@@ -249,6 +250,7 @@ async def test_r5_results_keep_their_order_when_a_request_is_resubmitted():
             await large
 
 
+@pytest.mark.guarantee(name="refused-batches")
 @pytest.mark.parametrize("first", [40, SEQUENCE_MODULUS - 1])
 @on_virtual_time
 async def test_r5_producer_continues_with_any_sequence_in_a_recreated_topic(first):

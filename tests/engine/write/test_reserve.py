@@ -78,6 +78,7 @@ async def test_auxiliary_blobs_do_not_use_the_reserve() -> None:
         await reserve.check(TOTAL_BYTES * 3 // 4 + 1)
 
 
+@pytest.mark.guarantee(name="full-disk")
 @on_virtual_time
 async def test_filling_disk_rejects_records_then_commits_but_never_deletes() -> None:
     order = WatchedOrder(disk_bytes=TOTAL_BYTES)

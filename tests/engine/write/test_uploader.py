@@ -144,6 +144,7 @@ async def test_unrelated_requests_overtake_a_hung_upload():
         assert await hung == [Placed(2)]
 
 
+@pytest.mark.guarantee(name="batch-order")
 @pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
 @pytest.mark.parametrize("is_idempotent", [False, True])
 @on_virtual_time

@@ -438,6 +438,7 @@ async def test_forgotten_broker_registers_again_after_a_pause() -> None:
         second.task.cancel()
 
 
+@pytest.mark.guarantee(name="outage-liveness")
 @on_virtual_time
 async def test_store_outage_does_not_mark_brokers_as_dead() -> None:
     store = ScriptedOrder()
@@ -645,6 +646,7 @@ async def test_registration_that_moves_without_reading_this_store_is_not_listed(
 # A broker's own estimate of whether its peers consider it dead ----------------------------------
 
 
+@pytest.mark.guarantee(name="paused-broker")
 @pytest.mark.parametrize("linked", [False, True])
 @on_virtual_time
 async def test_may_count_as_dead_is_true_whenever_peers_unlist_the_broker(*, linked: bool) -> None:

@@ -120,6 +120,7 @@ def test_schema_ids_are_unique_across_brokers(
             assert {id_: registry.get_schema(id_).schema_str for id_ in ids} == ids
 
 
+@pytest.mark.guarantee(name="rolling-restart")
 @on_postgres
 def test_rolling_restart_causes_no_produce_errors(cluster: RealCluster, topic: str) -> None:
     with Load(cluster, topic).running() as load:
@@ -132,6 +133,7 @@ def test_rolling_restart_causes_no_produce_errors(cluster: RealCluster, topic: s
     assert {*read_all(cluster.bootstrap, topic)} == {*load.acknowledged}
 
 
+@pytest.mark.guarantee(name="coordinator-failure")
 @pytest.mark.parametrize(
     ("cluster", "fault"),
     [(POSTGRES, "pause"), pytest.param(ETCD_AND_S3, "kill", marks=pytest.mark.sweep)],
@@ -162,6 +164,7 @@ def test_group_keeps_committing_after_coordinator_failure(
     assert load.failures == []
 
 
+@pytest.mark.guarantee(name="paused-broker")
 @on_postgres
 def test_resumed_broker_rejects_a_request_received_while_paused(
     cluster: RealCluster, topic: str
@@ -224,6 +227,7 @@ def has_advanced(cluster: RealCluster, group: str, topic: str, before: dict[int,
     return all(current[partition] > offset for partition, offset in before.items())
 
 
+@pytest.mark.guarantee(name="store-outage")
 @pytest.mark.parametrize(
     ("cluster", "store", "fault"),
     [
@@ -272,6 +276,7 @@ def produce_error(cluster: RealCluster, topic: str) -> KafkaError | None:
     return errors[0]
 
 
+@pytest.mark.guarantee(name="any-broker")
 @on_etcd_and_s3
 def test_records_written_on_any_broker_are_readable_on_all(
     cluster: RealCluster, topic: str
@@ -284,6 +289,7 @@ def test_records_written_on_any_broker_are_readable_on_all(
         assert numbers(read_all(broker.address, topic)) == numbers(load.acknowledged)
 
 
+@pytest.mark.guarantee(name="any-broker")
 @on_etcd_and_s3
 def test_cluster_survives_a_killed_broker(cluster: RealCluster, topic: str) -> None:
     victim = cluster.brokers[1]

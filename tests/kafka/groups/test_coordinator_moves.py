@@ -48,6 +48,7 @@ async def simulate(seed: int) -> dict[str, int]:
     return world.observations.counts
 
 
+@pytest.mark.guarantee(name="coordinator-failure")
 @pytest.mark.extended
 def test_group_stabilizes_and_fences_commits_of_old_generations() -> None:
     event_counts: dict[str, int] = {}

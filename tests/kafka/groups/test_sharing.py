@@ -195,6 +195,7 @@ def test_each_record_is_acquired_by_one_member_at_a_time(version: int) -> None:
     test()
 
 
+@pytest.mark.guarantee(name="accepted-records")
 @with_share_group()
 async def test_only_unacknowledged_records_are_redelivered_after_a_restart(
     broker: Broker,

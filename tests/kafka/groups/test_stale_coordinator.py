@@ -134,6 +134,7 @@ async def test_waiting_join_fails_with_not_coordinator_when_the_group_moves() ->
         assert (await joining).error is GroupError.NOT_COORDINATOR
 
 
+@pytest.mark.guarantee(name="former-coordinator")
 @on_virtual_time
 async def test_h3_commit_through_a_stale_coordinator_is_rejected() -> None:
     async with two_coordinators() as (shared, first, second):
@@ -165,6 +166,7 @@ async def test_h3_standalone_commit_with_a_stale_group_version_is_fenced() -> No
         assert committed(shared) == 1001
 
 
+@pytest.mark.guarantee(name="former-coordinator")
 @on_virtual_time
 async def test_h3_coordinator_is_fenced_immediately_on_takeover() -> None:
     async with two_coordinators() as (shared, first, second):
@@ -196,6 +198,7 @@ async def test_offset_fetch_sees_commits_made_through_other_brokers() -> None:
         assert response.topics[0].partitions[0].committed_offset == 7
 
 
+@pytest.mark.guarantee(name="former-coordinator")
 @on_virtual_time
 async def test_h3_stale_coordinator_cannot_delete_an_active_group() -> None:
     async with two_coordinators() as (shared, first, second):

@@ -79,6 +79,7 @@ async def open_shop(handler=REQUEST_HANDLER):
         yield Shop(Clients(leader, tasks, handler), coordinator, order, holder)
 
 
+@pytest.mark.guarantee(name="pending-batches")
 @any_route
 @pytest.mark.parametrize("is_lagging", [False, True])
 @on_virtual_time
@@ -140,6 +141,7 @@ async def test_broker_that_may_have_stood_still_refuses_batches_without_a_new_ep
         assert results(await shop.send(b"first")) == [ErrorCode.not_leader_or_follower]
 
 
+@pytest.mark.guarantee(name="pending-batches")
 @pytest.mark.parametrize("value", [b"second", b"second".ljust(2000)], ids=["small", "large"])
 @pytest.mark.parametrize(("sequence", "count"), [(0, 2), (0, 1), (1, 3)])
 @on_virtual_time

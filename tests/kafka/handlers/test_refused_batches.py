@@ -60,6 +60,7 @@ async def test_r5_producer_may_skip_a_batch_of_a_deleted_topic():
         assert [await produce(broker, batch(41)) for _ in range(2)] == [HELD_BACK, ErrorCode.none]
 
 
+@pytest.mark.guarantee(name="refused-batches")
 @pytest.mark.parametrize(
     ("records", "code"),
     [

@@ -176,6 +176,7 @@ async def offset_of(broker: Broker, *, stable: bool) -> tuple[ErrorCode, int]:
     return partition.error_code, partition.committed_offset
 
 
+@pytest.mark.guarantee(name="atomic-transactions")
 @pytest.mark.parametrize("uses_v2", [True, False])
 def test_records_and_offsets_become_visible_together_on_commit(uses_v2: bool) -> None:
     async def scenario(broker: Broker) -> None:
@@ -313,6 +314,7 @@ def test_timed_out_transaction_is_aborted_within_the_check_interval() -> None:
     with_broker(scenario, transaction_check_interval_ms=200)
 
 
+@pytest.mark.guarantee(name="transaction-timeout")
 def test_producer_can_continue_after_a_transaction_timeout() -> None:
     async def scenario(broker: Broker) -> None:
         client = TransactionalProducer(broker)

@@ -56,6 +56,7 @@ def codes(transport):
     return [partition.error_code for partition in response.responses[0].partition_responses]
 
 
+@pytest.mark.guarantee(name="batch-order")
 @pytest.mark.parametrize("delay_s", [0.5, 10], ids=["during validation", "during the upload"])
 @pytest.mark.parametrize("is_closed", [False, True], ids=["half open", "closed"])
 @pytest.mark.parametrize("is_exclusive", [False, True], ids=["cluster", "single"])

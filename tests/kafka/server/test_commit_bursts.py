@@ -189,6 +189,7 @@ async def test_failed_burst_does_not_affect_later_commits():
         )
 
 
+@pytest.mark.guarantee(name="committed-offsets")
 @on_virtual_time
 async def test_commit_fenced_by_a_local_save_is_retried_in_order(monkeypatch):
     async with connected_clients() as clients:

@@ -164,6 +164,7 @@ async def append_to_all(broker: Broker, after_s: float) -> None:
     await broker.log.append_all([NewBatch(name, batch_of()) for name in names])
 
 
+@pytest.mark.guarantee(name="waiting-fetch")
 @on_virtual_time
 async def test_records_above_max_bytes_arrive_in_later_fetches():
     async with single_broker() as broker, asyncio.TaskGroup() as tasks:
@@ -178,6 +179,7 @@ async def test_records_above_max_bytes_arrive_in_later_fetches():
         assert consumer.read == dict.fromkeys(range(PARTITION_COUNT), 1)
 
 
+@pytest.mark.guarantee(name="waiting-fetch")
 @pytest.mark.parametrize("is_due", [False, True])
 @on_virtual_time
 async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypatch):
@@ -202,6 +204,7 @@ async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypa
         assert consumer.read == dict.fromkeys(range(PARTITION_COUNT), 1)
 
 
+@pytest.mark.guarantee(name="waiting-fetch")
 @on_virtual_time
 async def test_append_during_the_partition_scan_is_not_missed(monkeypatch):
     async with single_broker() as broker:

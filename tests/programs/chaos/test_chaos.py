@@ -16,6 +16,9 @@ from tidings.types import Json
 EventRow = tuple[str, int | str, str, Json]
 
 
+@pytest.mark.guarantee(name="no-loss")
+@pytest.mark.guarantee(name="stored-once")
+@pytest.mark.guarantee(name="committed-offsets")
 @pytest.mark.extended
 @pytest.mark.real
 def test_no_loss_or_duplicate_after_five_kills(tmp_path: Path) -> None:

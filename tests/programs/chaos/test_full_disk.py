@@ -110,6 +110,7 @@ def read_all(address: str, count: int) -> list[bytes | None]:
     return values
 
 
+@pytest.mark.guarantee(name="full-disk")
 def test_full_disk_rejects_writes_serves_reads_and_recovers(
     disk: Path, broker: FolderBroker
 ) -> None:
@@ -159,6 +160,7 @@ def test_spilled_records_fill_the_disk_and_none_is_lost(disk: Path, broker: Fold
     assert dict(enumerate(read_all(broker.address, len(acknowledged)))) == acknowledged
 
 
+@pytest.mark.guarantee(name="full-disk")
 def test_broker_started_on_a_full_disk_serves_reads_and_recovers(
     disk: Path, broker: FolderBroker
 ) -> None:
@@ -178,6 +180,7 @@ def test_broker_started_on_a_full_disk_serves_reads_and_recovers(
     assert read_all(broker.address, len(producer.acknowledged)) == producer.acknowledged
 
 
+@pytest.mark.guarantee(name="full-disk")
 def test_full_disk_rejects_commits_until_space_is_freed(disk: Path, broker: FolderBroker) -> None:
     producer = NonRetryingProducer(broker.address)
     assert producer.try_produce(b"first") == ""
@@ -194,6 +197,7 @@ def test_full_disk_rejects_commits_until_space_is_freed(disk: Path, broker: Fold
     consumer.close()
 
 
+@pytest.mark.guarantee(name="full-disk")
 def test_idempotent_producer_resumes_when_space_is_freed(disk: Path, broker: FolderBroker) -> None:
     values = [b"%d " % number + bytes(SMALL) for number in range(100)]
     errors: list[Any] = []

@@ -7,6 +7,7 @@ from kafka.errors import KafkaError
 from tidings import testing
 
 
+@pytest.mark.guarantee(name="refused-batches")
 @pytest.mark.real
 def test_kafka_python_can_abort_after_first_batch_expires():
     with testing.broker() as broker:

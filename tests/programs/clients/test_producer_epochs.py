@@ -113,6 +113,7 @@ async def new_producer(addresses: list[str]) -> AsyncIterator[Producer]:
         yield Producer(connections, producer_id)
 
 
+@pytest.mark.guarantee(name="older-epoch-refused")
 def test_old_epoch_is_fenced_after_newer_epoch_writes_to_partition(
     addresses: list[str],
 ) -> None:
@@ -126,6 +127,7 @@ def test_old_epoch_is_fenced_after_newer_epoch_writes_to_partition(
     asyncio.run(main())
 
 
+@pytest.mark.guarantee(name="older-epoch-stored")
 def test_old_epoch_is_accepted_until_newer_epoch_writes_to_partition(
     addresses: list[str],
 ) -> None:
@@ -139,6 +141,7 @@ def test_old_epoch_is_accepted_until_newer_epoch_writes_to_partition(
     asyncio.run(main())
 
 
+@pytest.mark.guarantee(name="epoch-per-partition")
 def test_epochs_are_tracked_per_partition(addresses: list[str]) -> None:
     """The Java client keeps the old epoch for partitions with batches in flight."""
 

@@ -107,6 +107,7 @@ def test_schema_type_cannot_change_within_subject(client):
 # Schema ids -------------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee(name="schema-ids")
 def test_i3_id_is_never_reused(client):
     client.register("a", record("x"))
     client.register("gone", record("y", name="Gone"))

@@ -52,6 +52,7 @@ def schema(name):
     return {"schema": json.dumps({"type": "record", "name": name, "fields": []})}
 
 
+@pytest.mark.guarantee(name="schema-ids")
 def test_i4_concurrent_brokers_assign_unique_ids_and_versions():
     async def main():
         async with services(3) as brokers:

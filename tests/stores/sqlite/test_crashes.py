@@ -156,6 +156,7 @@ async def check_recovered(order: SqliteOrderStore, acked: Acknowledged) -> None:
     acked.pending_cells.clear()
 
 
+@pytest.mark.guarantee(name="failed-sync")
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_acknowledged_writes_survive_any_crash(

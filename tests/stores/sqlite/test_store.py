@@ -423,6 +423,7 @@ def test_q3_swap_is_indeterminate_if_sync_fails(path: Path, disk: FailingDisk) -
     run_real(main())
 
 
+@pytest.mark.guarantee(name="failed-sync")
 def test_q3_failed_sync_stops_log_and_reports_cause(path: Path, disk: FailingDisk) -> None:
     async def main() -> None:
         order = SqliteOrderStore(path, vfs=NAME)
