@@ -8,7 +8,7 @@ jobs:
     env:
       TIDINGS_SOURCE: ${{ vars.TIDINGS_SOURCE }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: astral-sh/setup-uv@v6
+      - uses: actions/checkout@v7
+      - uses: astral-sh/setup-uv@v10.4.2
       - run: npm install
       - run: uvx --from "tidings[registry] @ $TIDINGS_SOURCE" tidings run --topic orders:3 -- npm test

@@ -18,7 +18,7 @@ runs:
           -regextype posix-extended -regex '.*[./](log|txt|jsonl?|edn|xml)' -print0 |
           tar --create --gzip --file logs.tar.gz --null --files-from - crash-* timeout-* oom-*
     - if: always()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: logs-${{ inputs.name }}-${{ github.run_attempt }}
         path: logs.tar.gz
