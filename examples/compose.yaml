@@ -23,12 +23,12 @@ x-broker: &broker
 
 services:
   database:
-    image: postgres:17
+    image: postgres:19
     environment:
       POSTGRES_USER: tidings
       POSTGRES_PASSWORD: not-a-secret
     volumes:
-      - records:/var/lib/postgresql/data
+      - records:/var/lib/postgresql
     healthcheck:
       # By TCP, because a temporary server answers on the local socket while the image starts.
       test: ["CMD", "pg_isready", "--username=tidings", "--host=127.0.0.1"]

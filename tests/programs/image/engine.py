@@ -184,7 +184,7 @@ def _add_images(base: Path, environment: dict[str, str]) -> None:
     if not succeeds(environment, "docker", "image", "inspect", BASE_IMAGE):
         subprocess.run(["docker", "import", str(base), BASE_IMAGE], env=environment, check=True)
     # Tag our substitute with the name that examples/compose.yaml uses. No other engine sees it.
-    build = ["docker", "build", "--quiet", "--tag=postgres:17", "-"]
+    build = ["docker", "build", "--quiet", "--tag=postgres:19", "-"]
     subprocess.run(build, input=_POSTGRES.read_bytes(), env=environment, check=True)
 
 

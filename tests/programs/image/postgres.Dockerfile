@@ -1,8 +1,8 @@
 # Debian's PostgreSQL, with the variables and the volume of the official image.
 FROM tidings-test-base
-RUN ln -sf /usr/lib/postgresql/*/bin/* /usr/local/bin/ && install -d -o postgres -m 700 /var/lib/postgresql/data
+RUN ln -sf /usr/lib/postgresql/*/bin/* /usr/local/bin/ && install -d -o postgres -m 700 /var/lib/postgresql/19 /var/lib/postgresql/19/docker
 USER postgres
-ENV PGDATA=/var/lib/postgresql/data PG_MAJOR=17 PGHOST=/tmp
+ENV PGDATA=/var/lib/postgresql/19/docker PG_MAJOR=19 PGHOST=/tmp
 STOPSIGNAL SIGINT
 CMD set -e; \
     if [ ! -f "$PGDATA/PG_VERSION" ]; then \

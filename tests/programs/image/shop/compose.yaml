@@ -20,15 +20,15 @@ services:
   dashboard:
     image: provectuslabs/kafka-ui
   db:
-    image: postgres:17
+    image: postgres:19
     container_name: ${SHOP}-db
     environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD_FILE: /run/secrets/password}
     secrets: [password]
     ports: ["127.0.0.1:${DB_PORT}:5432"]
-    volumes: [rows:/var/lib/postgresql/data]
+    volumes: [rows:/var/lib/postgresql]
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 10s}
   migration:
-    image: postgres:17
+    image: postgres:19
     depends_on: {db: {condition: service_healthy}}
     environment: {PGPASSWORD: pa$$word}
     volumes: [./schema.sql:/schema.sql:ro]

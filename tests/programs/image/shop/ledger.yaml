@@ -3,11 +3,11 @@ services:
   kafka:
     image: apache/kafka:4.1.0
   db:
-    image: postgres:17
+    image: postgres:19
     environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: shop}
-    volumes: [rows:/var/lib/postgresql/data]
+    volumes: [rows:/var/lib/postgresql]
   migration:
-    image: postgres:17
+    image: postgres:19
     volumes: [.:/shop:ro]
     command: psql postgres://shop:shop@db/shop -v ON_ERROR_STOP=1 -f /shop/schema.sql
   ledger:
