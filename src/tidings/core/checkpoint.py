@@ -15,7 +15,7 @@ segment before the slots below a checkpoint are trimmed (`engine.upkeep.trimming
 import io
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import chain, islice
+from itertools import batched, chain
 from typing import Any, SupportsBytes
 
 import msgspec
@@ -309,9 +309,7 @@ def _blocks(pieces: Iterable[bytes | None]) -> Iterator[bytes]:
 
 
 def _chunks[K, V](rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
-    items = iter(rows.items())
-    while chunk := dict(islice(items, ENCODED_AT_ONCE)):
-        yield chunk
+    return map(dict, batched(rows.items(), ENCODED_AT_ONCE, strict=False))
 
 
 def _map_pieces(count: int, chunks: Iterable[Mapping[Any, Any]]) -> Iterator[bytes]:

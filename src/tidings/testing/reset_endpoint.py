@@ -1,7 +1,5 @@
 """Lets a test suite in any language empty its broker, with one HTTP request."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from functools import partial

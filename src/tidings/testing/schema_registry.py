@@ -1,7 +1,5 @@
 """The schema registry of a test broker. It keeps its address when the broker restarts."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from http import HTTPStatus

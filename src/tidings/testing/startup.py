@@ -1,7 +1,5 @@
 """Starts a test broker, with settings that suit tests."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import suppress
 from hashlib import blake2b
-from itertools import islice
+from itertools import batched
 from typing import NamedTuple
 
 from tidings.core.membership.document import ShareGroupDocument, decode_group, encode_group
@@ -174,11 +174,10 @@ async def start_added_partitions(log: Log, topic: Topic, partition_count: int) -
 
 async def start_at_first_record(log: Log, keys: Iterable[ShareKey]) -> None:
     """Store the log start offset for those of these share partitions that have no start offset."""
-    remaining = iter(keys)
-    while chunk := list(islice(remaining, SAVED_AT_ONCE)):
+    for chunk in batched(keys, SAVED_AT_ONCE, strict=False):
         # A conflict means that a concurrent request has stored one of these, so the loop ends.
-        while chunk := [key for key in chunk if key.document not in log.state.shared.by_name]:
-            documents = {key.document: _at_first_record(log.state, key) for key in chunk}
+        while missing := [key for key in chunk if key.document not in log.state.shared.by_name]:
+            documents = {key.document: _at_first_record(log.state, key) for key in missing}
             with suppress(Conflict):
                 await log.save_documents(documents, versions=dict.fromkeys(documents, ABSENT))
 

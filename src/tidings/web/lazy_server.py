@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-MakeApplication = Callable[[], "ASGIApp"]
+type MakeApplication = Callable[[], ASGIApp]
 """The application factory. It is called once, in a thread, and should do its imports there."""
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import compress, islice
+from itertools import batched, compress, islice
 
 import click
 from click.core import ParameterSource
@@ -320,8 +320,7 @@ class _Reader:
             records += [match.kept for match in await search.step(count - len(records))]
         records = records[::-1][: self._remaining]
         await self._hint_at_decoding(cursor, columns_with(records[:1]))
-        for start in range(0, len(records), CHUNK_RECORDS):
-            chunk = records[start : start + CHUNK_RECORDS]
+        for chunk in batched(records, CHUNK_RECORDS, strict=False):
             self._print(cursor, [record.partition for record in chunk], columns_with(chunk))
         cursor.positions = dict(cursor.stops)
 

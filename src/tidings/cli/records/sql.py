@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 FORMATS = ["table", "csv", "jsonl", "parquet"]
 
-_Action = Callable[["QuerySession"], Awaitable[None]]
+type _Action = Callable[[QuerySession], Awaitable[None]]
 
 
 @click.command(cls=CommandBySection)

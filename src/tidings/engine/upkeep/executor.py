@@ -9,6 +9,7 @@ import logging
 import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from itertools import batched
 
 from tidings.core import entry
 from tidings.core.results import Done
@@ -473,14 +474,13 @@ class Executor:
     async def _record_retention(self) -> None:
         deletions = [each for each in self._unrecorded if isinstance(each, entry.DeleteRecords)]
         self._unrecorded.clear()
-        step = self._settings.retention_partitions_max
-        for start in range(0, len(deletions), step):
+        for part in batched(deletions, self._settings.retention_partitions_max, strict=False):
             try:
-                await self._submitter.submit(list(deletions[start : start + step]))
+                await self._submitter.submit(list(part))
             except TidingsError as error:
                 logger.warning("could not delete expired records yet: %s", error)
                 return
-            log_deletions(deletions[start : start + step])
+            log_deletions(part)
 
     async def _record_collection(self, agenda: _Agenda) -> None:
         """Submit the releases and deletions, and continue at once if they were cut short."""
@@ -495,8 +495,7 @@ class Executor:
         agenda.backlog.jobs.clear()
         operations += self.workers.ages.progress_to_save()
         try:
-            for start in range(0, len(operations), OPERATIONS_PER_ENTRY):
-                part = operations[start : start + OPERATIONS_PER_ENTRY]
+            for part in map(list, batched(operations, OPERATIONS_PER_ENTRY, strict=False)):
                 results = await self._submitter.submit_in_parts(part)
                 has_released |= any(
                     isinstance(operation, entry.ReleaseSections) and result == Done()

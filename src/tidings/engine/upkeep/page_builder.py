@@ -11,7 +11,7 @@ batches in. So its pace follows its *lag*: the batches that have arrived since i
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import batched
 
 from tidings.core.pages import InEntry, Page, encode_page_in_steps
 from tidings.core.segments import inline_places
@@ -98,6 +98,4 @@ class PageBuilder:
 
 
 def _chunks[T](items: Iterable[T]) -> Iterator[Sequence[T]]:
-    remaining = iter(items)
-    while chunk := list(islice(remaining, ENTRIES_PER_STEP)):
-        yield chunk
+    return batched(items, ENTRIES_PER_STEP, strict=False)

@@ -25,7 +25,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import islice, takewhile, zip_longest
+from itertools import batched, islice, takewhile, zip_longest
 from typing import NamedTuple
 
 from tidings.core.entry import BlobRange
@@ -606,11 +606,9 @@ def _config(state: State, situation: Situation, name: TopicPartition) -> TopicCo
     return situation.topic_defaults.resolve(topic.configs) if topic else None
 
 
-def _chunks[T](items: Iterable[T]) -> Iterator[list[T]]:
-    """Split a snapshot of the items into the work of single steps."""
-    snapshot = list(items)
-    for start in range(0, len(snapshot), ENTRIES_PER_STEP):
-        yield snapshot[start : start + ENTRIES_PER_STEP]
+def _chunks[T](items: Iterable[T]) -> Iterator[Sequence[T]]:
+    """Split the items into the work of single steps. They are copied, since the fold goes on."""
+    return batched(list(items), ENTRIES_PER_STEP, strict=False)
 
 
 def _groups[T](partitions: Iterable[T], settings: Settings) -> Iterator[tuple[T, ...]]:

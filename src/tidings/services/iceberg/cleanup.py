@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from itertools import chain, islice
+from itertools import batched, chain
 
 import msgspec
 from msgspec.structs import replace
@@ -177,8 +177,7 @@ class Cleaner:
         self, changes: Mapping[str, ReservedFiles | None], versions: Mapping[str, int]
     ) -> None:
         """Save documents, unless they have changed since they were read."""
-        left = iter(changes.items())
-        while chunk := dict(islice(left, DOCUMENTS_MAX)):
+        for chunk in map(dict, batched(changes.items(), DOCUMENTS_MAX, strict=False)):
             encoded = {
                 name: None if files is None else msgspec.msgpack.encode(files)
                 for name, files in chunk.items()

@@ -1,6 +1,7 @@
 """Checks whether a schema is compatible with the versions of its subject."""
 
 from collections.abc import Iterator, Sequence
+from itertools import batched
 from typing import NamedTuple
 
 from tidings.data.schemas.parsed_schema import InvalidSchema, ParsedSchema
@@ -117,8 +118,7 @@ def _parsed(
     registry: Registry, versions: Sequence[SchemaVersion]
 ) -> Iterator[tuple[SchemaVersion, ParsedSchema | InvalidSchema]]:
     """Yield versions with their parsed schemas, keeping only a few in memory at a time."""
-    for start in range(0, len(versions), AT_ONCE):
-        chunk = versions[start : start + AT_ONCE]
+    for chunk in batched(versions, AT_ONCE, strict=False):
         yield from zip(chunk, registry.parser.parse_all(chunk), strict=True)
 
 

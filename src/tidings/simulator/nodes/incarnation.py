@@ -12,7 +12,7 @@ from tidings.challenge.node.node import Node
 from tidings.simulator.faults.fault_model import FaultModel, Gate
 from tidings.simulator.trace import Trace
 
-Crash = Callable[["Incarnation", str], None]
+type Crash = Callable[[Incarnation, str], None]
 """Kills a life. The string is the name of the fault."""
 
 Callback = Callable[[], None]

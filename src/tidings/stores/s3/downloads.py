@@ -40,7 +40,7 @@ HEDGE_S_MIN = 1.0
 HEDGE_FACTOR = 4
 """A request is hedged after this multiple of the previous response time."""
 
-Send = Callable[[], Awaitable["GetResult"]]
+type Send = Callable[[], Awaitable[GetResult]]
 
 
 class _Share:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import batched
 from math import inf
 
 from tidings.embedded import EmbeddedLog, NewRecord
@@ -183,8 +184,7 @@ class Feeder:
     async def _append(
         self, log: EmbeddedLog, partition: TopicPartition, records: Sequence[NewRecord]
     ) -> None:
-        for start in range(0, len(records), BACKLOG_BATCH_RECORDS_MAX):
-            batch = records[start : start + BACKLOG_BATCH_RECORDS_MAX]
+        for batch in batched(records, BACKLOG_BATCH_RECORDS_MAX, strict=False):
             appended = await log.append_many(
                 partition.topic, batch, partition=partition.partition, ignore_retention=True
             )

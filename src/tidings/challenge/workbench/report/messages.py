@@ -11,6 +11,7 @@ list.
 import gzip
 from base64 import b64encode
 from collections.abc import Iterable, Sequence
+from itertools import batched
 from typing import Final
 
 import msgspec
@@ -57,9 +58,7 @@ def pack(
         messages: All messages, sorted by the time at which they were sent.
         windows_s: The periods of interest, in order of priority.
     """
-    slices = [
-        messages[start : start + PART_MESSAGES] for start in range(0, len(messages), PART_MESSAGES)
-    ]
+    slices = list(batched(messages, PART_MESSAGES, strict=False))
     names: dict[str, int] = {}
     parts = [
         MessageChunk(

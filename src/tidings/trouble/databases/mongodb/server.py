@@ -7,7 +7,7 @@ copies. A search is alive while the server has a connection that is named after 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -233,8 +233,7 @@ def _copy(client: _Client, source: str, target: str) -> None:
             client[target].command("createIndexes", name, indexes=others)
         # Old documents may not satisfy a validator that was added later.
         skips_validator = "validator" in entry["options"]
-        documents = raw[name].find()
-        while batch := list(islice(documents, BATCH_DOCUMENTS_MAX)):
+        for batch in batched(raw[name].find(), BATCH_DOCUMENTS_MAX, strict=False):
             client[target][name].insert_many(batch, bypass_document_validation=skips_validator)
 
 
