@@ -55,7 +55,7 @@ def with_slow_syncs(peer: Peer) -> Peer:
     def start(folder: Path) -> Iterator[brokers.Broker]:
         library = str(folder.resolve() / "slow_sync.so")
         options = ["-shared", "-fPIC", f"-DSYNC_NS={SLOW_SYNC_MS * 10**6}", "-o", library]
-        dependencies.run([dependencies.find_program("cc"), *options, str(source)])
+        dependencies.run([dependencies.find_program("cc"), "-std=gnu2x", *options, str(source)])
         with ExitStack() as stack:
             with mock.patch.dict(os.environ, LD_PRELOAD=library):
                 broker = stack.enter_context(peer.start(folder))

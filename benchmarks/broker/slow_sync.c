@@ -5,7 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#define NS_PER_S 1000000000L
+static constexpr long NS_PER_S = 1'000'000'000;
 
 static int sync_slowly(long system_call, int file) {
     struct timespec end;
@@ -13,7 +13,7 @@ static int sync_slowly(long system_call, int file) {
     end.tv_sec += (end.tv_nsec + SYNC_NS) / NS_PER_S;
     end.tv_nsec = (end.tv_nsec + SYNC_NS) % NS_PER_S;
     int result = syscall(system_call, file);
-    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL) == EINTR) {
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, nullptr) == EINTR) {
     }
     return result;
 }

@@ -2,9 +2,9 @@
 #include <signal.h>
 #include <unistd.h>
 
-static void leave(int number) { _exit(0); }
+static void leave(int) { _exit(0); }
 
-int main(void) {
+int main() {
   signal(SIGTERM, leave);
   for (;;) pause();
 }

@@ -47,7 +47,7 @@ def _build_images(folder: Path, environment: dict[str, str]) -> None:
     bases = [f"--build-arg={name}_IMAGE={engine.BASE_IMAGE}" for name in ("BUILD", "BASE")]
     docker("build", "--quiet", "--file=examples/Dockerfile", *bases, f"--tag={node.IMAGE}", ".")
     source = str(Path(__file__).with_name("pause.c"))
-    dependencies.run(["cc", "-static", "-o", "pause", source], folder)
+    dependencies.run(["cc", "-std=gnu2x", "-static", "-o", "pause", source], folder)
     dependencies.run(["tar", "-cf", "pause.tar", "pause"], folder)
     docker("import", '--change=ENTRYPOINT ["/pause"]', f"{folder}/pause.tar", node.PAUSE_IMAGE)
     docker("save", f"--output={folder}/images.tar", node.IMAGE, node.PAUSE_IMAGE)

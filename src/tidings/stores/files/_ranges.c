@@ -3,7 +3,7 @@
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
 #include <fcntl.h>
-#include <stdbool.h>
+#include <stdbool.h> /* GCC 12 lacks the keywords bool, nullptr and constexpr of C23. */
 #include <string.h>
 #include <unistd.h>
 
@@ -55,9 +55,8 @@ static bool read_files(const Range *first, const Range *end, char *out)
     return out != NULL;
 }
 
-static PyObject *read_ranges(PyObject *module, PyObject *items)
+static PyObject *read_ranges(PyObject *, PyObject *items)
 {
-    (void)module;
     /* Unlike a list, a tuple cannot lose its paths while the GIL is released. */
     Py_ssize_t count = PyTuple_Size(items);
     if (count < 0)
@@ -84,14 +83,17 @@ static PyObject *read_ranges(PyObject *module, PyObject *items)
 
 static PyMethodDef methods[] = {
     {"read_ranges", read_ranges, METH_O, "See ranges.py."},
-    {NULL, NULL, 0, NULL},
+    {},
 };
 
 static struct PyModuleDef definition = {
-    PyModuleDef_HEAD_INIT, "_ranges", "Reads ranges of files.", 0, methods, NULL, NULL, NULL, NULL,
+    PyModuleDef_HEAD_INIT,
+    .m_name = "_ranges",
+    .m_doc = "Reads ranges of files.",
+    .m_methods = methods,
 };
 
-PyMODINIT_FUNC PyInit__ranges(void)
+PyMODINIT_FUNC PyInit__ranges()
 {
     return PyModuleDef_Init(&definition);
 }

@@ -7,7 +7,7 @@
 
 #define PY_SSIZE_T_CLEAN
 #include <Python.h>
-#include <stdbool.h>
+#include <stdbool.h> /* GCC 12 lacks the keywords bool, nullptr and constexpr of C23. */
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,9 +16,11 @@
 #error "fixed-size numbers are copied unchanged, which requires a little-endian machine"
 #endif
 
-#define DEPTH_MAX 200      /* bounds the recursion while a recursive type is skipped */
-#define VALUES_PER_BYTE 16 /* bounds the time and memory for values that take no bytes */
-#define DECIMAL_BYTES 16
+enum {
+    DEPTH_MAX = 200,      /* This bounds the recursion while a recursive type is skipped. */
+    VALUES_PER_BYTE = 16, /* This bounds the time and memory for values that take no bytes. */
+    DECIMAL_BYTES = 16,
+};
 
 /* The order must match `Op` in wire.py. */
 typedef enum {
@@ -545,7 +547,7 @@ static PyObject *buffers_of(const Reader *reader)
     return results;
 }
 
-static PyObject *split(PyObject *Py_UNUSED(module), PyObject *arguments)
+static PyObject *split(PyObject *, PyObject *arguments)
 {
     PyObject *plan, *results = NULL;
     Py_buffer data, offsets;
@@ -581,15 +583,17 @@ static PyObject *split(PyObject *Py_UNUSED(module), PyObject *arguments)
 
 static PyMethodDef methods[] = {
     {"split", split, METH_VARARGS, "See wire.py."},
-    {NULL, NULL, 0, NULL},
+    {},
 };
 
 static struct PyModuleDef definition = {
-    PyModuleDef_HEAD_INIT, "_wire", "Splits Avro and Protobuf payloads into buffers.", 0, methods,
-    NULL, NULL, NULL, NULL,
+    PyModuleDef_HEAD_INIT,
+    .m_name = "_wire",
+    .m_doc = "Splits Avro and Protobuf payloads into buffers.",
+    .m_methods = methods,
 };
 
-PyMODINIT_FUNC PyInit__wire(void)
+PyMODINIT_FUNC PyInit__wire()
 {
     return PyModuleDef_Init(&definition);
 }
