@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from tidings.engine.read.watch import Watch
+from tidings.engine.watch import Watch
 from tidings.errors import InvalidRequest
 
 CLOSE_TIMEOUT_S = 10.0

@@ -8,10 +8,9 @@ from itertools import chain
 from tidings.embedded.batches import records_of
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.records import Record
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.shared_walks import Upcoming
+from tidings.engine.read.cursor import Position, ReadPlan, RecordBatch
 from tidings.errors import Corrupt, InvalidRequest, UnknownTopicOrPartition
 from tidings.protocol.batches.columns import RecordColumns, add_batch
 from tidings.protocol.batches.records import ALL_OFFSETS
@@ -98,20 +97,20 @@ class Reading(AsyncIterator[Record]):
         self._update_queue()
         if not self._queue:
             return False
-        fetch, reader = self._upcoming(self._queue[0]), reader_of(self._log)
-        if reader.needs_party(fetch.name, fetch.offset):
-            reader.form_party(map(self._upcoming, self._queue))
-        batches = await self._log.fetch(*fetch)
+        position = self._position_at(0)
+        cursor = cursors_of(self._log).open(ReadPlan(len(self._queue), self._position_at))
+        batches = await cursor.read(0, position)
         if self._committed:
-            batches = self._committed_of(fetch.name, batches)
+            batches = self._committed_of(position.name, batches)
         self._turns_until_check -= 1
         self._served = self._queue.popleft()
         self._ready = chain.from_iterable(self._records(self._served, batches))
         return True
 
-    def _upcoming(self, partition: int) -> Upcoming:
+    def _position_at(self, place: int) -> Position:
+        partition = self._queue[place]
         name = TopicPartition(self._topic, partition)
-        return Upcoming(name, Offset(self._next[partition]), FETCH_BYTES_MAX)
+        return Position(name, Offset(self._next[partition]), FETCH_BYTES_MAX)
 
     def _has_unread(self, partition: int) -> bool:
         return self._next[partition] < self._end(TopicPartition(self._topic, partition))

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 from tidings.data.sql.source import ColumnConfigs, Part
 from tidings.embedded.lifetime import Lifetime
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.shared_walks import Upcoming
+from tidings.engine.read.cursor import Cursor, Position, ReadPlan
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.protocol.batches.record_batch import add_stamped
 from tidings.topics.aborted import CommittedSnapshot
@@ -62,32 +62,30 @@ class LogSource:
     async def read(self, topic: str, positions: Mapping[int, int], size: int) -> Sequence[Part]:
         """See `Source`."""
         self._lifetime.check()
-        reader = reader_of(self._log)
-        fetches = [
-            Upcoming(TopicPartition(topic, n), Offset(at), size) for n, at in positions.items()
+        wanted = [
+            Position(TopicPartition(topic, n), Offset(at), size) for n, at in positions.items()
         ]
+        plan = ReadPlan(len(wanted), wanted.__getitem__, size_bytes_max=READ_BYTES)
+        cursor = cursors_of(self._log).open(plan)
         parts: list[Part] = []
-        room_bytes = READ_BYTES
-        for place, fetch in enumerate(fetches):
-            if room_bytes <= 0:
+        for place, position in enumerate(wanted):
+            if cursor.left_bytes <= 0:
                 break
-            if reader.needs_party(fetch.name, fetch.offset):
-                reader.form_party(fetches[place:] + fetches[:place])
-            parts.append(await self._part(*fetch))
-            room_bytes -= len(parts[-1].data)
+            parts.append(await self._part(cursor, place, position))
+            await cursor.note_taken(len(parts[-1].data))
         return parts
 
-    async def _part(self, name: TopicPartition, offset: Offset, size: int) -> Part:
+    async def _part(self, cursor: Cursor, place: int, position: Position) -> Part:
         """Return a partition's batches in Fetch response format, skipping deleted offsets."""
-        state = self._log.state
-        offset = max(offset, state.log_start_offset(name))
+        state, name = self._log.state, position.name
+        offset = max(position.offset, state.log_start_offset(name))
         snapshot = self._snapshots[name.topic]
         end = min(snapshot.ends.get(name, 0), state.end_offset(name))
         if offset >= end:
             if offset == state.log_start_offset(name) > 0:
                 return Part(name.partition, b"", (), offset, offset)
             raise OffsetOutOfRange(f"partition {name.partition} of {name.topic} ends at {end}")
-        batches = await self._log.fetch(name, offset, size)
+        batches = await cursor.read(place, position._replace(offset=offset))
         visible = snapshot.committed_of(name, batches) if self._committed else batches
         data = bytearray()
         for batch in batches[: len(visible)]:

@@ -9,5 +9,6 @@ in slot order. The engine does not depend on any particular store.
 
 `parts` wires up the components of a log. `settings` defines all limits and intervals. `retries`
 repeats failed calls to the blob store. `wakeup` wakes background tasks. `barriers` shares reads of
-the order store among the callers that need the newest state.
+the order store among the callers that need the newest state. `watch` wakes the requests that wait
+for records, and `cache` keeps values in memory.
 """

@@ -38,7 +38,7 @@ from tidings.core.pages import IN_PLACE, PageFormat
 from tidings.core.salvage import salvage_entry
 from tidings.core.state import Applied, State
 from tidings.engine.barriers import Barriers
-from tidings.engine.read.cache import LoadingCache
+from tidings.engine.cache import LoadingCache
 from tidings.engine.read.footprint import entry_footprint
 from tidings.engine.settings import Settings
 from tidings.engine.wakeup import Wakeup

@@ -7,10 +7,10 @@ from functools import partial
 
 from tidings.core.pages import PageFormat
 from tidings.engine.journal import Journal, Jumped
+from tidings.engine.read.cursor import Cursors
 from tidings.engine.read.readers import new_reader
 from tidings.engine.read.remote.background_reads import BackgroundReads
 from tidings.engine.read.remote.reader import RemoteReader
-from tidings.engine.read.watch import Watchers
 from tidings.engine.retries import RetryingBlobStore
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.batch_format import BatchFormat
@@ -18,6 +18,7 @@ from tidings.engine.upkeep.executor import Executor
 from tidings.engine.upkeep.planner import Track
 from tidings.engine.upkeep.producer_expiry import ProducerExpiry
 from tidings.engine.upkeep.trimming import Upkeep
+from tidings.engine.watch import Watchers
 from tidings.engine.write.blob_gossip import BlobGossip
 from tidings.engine.write.blob_writer import BlobWriter
 from tidings.engine.write.gossip import Gossip, incarnation_of
@@ -86,6 +87,7 @@ class Parts:
         self.background_reads, ahead_bytes = None, settings.read_ahead_bytes
         if isinstance(reader, RemoteReader) and ahead_bytes and not settings.is_read_only:
             self.background_reads = BackgroundReads(reader, self.watchers.stir, ahead_bytes)
+        self.cursors = Cursors(reader, self.background_reads)
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)
         lanes = [lane(f".{number}") for number in range(settings.lanes)]

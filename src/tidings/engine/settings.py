@@ -10,6 +10,9 @@ from tidings.system.backoff import Backoff
 KIB = 1024
 MIB = 1024 * KIB
 
+BLOCK_BYTES_MAX = 4 * MIB
+"""The largest part of a blob that is read from a remote store for several partitions."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:

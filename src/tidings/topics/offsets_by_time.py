@@ -12,10 +12,9 @@ from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.shared_searches import TIME_SEARCHES_MAX
 from tidings.errors import InvalidRequest, OffsetOutOfRange
 from tidings.protocol.batches.record_times import record_times
 from tidings.topics.workers import NO_THREADS, Workers
@@ -82,12 +81,12 @@ async def first_at_each(
     log: Log, times_ms: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, TimeLookup]:
     """Do `first_at` for many partitions, which share their search of the index."""
-    searches, found = [*times_ms.items()], {}
-    for first in range(0, len(searches), TIME_SEARCHES_MAX):
-        group = searches[first : first + TIME_SEARCHES_MAX]
-        await reader_of(log).searches.search_by_time(group)
-        for name, time_ms in group:
-            found[name] = await first_at(log, name, time_ms)
+    found = dict.fromkeys(times_ms, NOTHING)
+
+    async def search(name: TopicPartition) -> None:
+        found[name] = await first_at(log, name, times_ms[name])
+
+    await cursors_of(log).search_by_time(times_ms, lambda name: (name, times_ms[name]), search)
     return found
 
 

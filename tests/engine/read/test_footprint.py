@@ -8,8 +8,8 @@ import pytest
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.entry import Append, Entry, InBlob, Inline, Submission, decode_entry, encode_entry
 from tidings.core.pages import IndexEntry, Page, PageSection, Section, encode_page, split_page
+from tidings.engine.cache import Cache
 from tidings.engine.read.blob_cache import BlobCache
-from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import entry_footprint, page_footprint
 from tidings.engine.settings import Settings
 from tidings.stores.memory import MemoryBlobStore

@@ -186,11 +186,13 @@ async def test_fetch_that_overtakes_its_background_read_keeps_its_stream():
         log, streams = broker.log, broker.log._reader.streams
         await log.fetch(FIRST_PARTITION, Offset(0), 1, joins=True)
         (stream,) = streams.by_partition[FIRST_PARTITION]
-        assert log.background_reads.begin(FIRST_PARTITION, Offset(1), 200 * KIB, is_urgent=True)
+        assert log._parts.background_reads.begin(
+            FIRST_PARTITION, Offset(1), 200 * KIB, is_urgent=True
+        )
         await asyncio.sleep(GET_LATENCY_S / 2)
         # This shares the first GET of the background read, and ends before it.
         await log.fetch(FIRST_PARTITION, Offset(1), 1)
-        assert log.held(FIRST_PARTITION, Offset(1), 1, joins=True)
+        assert log._parts.cursors.held(FIRST_PARTITION, Offset(1), 1)
         await asyncio.sleep(GET_LATENCY_S)
         assert streams.resume(FIRST_PARTITION, Offset(2), joins=True) is stream
         assert streams.awaited_bytes == 0

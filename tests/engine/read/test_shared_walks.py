@@ -11,7 +11,7 @@ from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import FIRST_MS, TOPIC, Shape, connection_to
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import covers
-from tidings.engine.read.shared_walks import MEMBERS_PER_TURN, PARTY_S, SCAN_S, Upcoming
+from tidings.engine.read.shared_walks import MEMBERS_PER_TURN, PARTY_S, SCAN_S, Position
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable
 from tidings.types import TopicPartition
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.parametrize("store", STORES)
 
 
 def form_party(log, offset=0):
-    log._reader.form_party(Upcoming(name, offset, MIB) for name in NAMES)
+    log._reader.form_party(Position(name, offset, MIB) for name in NAMES)
     assert not log._reader.needs_party(NAMES[-1], offset)
 
 
@@ -116,7 +116,7 @@ async def test_waiting_members_get_their_runs_although_those_are_evicted_at_once
 async def test_several_waiting_members_continue_in_each_turn_of_the_event_loop(store):
     async with written(store, Shape(200, 8000, 20)) as (broker, _, _):
         walks = broker.log._reader.walks
-        fetches = [Upcoming(TopicPartition(TOPIC, number), 0, MIB) for number in range(60)]
+        fetches = [Position(TopicPartition(TOPIC, number), 0, MIB) for number in range(60)]
         broker.log._reader.form_party(fetches)
         async with asyncio.TaskGroup() as tasks:
             members = [tasks.create_task(walks.run_at(one, is_ahead=False)) for one in fetches]
@@ -212,7 +212,7 @@ async def test_records_that_move_after_a_walk_are_found_again(store):
         for name in kept:
             log._reader.walks.runs.forget(name)
         # The entries of a rewritten page refer to the page's own blob.
-        log._reader.form_party(Upcoming(name, 0, MIB) for name in kept)
+        log._reader.form_party(Position(name, 0, MIB) for name in kept)
         entries = await log._reader._locate(kept[3], 0, MIB)
         assert log._reader.walks.runs.size_bytes
         assert len(await log._reader.load(entries)) > 20
@@ -228,7 +228,7 @@ async def test_runs_stay_within_their_memory(store):
         for offset in range(38, 0, -6):
             for place, name in enumerate(names):
                 if reader.needs_party(name, offset):
-                    reader.form_party(Upcoming(each, offset, MIB) for each in names[place:] + names)
+                    reader.form_party(Position(each, offset, MIB) for each in names[place:] + names)
                 await reader._locate(name, offset, MIB)
                 assert runs.size_bytes <= runs.size_bytes_max
         before_bytes, counted_bytes = tracemalloc.get_traced_memory()[0], runs.size_bytes

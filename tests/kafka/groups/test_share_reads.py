@@ -20,7 +20,7 @@ async def test_each_batch_is_read_once(broker):
     for _ in range(3):
         await append(broker, b"a", b"b", b"c", b"d")
     members, taken = [Member(broker, name) for name in "mn"], []
-    with mock.patch.object(broker.log, "fetch", wraps=broker.log.fetch) as fetch:
+    with mock.patch.object(broker.log._reader, "fetch", wraps=broker.log._reader.fetch) as fetch:
         for number in range(12):
             done = [(number - 2, number - 2, ACCEPT)] if number >= 2 else []
             taken += await members[number % 2].acquire(*done, **ONE)
@@ -54,7 +54,7 @@ async def test_batch_is_read_again_from_a_replaced_state(broker):
     member, partitions = Member(broker), broker.log.state.partitions
     await member.acquire(**ONE)
     partitions[A] = copy.copy(partitions[A])
-    with mock.patch.object(broker.log, "fetch", wraps=broker.log.fetch) as fetch:
+    with mock.patch.object(broker.log._reader, "fetch", wraps=broker.log._reader.fetch) as fetch:
         assert await member.acquire(**ONE) == [(1, 1, 1)]
     fetch.assert_called_once()
 

@@ -204,7 +204,7 @@ async def test_stream_is_not_served_after_its_records_are_gone(change):
         offset = end_of((await fetch(broker, 0, 500)).records)
         offset = end_of((await fetch(broker, offset, 500)).records)
         await asyncio.sleep(0.01)
-        assert log.held(A, offset, 500, joins=True)
+        assert log._parts.cursors.held(A, offset, 500)
         if change == "recreate":
             await log.delete_topic("a")
             await log.create_topic("a")
@@ -242,7 +242,7 @@ async def test_next_fetch_is_verified_before_it_arrives(monkeypatch):
             await asyncio.sleep(0.01)
             assert checksum.called
             checksum.reset_mock()
-            batches = broker.log.held(A, offset, 300_000, joins=True)
+            batches = broker.log._parts.cursors.held(A, offset, 300_000)
             assert size_of_batches(batches) >= 300_000
             assert not checksum.called
             offset = batches[-1].last_offset + 1

@@ -163,7 +163,7 @@ async def test_stopped_consumers_give_way_to_an_active_one(memory_bytes):
         async def is_prefetched(offset):
             broker.log._reader.prefetch(name, offset, 512 * KIB)
             await asyncio.sleep(0.01)
-            return broker.log.held(name, offset, 512 * KIB, joins=True) is not None
+            return broker.log._parts.cursors.held(name, offset, 512 * KIB) is not None
 
         for offset in range(PARTITION_STREAMS_MAX, 0, -1):
             await is_prefetched(offset)

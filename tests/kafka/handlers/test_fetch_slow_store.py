@@ -131,7 +131,7 @@ async def test_results_respect_the_size_limit_and_expire():
         assert streams.size_bytes == FRESH.partition * len(OLD)
         await asyncio.sleep(KEPT_S + 2)
         assert (streams.size_bytes, streams.awaited_bytes) == (0, 0)
-        assert not broker.log.background_reads._promised_bytes
+        assert not broker.log._parts.background_reads._promised_bytes
 
 
 @on_virtual_time
@@ -153,12 +153,12 @@ async def test_result_is_not_served_from_a_recreated_topic():
         name, log = TopicPartition("t", 0), broker.log
         await Consumer(broker, partitions=[0]).fetch()
         await asyncio.sleep(1)
-        assert log.background_reads.has_read(name, Offset(0))
+        assert log._parts.background_reads.has_read(name, Offset(0))
         blobs.latency_s = 0
         await log.delete_topic("t")
         await log.create_topic("t")
         await log.append(name, OLD)
-        assert log.background_reads.poll(name, Offset(0), len(OLD)) is None
+        assert log._parts.background_reads.poll(name, Offset(0), len(OLD)) is None
 
 
 async def fetch_as_own_client(broker, numbers, partition_bytes=PARTITION_BYTES_MAX):
@@ -203,7 +203,10 @@ async def test_small_partitions_of_own_client_are_read_concurrently():
 @on_virtual_time
 async def test_read_without_memory_goes_on_once_a_request_depends_on_it():
     async with cold_broker(0.1, cache_bytes=4) as (broker, _):
-        reads, names = broker.log.background_reads, [TopicPartition("t", n) for n in range(2)]
+        reads, names = (
+            broker.log._parts.background_reads,
+            [TopicPartition("t", n) for n in range(2)],
+        )
         for name in names:
             reads.begin(name, Offset(0), KIB, is_urgent=False)
         assert reads.begin(names[1], Offset(0), KIB, is_urgent=True)
@@ -214,7 +217,7 @@ async def test_read_without_memory_goes_on_once_a_request_depends_on_it():
 @on_virtual_time
 async def test_results_for_many_offsets_of_a_partition_all_wait_for_their_fetches():
     async with cold_broker(0.1) as (broker, _):
-        reads = broker.log.background_reads
+        reads = broker.log._parts.background_reads
         offsets = [await broker.log.append(FRESH, OLD) for _ in range(3 * PARTITION_STREAMS_MAX)]
         for offset in offsets:
             reads.begin(FRESH, offset, 3 * len(OLD), is_urgent=False)

@@ -189,14 +189,14 @@ async def test_records_read_too_slowly_arrive_in_the_next_fetch(is_due, monkeypa
         await consumer.fetch()
         if not is_due:
             await consumer.fetch()
-        fetch = broker.log.fetch
+        fetch = broker.log._reader.fetch
 
         async def fetch_slowly(*arguments, **options):
             await asyncio.sleep(1)
             return await fetch(*arguments, **options)
 
-        monkeypatch.setattr(broker.log, "fetch", fetch_slowly)
-        monkeypatch.setattr(broker.log, "held", lambda *_, **__: None)
+        monkeypatch.setattr(broker.log._reader, "fetch", fetch_slowly)
+        monkeypatch.setattr(broker.log._reader, "held", lambda *_, **__: None)
         tasks.create_task(append_to_all(broker, after_s=0.1))
         assert await consumer.fetch(500) == {}
         monkeypatch.undo()

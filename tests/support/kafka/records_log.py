@@ -17,7 +17,8 @@ from tidings.core.shared_documents import SharedDocuments
 from tidings.core.transactions import Transactions
 from tidings.engine.log import NewBatch
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.watch import Watch, Watchers
+from tidings.engine.read.cursor import Cursors
+from tidings.engine.watch import Watch, Watchers
 from tidings.errors import OffsetOutOfRange, TidingsError
 from tidings.protocol.batches.record_batch import read_header
 from tidings.types import Offset, TopicPartition
@@ -77,19 +78,23 @@ class RecordsState(dict):
         return self.log_starts.get(name, Offset(0))
 
 
+def _do_nothing(*_arguments: object, **_options: object) -> None:
+    """Stand in for read-ahead, which this log lacks."""
+
+
 class RecordsLog(ConfiguredLog):
     """A fake log with the topics `a`, `b`, … and the given partition counts."""
 
     def __init__(self, **partition_counts: int) -> None:
         self.state = RecordsState()
         self.watchers = Watchers()
-        self._reader = SimpleNamespace(
-            prefetch=self.expect_fetch,
-            note_sent=lambda *_: None,
-            needs_party=lambda *_, **__: False,
+        reader = SimpleNamespace(
+            **dict.fromkeys(("expect", "prefetch", "note_sent", "needs_party"), _do_nothing),
+            fetch_current=self.fetch,
+            held=self.held,
+            searches=SimpleNamespace(search_by_time=lambda _: asyncio.sleep(0)),
         )
-        self._reader.searches = SimpleNamespace(search_by_time=lambda _: asyncio.sleep(0))
-        self.background_reads = None
+        self._parts = SimpleNamespace(**vars(self._parts), cursors=Cursors(reader))
         self.inline_bytes_max = 64 * 1024
         self.appended: list[Sequence[NewBatch]] = []
         # The error that reads and appends raise, if any.
@@ -119,9 +124,6 @@ class RecordsLog(ConfiguredLog):
         self.state.next_slot += 1
         self.watchers.stir(name)
         return base
-
-    def expect_fetch(self, *_fetch: object) -> None:
-        """Do nothing: this log has no read-ahead."""
 
     def has_room_to_linger(self) -> bool:
         return False

@@ -19,7 +19,7 @@ from tidings.core.space import Space
 from tidings.core.state import State
 from tidings.engine.calls.outcomes import taken
 from tidings.engine.parts import Parts
-from tidings.engine.read.reader import Reader
+from tidings.engine.read.cursor import Cursors
 from tidings.engine.upkeep.deletion_ban import DeletionBan
 from tidings.engine.upkeep.erasure import Eraser
 from tidings.engine.upkeep.executor import Executor
@@ -89,6 +89,11 @@ def ban_of(log: Calls) -> DeletionBan:
     return executor_of(log).workers.ban
 
 
+def cursors_of(log: Calls) -> Cursors:
+    """Return a log's interface for reading many partitions. See `submitter_of`."""
+    return log._parts.cursors  # noqa: SLF001 -- of this module's class
+
+
 def eraser_of(log: Calls) -> Eraser:
     """Return a log's eraser, for front ends. See `submitter_of`."""
     return executor_of(log).workers.eraser
@@ -97,11 +102,6 @@ def eraser_of(log: Calls) -> Eraser:
 def executor_of(log: Calls) -> Executor:
     """Return a log's executor of upkeep, for front ends. See `submitter_of`."""
     return log._parts.executor  # noqa: SLF001 -- of this module's class
-
-
-def reader_of(log: Calls) -> Reader:
-    """Return a log's reader, for front ends. See `submitter_of`."""
-    return log._reader  # noqa: SLF001 -- of this module's class
 
 
 def submitter_of(log: Calls) -> Submitter:

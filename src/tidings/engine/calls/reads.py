@@ -4,9 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from tidings.engine.calls.base import Calls
 from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.remote.background_reads import BackgroundReads
-from tidings.engine.read.watch import Watch, Watchers
-from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
+from tidings.engine.watch import Watch, Watchers
 from tidings.types import Offset, TopicPartition
 
 
@@ -33,40 +31,19 @@ class ReadCalls(Calls):
             Unavailable: A store did not respond.
             Corrupt: Stored data is damaged or lost.
         """
-        await self.journal.recovered.wait()
-        try:
-            return await self._reader.fetch(
-                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
-            )
-        except UnknownTopicOrPartition, OffsetOutOfRange:
-            await self.journal.barrier()
-            return await self._reader.fetch(
-                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
-            )
+        return await self._reader.fetch_current(
+            name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+        )
 
     def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, joins: bool = False
+        self, name: TopicPartition, offset: Offset, size_bytes_max: int
     ) -> list[RecordBatch] | None:
         """Return the result of `fetch` if it is available immediately, otherwise None."""
-        if not self.has_recovered:
-            return None
-        batches = self._reader.held(name, offset, size_bytes_max, joins=joins)
-        if batches and joins and self._parts.background_reads:
-            self._parts.background_reads.note_held(name, offset)
-        return batches
+        return self._reader.held(name, offset, size_bytes_max)
 
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
         """Return how many bytes can be read from `offset` on; see `Reader.backlog_bytes`."""
         return self._reader.backlog_bytes(name, offset, is_committed=is_committed)
-
-    def expect_fetch(self, name: TopicPartition, offset: Offset, size_bytes_max: int) -> None:
-        """Announce a `fetch`, so that a remote store is read while the caller waits for another."""
-        self._reader.expect(name, offset, size_bytes_max)
-
-    @property
-    def background_reads(self) -> BackgroundReads | None:
-        """An alternative to `fetch` for callers that must not wait, if the store is remote."""
-        return self._parts.background_reads
 
     @property
     def read_failure_counts(self) -> Mapping[str, int]:

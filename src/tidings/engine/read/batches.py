@@ -1,13 +1,22 @@
-"""The batches that a read returns."""
+"""The position at which a read begins, and the batches that it returns."""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from tidings.compiled import IS_COMPILED
 from tidings.core.pages import IndexEntry, InEntry, size_of
 from tidings.engine.read.joining import COPIED_BYTES_MAX, JOURNAL_ENTRIES_MIN
-from tidings.types import Offset
+from tidings.types import Offset, TopicPartition
+
+
+class Position(NamedTuple):
+    """Where a partition is read next, and how much of it."""
+
+    name: TopicPartition
+    offset: Offset
+    size_bytes_max: int
 
 
 class RecordBatch(msgspec.Struct, frozen=True, gc=False):

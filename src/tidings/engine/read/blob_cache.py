@@ -27,16 +27,14 @@ from typing import Final, NamedTuple
 
 from tidings.core.entry import InBlob
 from tidings.crc import crc32c
+from tidings.engine.cache import Cache
 from tidings.engine.journal import Missing
-from tidings.engine.read.cache import Cache
 from tidings.engine.read.footprint import RANGE_BYTES
-from tidings.engine.settings import MIB, Settings
+from tidings.engine.settings import BLOCK_BYTES_MAX, MIB, Settings
 from tidings.errors import TidingsError
 from tidings.pacing import slices
 from tidings.ports import BlobStore
 from tidings.types import TopicPartition
-
-BLOCK_BYTES_MAX: Final = 4 * MIB
 
 BLOCKS_MIN: Final = 12
 """The block size is chosen so that the cache holds at least about this many blocks."""

@@ -23,6 +23,7 @@ from tidings.core.pages import (
 from tidings.core.partition import Partition
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal, Missing
+from tidings.engine.read.batches import Position
 from tidings.engine.read.failures import reading
 from tidings.engine.read.index_pages import IndexPages
 from tidings.engine.read.joining import (
@@ -35,7 +36,7 @@ from tidings.engine.read.joining import (
 from tidings.engine.read.runs import Run
 from tidings.engine.read.sections import FoundSection, SectionFinder, decoded
 from tidings.engine.read.shared_searches import SharedSearches
-from tidings.engine.read.shared_walks import SharedWalks, Upcoming
+from tidings.engine.read.shared_walks import SharedWalks
 from tidings.engine.settings import Settings
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
 from tidings.pacing import pause_after, with_pauses
@@ -104,7 +105,7 @@ class Locator:
         count_left = self._settings.fetch_batches_max
         topic = self._journal.state.topics.get(name.topic)
         # A retry has the limit 0, and must not meet an outdated location in a run.
-        fetch = Upcoming(name, offset, size_bytes_max)
+        fetch = Position(name, offset, size_bytes_max)
         run = await self.walks.run_at(fetch, is_ahead=is_ahead) if size_bytes_max else None
         if is_ahead and not (run or self.walks.may_go_ahead(name, offset, size_bytes_max)):
             return []

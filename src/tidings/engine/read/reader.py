@@ -17,16 +17,15 @@ from tidings.core.entry import InBlob
 from tidings.core.pages import IndexEntry, covers, end_within, last_offset_of, size_of
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP
+from tidings.engine.cache import Cache
 from tidings.engine.journal import Journal
-from tidings.engine.read.batches import RecordBatch, batches_of
+from tidings.engine.read.batches import Position, RecordBatch, batches_of
 from tidings.engine.read.blob_cache import BlobCache
-from tidings.engine.read.cache import Cache
 from tidings.engine.read.failures import Outdated, Unreadable, reading
 from tidings.engine.read.locator import Locator
 from tidings.engine.read.record_bytes import IsIntact, RecordBytes
-from tidings.engine.read.shared_walks import Upcoming
 from tidings.engine.settings import Settings
-from tidings.errors import Corrupt, Unavailable
+from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable, UnknownTopicOrPartition
 from tidings.ports import BlobStore
 from tidings.types import Offset, TopicPartition
 
@@ -90,7 +89,7 @@ class Reader(Locator, ABC):
             joins and self._is_located(name, offset)
         )
 
-    def form_party(self, fetches: Iterable[Upcoming], *, joins: bool = False) -> None:
+    def form_party(self, fetches: Iterable[Position | None], *, joins: bool = False) -> None:
         """Let a reader's next fetches share a walk through the index; see `shared_walks`.
 
         The fetches are in their order, and only the first ones are taken from the iterable.
@@ -129,6 +128,32 @@ class Reader(Locator, ABC):
         """
         read = partial(self._fetch, may_exceed=may_exceed)
         return await self._fetch_with(read, name, offset, size_bytes_max, joins=joins)
+
+    async def fetch_current(
+        self,
+        name: TopicPartition,
+        offset: Offset,
+        size_bytes_max: int,
+        *,
+        joins: bool = False,
+        may_exceed: bool = True,
+    ) -> list[RecordBatch]:
+        """Like `fetch`, but catch up with the journal before a partition or offset is rejected."""
+        await self._journal.recovered.wait()
+        try:
+            return await self.fetch(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
+        except UnknownTopicOrPartition, OffsetOutOfRange:
+            await self._journal.barrier()
+            return await self.fetch(
+                name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
+            )
+
+    def has_offset(self, name: TopicPartition, offset: Offset) -> bool:
+        """Whether an offset lies between the log start offset and the known end."""
+        state = self._journal.state
+        return state.log_start_offset(name) <= offset < state.end_offset(name)
 
     async def _fetch_with(
         self,
@@ -270,7 +295,9 @@ class Reader(Locator, ABC):
         """
         state = self._journal.state
         partition = state.partitions.get(name)
-        if partition is None or not state.has_partition(name):
+        if partition is None or not (
+            state.has_partition(name) and self._journal.recovered.is_set()
+        ):
             return None
         if not partition.log_start_offset <= offset < partition.end_offset:
             return None

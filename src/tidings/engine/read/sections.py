@@ -20,8 +20,8 @@ from tidings.core.pages import (
     step_down,
 )
 from tidings.core.rewriting import call_own_blob
+from tidings.engine.cache import Cache, LoadingCache
 from tidings.engine.journal import Journal, Missing
-from tidings.engine.read.cache import Cache, LoadingCache
 from tidings.engine.read.failures import Unreadable
 from tidings.engine.read.footprint import PASSED_SECTION_BYTES, section_footprint
 from tidings.engine.read.index_pages import Document, IndexPages

@@ -26,8 +26,8 @@ from tidings.core.pages import (
 from tidings.core.partition import Partition
 from tidings.core.steps import ENTRIES_PER_STEP, SECTION_COST
 from tidings.core.topics import Topic
+from tidings.engine.cache import Cache
 from tidings.engine.journal import Journal
-from tidings.engine.read.cache import Cache
 from tidings.engine.read.sections import FoundSection, LoadedPage, SectionFinder
 from tidings.errors import Corrupt, Unavailable
 from tidings.pacing import Pace, run_concurrently, slices

@@ -27,15 +27,16 @@ from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import islice
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final
 
 from tidings.core.pages import (
     ENTRY_BYTES,
     covers,
 )
 from tidings.core.steps import SECTION_COST
+from tidings.engine.cache import Cache
 from tidings.engine.journal import Journal
-from tidings.engine.read.cache import Cache
+from tidings.engine.read.batches import Position
 from tidings.engine.read.footprint import RUN_BYTES
 from tidings.engine.read.runs import Run, Runs
 from tidings.engine.read.sections import FoundSection, LoadedPage
@@ -107,19 +108,11 @@ MEMBERS_PER_TURN: Final = 16
 _weight_of = attrgetter("weight")
 
 
-class Upcoming(NamedTuple):
-    """A fetch that a reader is about to make."""
-
-    name: TopicPartition
-    offset: Offset
-    size_bytes_max: int
-
-
 _Start = tuple[TopicPartition, Offset]
 
 
 class _Party:
-    def __init__(self, fetches: dict[_Start, Upcoming]) -> None:
+    def __init__(self, fetches: dict[_Start, Position]) -> None:
         self.fetches = fetches
         """The members that wait for the walk."""
         self.turns = asyncio.Semaphore(MEMBERS_PER_TURN)
@@ -186,13 +179,13 @@ class SharedWalks:
 
     def expect(
         self,
-        fetches: Iterable[Upcoming],
+        fetches: Iterable[Position | None],
         is_located: Callable[[TopicPartition, Offset], bool] | None,
     ) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
-        members: dict[_Start, Upcoming] = {}
+        members: dict[_Start, Position] = {}
         count = all_bytes = size_bytes = 0
-        for fetch in islice(fetches, self._members_max):
+        for fetch in filter(None, islice(fetches, self._members_max)):
             name, offset, _ = fetch
             if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
@@ -210,7 +203,7 @@ class SharedWalks:
             for topic in {name.topic: None for name, _ in members}:
                 self._party_times.put(topic, now_s(), 1)
 
-    async def run_at(self, fetch: Upcoming, *, is_ahead: bool) -> Run | None:
+    async def run_at(self, fetch: Position, *, is_ahead: bool) -> Run | None:
         """Return a run with the first batch of a fetch. Walk first, if the fetch has a party."""
         name, offset, _ = fetch
         party = self._parties.get((name, offset))
@@ -266,7 +259,7 @@ class SharedWalks:
         section_bytes = self.had_party(name.topic) and self._small_section_bytes(name, offset)
         return not section_bytes or size_bytes <= LONE_PAGES_MAX * section_bytes
 
-    async def _walk(self, fetches: Sequence[Upcoming]) -> dict[_Start, Run]:
+    async def _walk(self, fetches: Sequence[Position]) -> dict[_Start, Run]:
         runs: dict[_Start, Run] = {}
         async for chunk in slices(fetches):
             for name, offset, size_bytes in chunk:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterable, Sequence
 
-from tidings.engine.read.cache import Cache
+from tidings.engine.cache import Cache
 from tidings.errors import TidingsError
 from tidings.ports import BlobStore
 

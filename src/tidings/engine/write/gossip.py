@@ -26,8 +26,8 @@ from tidings.core.entry import (
 )
 from tidings.core.state import Applied
 from tidings.engine.journal import Journal
-from tidings.engine.read.watch import Watchers
 from tidings.engine.settings import Settings
+from tidings.engine.watch import Watchers
 from tidings.engine.write.blob_gossip import BlobGossip, BlobMessage
 from tidings.engine.write.preference import Preference
 from tidings.engine.write.publisher import Publisher

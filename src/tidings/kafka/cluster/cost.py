@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from tidings.core.pages import IN_SEGMENTS
 from tidings.deployment.shared import engine_on
 from tidings.deployment.stored_configs import ERASURE_LAG_MS
-from tidings.engine.read.blob_cache import BLOCK_BYTES_MAX
-from tidings.engine.settings import KIB, MIB, Settings
+from tidings.engine.settings import BLOCK_BYTES_MAX, KIB, MIB, Settings
 from tidings.engine.write.uploader import upload_interval_s
 from tidings.kafka.cluster.settings import PresenceSettings
 

@@ -15,7 +15,7 @@ from itertools import islice
 from tidings.core.sharing import Failure
 from tidings.core.topics import Topic
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.cursor import RecordBatch
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
 from tidings.kafka.configs.broker_configs import DEAD_LETTER_PREFIX

@@ -8,9 +8,9 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
-from tidings.engine.calls.base import reader_of
+from tidings.engine.cache import Cache
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.cache import Cache
 from tidings.errors import TidingsError
 from tidings.pacing import Pace
 from tidings.ports import Clock
@@ -45,13 +45,15 @@ class JobAges:
                     missing[each] = place
                 else:
                     times_ms[each] = time_ms
+        cursors = cursors_of(self._log)
         with suppress(TimeoutError):
             async with asyncio.timeout(INDEX_TIMEOUT_S):
                 for each, place in missing.items():
                     with suppress(TidingsError):
-                        if entry := await reader_of(self._log).entry_at(each.partition, place[2]):
-                            times_ms[each] = entry.appended_ms
-                            self._appended_ms.put(place, entry.appended_ms, 1)
+                        time_ms = await cursors.appended_ms_at(each.partition, place[2])
+                        if time_ms is not None:
+                            times_ms[each] = time_ms
+                            self._appended_ms.put(place, time_ms, 1)
                     await asyncio.sleep(0)
         now_ms = self._clock.now_ms()
         return {each: max(now_ms - time_ms, 0) for each, time_ms in times_ms.items()}

@@ -32,7 +32,7 @@ from tidings.core.sharing import (
 )
 from tidings.core.space import Space
 from tidings.engine.log import NewBatch
-from tidings.engine.read.watch import Watch
+from tidings.engine.watch import Watch
 from tidings.errors import Conflict, Indeterminate, TidingsError
 from tidings.topics.share_documents import ShareKey, is_storage_full
 from tidings.types import TopicPartition

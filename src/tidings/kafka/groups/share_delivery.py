@@ -2,9 +2,9 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from itertools import chain, islice
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -14,16 +14,15 @@ from tidings.core.isolation import AbortedTransaction
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acquired
 from tidings.core.space import Space
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.shared_walks import PARTY_MAX, Upcoming
+from tidings.engine.read.cursor import Position, ReadPlan, RecordBatch
 from tidings.errors import Conflict, TidingsError
 from tidings.kafka.configs.group_configs import GroupConfigs, GroupSettings
 from tidings.kafka.groups.led_partitions import LedPartitions, error_code, for_each
 from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.live_share_partition import LiveSharePartition
-from tidings.kafka.groups.share_reads import ShareReader, containing
+from tidings.kafka.groups.share_reads import ShareReader, Turn, containing
 from tidings.kafka.groups.share_sessions import ShareSession
 from tidings.pacing import ITEMS_PER_SLICE, slices
 from tidings.protocol.batches.record_batch import read_header
@@ -217,16 +216,17 @@ class ShareDelivery:
             # A client may fetch while its application is busy. That job would wait for an hour.
             room = min(limits.records_max, locks_max - session.held_count())
             remaining = limits._replace(records_max=room, is_strict=True)
-        deadline_ms = loop_now_ms() + 1000 * limits.reading_s_max
 
-        def upcoming(first: int) -> Iterator[Upcoming]:
+        def position_at(place: int) -> Position | None:
             with suppress(_NeedsAll):
-                for place in islice(chain(range(first, count), range(first)), PARTY_MAX):
-                    if queued := queued_at(place):
-                        offset = queued.live.partition.first_available(settings.sharing)
-                        if offset is not None:
-                            yield Upcoming(queued.topic_partition, Offset(offset), 0)
+                if queued := queued_at(place):
+                    offset = queued.live.partition.first_available(settings.sharing)
+                    if offset is not None:
+                        return Position(queued.topic_partition, Offset(offset), 0)
+            return None
 
+        plan = ReadPlan(count, position_at, reading_s_max=limits.reading_s_max)
+        cursor = cursors_of(self._log).open(plan)
         for place in range(count):
             if not (place + 1) % ITEMS_PER_SLICE:
                 await asyncio.sleep(0)
@@ -235,20 +235,16 @@ class ShareDelivery:
                     continue
             except _NeedsAll:
                 break
-            is_overdue = bool(results) and loop_now_ms() > deadline_ms
+            is_overdue = bool(results) and cursor.is_overdue
             if is_overdue or remaining.records_max <= 0 or remaining.bytes_max <= 0:
                 break
-            name, live, topic_partition = queued
-            offset = live.partition.first_available(settings.sharing)
-            reader = reader_of(self._log)
-            if offset is not None and reader.needs_party(topic_partition, Offset(offset)):
-                reader.form_party(upcoming(place))
+            turn = Turn(queued.topic_partition, cursor, place)
             try:
-                fetched = await self._deliver(session, queued, remaining, settings)
+                fetched = await self._deliver(session, queued, turn, remaining, settings)
             except TidingsError as error:
                 fetched = FetchedShare(error_code(error))
             if fetched is not _NOTHING:
-                results[name] = fetched
+                results[queued.name] = fetched
                 remaining = remaining._replace(
                     records_max=remaining.records_max - fetched.record_count,
                     bytes_max=remaining.bytes_max - fetched.size_bytes,
@@ -256,7 +252,12 @@ class ShareDelivery:
         return results
 
     async def _deliver(
-        self, session: ShareSession, queued: _Queued, limits: FetchLimits, settings: GroupSettings
+        self,
+        session: ShareSession,
+        queued: _Queued,
+        turn: Turn,
+        limits: FetchLimits,
+        settings: GroupSettings,
     ) -> FetchedShare:
         """Acquire records from one partition, if the outcome of their delivery can be stored."""
         live = queued.live
@@ -266,7 +267,7 @@ class ShareDelivery:
         if not await self._log.has_space_for(Space.DRAINING):
             return _NOTHING
         async with live.reading:
-            fetched = await self._acquire(session, queued, limits, settings)
+            fetched = await self._acquire(session, queued, turn, limits, settings)
         if any(run.delivery_count > 1 for run in fetched.acquired):
             try:
                 # A restart must not give a poison record more attempts (M12).
@@ -301,7 +302,12 @@ class ShareDelivery:
         return (offset, end) if offset is not None and log_start <= offset < end else None
 
     async def _acquire(
-        self, session: ShareSession, queued: _Queued, limits: FetchLimits, settings: GroupSettings
+        self,
+        session: ShareSession,
+        queued: _Queued,
+        turn: Turn,
+        limits: FetchLimits,
+        settings: GroupSettings,
     ) -> FetchedShare:
         """Lock the next records, skipping transaction markers and aborted records."""
         _, live, topic_partition = queued
@@ -310,7 +316,7 @@ class ShareDelivery:
             tried_offset, end = offset, _ = span
             last = partition.last_needed(min(limits.records_max, rules.records_max), rules)
             stored = await self._reader.read(
-                live.key, topic_partition, range(offset, last + 1), limits.bytes_max
+                live.key, turn, range(offset, last + 1), limits.bytes_max
             )
             batches = [batch for batch in stored if batch.base_offset < end]
             readable, ranges = await self._deliverable(queued, batches, offset, settings)

@@ -9,16 +9,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
+from typing import NamedTuple
 
 import msgspec
 
 from tidings.core.extents import Extent
 from tidings.core.partition import Partition
 from tidings.core.sharing import Acquired
-from tidings.engine.calls.base import reader_of
+from tidings.engine.cache import Cache
 from tidings.engine.log import Log
-from tidings.engine.read.batches import RecordBatch, size_of_batches
-from tidings.engine.read.cache import Cache
+from tidings.engine.read.cursor import Cursor, Position, RecordBatch, size_of_batches
 from tidings.errors import InvalidRequest, OffsetOutOfRange
 from tidings.protocol.batches.compression import TooManyBytes
 from tidings.protocol.batches.record_batch import is_compressed, read_header
@@ -41,6 +41,14 @@ ON_LOOP_BYTES_MAX = 256 * 1024
 """A batch with more records, or more bytes to decompress, is indexed on a thread."""
 
 _last_offset_of = attrgetter("last_offset")
+
+
+class Turn(NamedTuple):
+    """A partition, and its place in the pass of a request."""
+
+    name: TopicPartition
+    cursor: Cursor
+    place: int
 
 
 class _Kept(msgspec.Struct):
@@ -68,13 +76,13 @@ class ShareReader:
         self._kept: Cache[ShareKey, list[_Kept]] = Cache(KEPT_BYTES_MAX)
 
     async def read(
-        self, key: ShareKey, name: TopicPartition, offsets: range, size_bytes_max: int
+        self, key: ShareKey, turn: Turn, offsets: range, size_bytes_max: int
     ) -> list[RecordBatch]:
         """Return batches from the first offset on, with about as many records as offsets.
 
         The result is empty if that offset was just deleted. See `Log.fetch` for the errors.
         """
-        partition = self._log.state.partitions[name]
+        partition = self._log.state.partitions[turn.name]
         # The batches are as current as the partition was before they were read.
         new_kept = partial(_Kept, origin=partition, extents=partition.extents)
         offset, batches = offsets[0], []
@@ -85,7 +93,7 @@ class ShareReader:
                     return [batch]
                 offset, batches = batch.last_offset + 1, [batch]
                 break
-        await _read(self._log, name, range(offset, offsets.stop), size_bytes_max, batches)
+        await _read(turn, range(offset, offsets.stop), size_bytes_max, batches)
         if batches and offset <= batches[-1].last_offset > batches[-1].base_offset:
             last = batches[-1]
             if last.base_offset < offsets[0] or last.last_offset > offsets[-1]:
@@ -173,7 +181,7 @@ def containing(batches: Sequence[RecordBatch], acquired: Sequence[Acquired]) -> 
 
 
 async def _read(
-    log: Log, name: TopicPartition, offsets: range, size_bytes_max: int, batches: list[RecordBatch]
+    turn: Turn, offsets: range, size_bytes_max: int, batches: list[RecordBatch]
 ) -> None:
     """Add batches to a list. Only its first may exceed the size."""
     offset, record_count, offsets_per_record = Offset(offsets.start), len(offsets), 1
@@ -181,10 +189,11 @@ async def _read(
     with suppress(OffsetOutOfRange):
         while record_count > 0 and len(batches) < BATCHES_MAX:
             span = offsets_per_record * record_count
-            size_bytes = await reader_of(log).size_of_fetch(name, offset, size_bytes_max, span)
-            if not size_bytes or (batches and size_bytes > size_bytes_max):
-                break
-            if not (read := await log.fetch(name, offset, size_bytes)):
+            position = Position(turn.name, offset, size_bytes_max)
+            read = await turn.cursor.read_offsets(
+                turn.place, position, span, may_exceed=not batches
+            )
+            if not read:
                 break
             batches += read
             if read[-1].last_offset + 1 < offset + span:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.assignors import TopicIdPartition
-from tidings.engine.read.watch import Watch
+from tidings.engine.watch import Watch
 from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.protocol.security.principal import Client
 

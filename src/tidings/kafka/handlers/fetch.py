@@ -30,18 +30,16 @@ from collections.abc import (
     Sequence,
 )
 from contextlib import asynccontextmanager
-from itertools import chain, islice
+from functools import partial
 from operator import attrgetter
 
 import msgspec
 from kio.schema.errors import ErrorCode
 
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.batches import RecordBatch
-from tidings.engine.read.remote.background_reads import BackgroundReads
-from tidings.engine.read.remote.streams import STREAMS_PER_TURN
-from tidings.engine.read.watch import Watch
+from tidings.engine.read.cursor import Cursor, Position, ReadPlan
+from tidings.engine.watch import Watch
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
@@ -53,7 +51,6 @@ from tidings.kafka.handlers.fetch_planning import (
     ends_response,
     plan_next_fetch,
     read_order,
-    upcoming_fetches,
 )
 from tidings.kafka.handlers.fetch_redirects import is_from_other_rack, redirected
 from tidings.kafka.partitions import (
@@ -87,12 +84,6 @@ from tidings.types import Offset, TopicPartition
 
 _READ_COMMITTED = 1
 
-ANNOUNCED_MAX = 64
-"""The maximum number of partitions that are read while a request waits for an earlier one."""
-
-BYTES_PER_TURN = 2 * 1024 * 1024
-"""The size of the records that a request verifies and copies before it lets others run."""
-
 READ_WAIT_S = 0.5
 """How long a request may wait for a remote store even if `max_wait_ms` is less. This is the default
 of Kafka's `remote.fetch.max.wait.ms`.
@@ -121,10 +112,7 @@ class _Turn(msgspec.Struct, frozen=True):
     held: HeldMemory
     """Accounts for the memory of the records that were read."""
     loading: dict[TopicPartition, bool]
-    """The partitions that were left out because their records are read in the background.
-
-    A value is False if there was no room for the read.
-    """
+    """See `Cursor.loading`."""
     session: FetchSession | None = None
     """The session, if its queue has further partitions than `wanted`."""
 
@@ -395,11 +383,7 @@ async def _fetch_in_session(
 async def _fetch_all(log: Log, turn: _Turn) -> list[FetchedPartition]:
     """Fetch from every partition once, discarding earlier results."""
     turn.held.add(-turn.held.size_bytes)
-    if log.background_reads:
-        end_of = log.state.stable_offset if turn.is_committed else log.state.end_offset
-        await log.background_reads.align(
-            (item.name, item.offset) for item in turn.wanted if item.offset < end_of(item.name)
-        )
+    await cursors_of(log).align(_backlog_of(log, turn, item) for item in turn.wanted)
     fetched = await _fetch_from(log, turn, turn.places())
     return [fetched[place] for place in range(len(turn.wanted))]
 
@@ -426,175 +410,78 @@ async def _fetch_from(log: Log, turn: _Turn, places: Sequence[int]) -> dict[int,
 
     The call never suspends if there are few partitions and nothing to read.
     """
-    left_bytes = paused_at_bytes = turn.size_bytes_max
     fetched: dict[int, FetchedPartition] = {}
-    has_batch = is_full = False
-    topic, refusal = None, None
-    announced = remote_count = 0
-    has_begun = False
-    reads = None if turn.context.client_id == OWN_CLIENT_ID else log.background_reads
-    loop, reader = asyncio.get_running_loop(), reader_of(log)
-    deadline_s = loop.time() + READING_S_MAX
-    for count, place in enumerate(places, 1):
+    cursor, topic, refusal = None, None, None
+    for number, place in enumerate(places):
         item = turn.wanted[place]
         if item.topic is not topic:
             topic = item.topic
             refusal = check_topic(log.state, turn.context, topic)
+        is_full = cursor is not None and cursor.is_full
         partition = look_at(
             log.state, item, refusal, is_committed=turn.is_committed, is_full=is_full
         )
         if partition is None:
-            # Others may have used up the memory since this request began.
-            room_bytes = min(left_bytes, turn.held.room_bytes)
-            size_bytes = max(0, min(item.size_bytes_max, room_bytes))
-            batches = (
-                log.held(item.name, item.offset, size_bytes, joins=True) if size_bytes else None
-            )
-            party_max = 2 * reads.room_count if reads else None
-            may_read = batches is None and party_max != 0
-            if may_read and reader.needs_party(item.name, item.offset, joins=True):
-                _form_party(log, turn, places, count - 1, party_max)
-            if batches is None and reads and _is_in_range(log, item):
-                partition = _poll_one(
-                    log, reads, item, size_bytes, may_exceed=not has_batch, turn=turn
-                )
-                if not (partition.records or partition.error_code):
-                    is_urgent = not (has_begun or has_batch)
-                    has_begun |= _begin_read(reads, turn, item, is_urgent=is_urgent)
-            else:
-                if batches is None and size_bytes and announced <= count:
-                    upcoming = places[count : count + ANNOUNCED_MAX]
-                    announced = count + _announce(log, turn, upcoming, room_bytes - size_bytes)
-                partition = await _fetch_one(
-                    log, item, batches, size_bytes, may_exceed=not has_batch, turn=turn
-                )
-                if reads and batches and not partition.records:
-                    reads.put_back(item.name, item.offset)
-            left_bytes -= partition.size_bytes
-            turn.held.add(partition.size_bytes)
-            if has_batch and not reads:
-                is_full = loop.time() > deadline_s or ends_response(
-                    partition,
-                    turn.size_bytes_max - left_bytes,
-                    len(turn.wanted),
-                )
-            has_batch = has_batch or bool(partition.records)
-            remote_count += reads is not None
+            cursor = cursor or _open_cursor(log, turn, places)
+            partition = await _read(log, turn, cursor, number, item)
             # The topic may have been deleted meanwhile.
             topic = None
         fetched[place] = partition
-        if (
-            not len(fetched) % PARTITIONS_PER_TURN
-            or paused_at_bytes - left_bytes > BYTES_PER_TURN
-            or remote_count == STREAMS_PER_TURN
-        ):
+        if not len(fetched) % PARTITIONS_PER_TURN:
             await asyncio.sleep(0)
-            topic, paused_at_bytes, remote_count = None, left_bytes, 0
+            topic = None
+    turn.loading.update(cursor.loading if cursor else ())
     return fetched
 
 
-def _form_party(
-    log: Log, turn: _Turn, places: Sequence[int], first: int, count_max: int | None
-) -> None:
-    """Let the partitions from `places[first]` on share their search of the index."""
-    items = chain(
-        map(turn.wanted.__getitem__, places[first:]),
-        turn.unchecked(),
-        map(turn.wanted.__getitem__, places[:first]),
+def _open_cursor(log: Log, turn: _Turn, places: Sequence[int]) -> Cursor:
+    position_of = partial(_backlog_of, log, turn)
+    plan = ReadPlan(
+        len(places),
+        lambda number: position_of(turn.wanted[places[number]]),
+        later=lambda: map(position_of, turn.unchecked()),
+        size_bytes_max=turn.size_bytes_max,
+        reading_s_max=READING_S_MAX,
+        joins=True,
+        waits=turn.context.client_id == OWN_CLIENT_ID,
     )
-    allows = turn.context.allows_silently
-    readable = (item for item in items if allows(READ_TOPIC, item.name.topic))
-    reader_of(log).form_party(upcoming_fetches(islice(readable, count_max)), joins=True)
+    return cursors_of(log).open(plan)
 
 
-def _is_in_range(log: Log, item: SessionPartition) -> bool:
-    # An offset that seems out of range goes to `Log.fetch`, which confirms that with a barrier.
-    return log.state.log_start_offset(item.name) <= item.offset < log.state.end_offset(item.name)
+def _backlog_of(log: Log, turn: _Turn, item: SessionPartition) -> Position | None:
+    """Return a partition's position, if it has records that the client may read."""
+    end_of = log.state.stable_offset if turn.is_committed else log.state.end_offset
+    if item.offset < end_of(item.name) and turn.context.allows_silently(
+        READ_TOPIC, item.name.topic
+    ):
+        return item.position
+    return None
 
 
-def _poll_one(
-    log: Log,
-    reads: BackgroundReads,
-    item: SessionPartition,
-    size_bytes_max: int,
-    *,
-    may_exceed: bool,
-    turn: _Turn,
+async def _read(
+    log: Log, turn: _Turn, cursor: Cursor, number: int, item: SessionPartition
 ) -> FetchedPartition:
-    """Like `_fetch_one`, but return only what a background read has found."""
-    batches = None
-    if size_bytes_max > 0 or may_exceed:
-        try:
-            batches = reads.poll(item.name, item.offset, size_bytes_max)
-        except TidingsError as error:
-            return FetchedPartition(item.name.partition, code_of(error))
-    return _result_of(log, item, batches or (), size_bytes_max, may_exceed=may_exceed, turn=turn)
-
-
-def _begin_read(
-    reads: BackgroundReads, turn: _Turn, item: SessionPartition, *, is_urgent: bool
-) -> bool:
-    """Read a partition for this request or the next; return whether a read began."""
-    turn.loading[item.name] = is_urgent or not reads.lacks_room(item.name, item.offset)
-    size_bytes = max(0, min(item.size_bytes_max, turn.size_bytes_max))
-    return reads.begin(item.name, item.offset, size_bytes, is_urgent=is_urgent)
-
-
-def _announce(log: Log, turn: _Turn, places: Sequence[int], left_bytes: int) -> int:
-    """Let the log read further partitions while the request waits for the stores.
-
-    Return how many of `places` fit into `left_bytes` if each partition reaches its limit.
-    """
-    for count, place in enumerate(places):
-        if left_bytes <= 0:
-            return count
-        item = turn.wanted[place]
-        is_readable = turn.context.allows_silently(READ_TOPIC, item.name.topic)
-        if is_readable and item.offset < log.state.end_offset(item.name):
-            log.expect_fetch(item.name, item.offset, min(item.size_bytes_max, left_bytes))
-            left_bytes -= item.size_bytes_max
-    return len(places)
-
-
-async def _fetch_one(
-    log: Log,
-    item: SessionPartition,
-    held: Sequence[RecordBatch] | None,
-    size_bytes_max: int,
-    *,
-    may_exceed: bool,
-    turn: _Turn,
-) -> FetchedPartition:
-    """Read from one partition, unless its batches are `held` already.
-
-    With `may_exceed`, the first batch may exceed the size limit.
-    """
-    batches = held or ()
-    if held is None and (size_bytes_max > 0 or may_exceed):
-        try:
-            batches = await log.fetch(
-                item.name, item.offset, size_bytes_max, joins=True, may_exceed=may_exceed
-            )
-        except TidingsError as error:
-            return FetchedPartition(item.name.partition, code_of(error))
-    return _result_of(log, item, batches, size_bytes_max, may_exceed=may_exceed, turn=turn)
-
-
-def _result_of(
-    log: Log,
-    item: SessionPartition,
-    batches: Sequence[RecordBatch],
-    size_bytes_max: int,
-    *,
-    may_exceed: bool,
-    turn: _Turn,
-) -> FetchedPartition:
-    return read_from(
-        log.state,
-        item.name,
-        item.offset,
-        batches,
-        size_bytes_max,
-        may_exceed=may_exceed,
-        is_committed=turn.is_committed,
-    )
+    """Read the partition that has this number in the cursor's order."""
+    # Others may have used up the memory since this request began.
+    room_bytes, may_exceed = min(cursor.left_bytes, turn.held.room_bytes), not cursor.has_batch
+    try:
+        batches = await cursor.read(
+            number, item.position, room_bytes=room_bytes, may_exceed=may_exceed
+        )
+    except TidingsError as error:
+        partition = FetchedPartition(item.name.partition, code_of(error))
+    else:
+        partition = read_from(
+            log.state,
+            item.name,
+            item.offset,
+            batches,
+            max(0, min(item.size_bytes_max, room_bytes)),
+            may_exceed=may_exceed,
+            is_committed=turn.is_committed,
+        )
+    turn.held.add(partition.size_bytes)
+    sent_bytes = turn.size_bytes_max - cursor.left_bytes + partition.size_bytes
+    is_enough = ends_response(partition, sent_bytes, len(turn.wanted))
+    await cursor.note_taken(partition.size_bytes, is_enough=is_enough)
+    return partition

@@ -20,8 +20,8 @@ import msgspec
 
 from tidings.core.partition import Partition
 from tidings.core.state import State
-from tidings.engine.calls.base import reader_of
-from tidings.engine.read.batches import RecordBatch
+from tidings.engine.calls.base import cursors_of
+from tidings.engine.read.cursor import RecordBatch
 from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.fetch_partition import read_from
 from tidings.kafka.handlers.fetch_planning import had_share
@@ -325,8 +325,7 @@ class SharedFetch:
     def _read(self) -> list[FetchedPartition] | None:
         """Return all partition results; None if a topic changed or records are not in memory."""
         broker = self._broker
-        log = broker.log
-        state = log.state
+        state, cursors = broker.log.state, cursors_of(broker.log)
         # Nothing is awaited until the response is sent, so its records need not be counted.
         left_bytes = min(self._asked.size_bytes_max, broker.large_answers.memory.answer_bytes_max)
         limit_bytes, has_batch = left_bytes, False
@@ -342,7 +341,7 @@ class SharedFetch:
                 size_bytes_max = min(requested.size_bytes_max, left_bytes)
                 batches: Sequence[RecordBatch] | None = ()
                 if size_bytes_max > 0 or not has_batch:
-                    batches = log.held(name, requested.offset, size_bytes_max, joins=True)
+                    batches = cursors.held(name, requested.offset, size_bytes_max)
                 if batches is None:
                     return None
                 result = read_from(
@@ -368,7 +367,7 @@ class SharedFetch:
             results.append(result)
         for next_fetch in lagging:
             # The response is sent first.
-            broker.deadlines.loop.call_soon(reader_of(log).prefetch, *next_fetch)
+            broker.deadlines.loop.call_soon(cursors.prefetch, *next_fetch)
         return results
 
     def _suits_backlog(

@@ -6,7 +6,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.state import State
-from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.cursor import RecordBatch
 from tidings.errors import Corrupt
 from tidings.kafka.broker import Context
 from tidings.kafka.errors import code_of

@@ -14,13 +14,13 @@ The partitions of a backlog thus advance together, and need the same index pages
 The log prefetches the next response, and lets the next partitions share their search of the index.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain, islice
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain
 from typing import NamedTuple
 
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.shared_walks import Upcoming
+from tidings.engine.read.cursor import Position
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.state.fetch_sessions import FetchSession, SessionPartition
 from tidings.pacing import slices
@@ -127,11 +127,6 @@ def had_share(
     return bool(result.records) and (is_first or partition_bytes_max <= left_bytes)
 
 
-def upcoming_fetches(items: Iterable[SessionPartition]) -> Iterator[Upcoming]:
-    """Return the fetches of partitions for `Reader.form_party`."""
-    return (Upcoming(item.name, item.offset, item.size_bytes_max) for item in items)
-
-
 async def plan_next_fetch(
     log: Log,
     results: Iterable[tuple[SessionPartition, FetchedPartition]],
@@ -147,10 +142,10 @@ async def plan_next_fetch(
     response, and `client_bytes_max` is the limit that the client has asked for. `unchecked` returns
     the partitions in the queue that have no result.
     """
-    reader = reader_of(log)
-    waiting: list[Upcoming] = []
-    short: list[Upcoming] = []
-    served: list[Upcoming] = []
+    cursors = cursors_of(log)
+    waiting: list[Position] = []
+    short: list[Position] = []
+    served: list[Position] = []
     finished: list[TopicPartition] = []
     sent_bytes = count = 0
     is_client_full = has_exceeded = False
@@ -160,7 +155,7 @@ async def plan_next_fetch(
             if result.records:
                 offset, count = Offset(result.next_offset), count + 1
                 has_exceeded |= result.size_bytes > item.size_bytes_max
-                reader.note_sent(item.name, item.offset, offset)
+                cursors.note_sent(item.name, item.offset, offset)
             left_bytes = size_bytes_max - sent_bytes
             had_room = sent_bytes + item.size_bytes_max <= client_bytes_max
             sent_bytes += result.size_bytes
@@ -168,7 +163,7 @@ async def plan_next_fetch(
                 if result.error_code or result.records:
                     finished.append(item.name)
                 continue
-            fetch = Upcoming(item.name, offset, min(item.size_bytes_max, size_bytes_max))
+            fetch = Position(item.name, offset, min(item.size_bytes_max, size_bytes_max))
             if had_share(result, item.size_bytes_max, left_bytes, size_bytes_max):
                 served.append(fetch)
             else:
@@ -177,15 +172,9 @@ async def plan_next_fetch(
     # The last partition goes before the others, or it could get the remainder in every round.
     served = [*short[-1:], *served, *short[:-1]]
     # The next response is likely to hold as many partitions as this one.
-    # A remote store is read ahead by each stream instead.
-    ahead_count = 0 if log.background_reads else count
-    later = [*islice(upcoming_fetches(unchecked()), max(0, ahead_count - len(waiting)))]
-    async for upcoming in slices(enumerate([*waiting, *later, *served][:ahead_count])):
-        for place, fetch in upcoming:
-            if reader.needs_party(fetch.name, fetch.offset, joins=True):
-                order = waiting, upcoming_fetches(unchecked()), served
-                reader.form_party(_from_place(place, *order), joins=True)
-            reader.prefetch(*fetch)
+    await cursors.expect(
+        lambda: chain(waiting, (item.position for item in unchecked()), served), count
+    )
     return Plan(
         [fetch.name for fetch in waiting],
         [fetch.name for fetch in served] + finished,
@@ -194,10 +183,3 @@ async def plan_next_fetch(
         is_full=has_exceeded or 2 * sent_bytes >= size_bytes_max,
         is_client_full=is_client_full and sent_bytes < RESPONSE_BYTES,
     )
-
-
-def _from_place(place: int, *parts: Iterable[Upcoming]) -> Iterator[Upcoming]:
-    """Iterate over all parts from a place on, and then over the fetches before that place."""
-    fetches = chain(*parts)
-    earlier = [*islice(fetches, place)]
-    return chain(fetches, earlier)

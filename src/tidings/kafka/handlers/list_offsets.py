@@ -19,15 +19,14 @@ from typing import Any
 import msgspec
 from kio.schema.errors import ErrorCode
 
-from tidings.engine.calls.base import reader_of
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log
-from tidings.engine.read.shared_searches import TIME_SEARCHES_MAX
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
-from tidings.pacing import run_concurrently, slices
+from tidings.pacing import slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
@@ -44,9 +43,6 @@ EARLIEST_PENDING_UPLOAD = -6
 _BEGINNINGS = (EARLIEST, EARLIEST_LOCAL)
 
 _READ_COMMITTED = 1
-
-CONCURRENT_SEARCHES_MAX = 32
-"""The number of partitions that one request searches by time at once, on a remote store."""
 
 _VERSION_MIN = {
     LATEST: 0,
@@ -107,10 +103,7 @@ class _Query(msgspec.Struct, frozen=True):
 
 
 async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
-    """Search by time in advance, so that partitions share the index pages that they need.
-
-    On a remote store, one round trip after another could also outlast a timeout.
-    """
+    """Search by time in advance, so that partitions share the index pages that they need."""
     log, allows = query.broker.log, query.context.allows_silently
 
     async def search(item: tuple[str, Entity]) -> None:
@@ -119,6 +112,12 @@ async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
         # A search that finds nothing may not have suspended.
         await asyncio.sleep(0)
 
+    def time_of(item: tuple[str, Entity]) -> tuple[TopicPartition, int] | None:
+        topic, partition = item
+        if query.outage is None and partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic):
+            return TopicPartition(topic, partition.partition_index), partition.timestamp
+        return None
+
     by_time: list[tuple[str, Entity]] = []
     async for chunk in slices((topic.name, each) for topic in topics for each in topic.partitions):
         by_time += [
@@ -126,17 +125,7 @@ async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
             for topic, partition in chunk
             if partition.timestamp >= 0 or partition.timestamp == MAX_TIMESTAMP
         ]
-    for first in range(0, len(by_time), TIME_SEARCHES_MAX):
-        group = by_time[first : first + TIME_SEARCHES_MAX]
-        if query.outage is None and len(group) > 1:
-            await reader_of(log).searches.search_by_time(
-                (TopicPartition(topic, partition.partition_index), partition.timestamp)
-                for topic, partition in group
-                if partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic)
-            )
-        await run_concurrently(
-            group, search, CONCURRENT_SEARCHES_MAX if log.background_reads else 1
-        )
+    await cursors_of(log).search_by_time(by_time, time_of, search)
 
 
 async def _answers(query: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:

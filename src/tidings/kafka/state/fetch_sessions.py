@@ -22,6 +22,7 @@ from kio.schema.errors import ErrorCode
 
 from tidings.core.state import State
 from tidings.engine.log import Log
+from tidings.engine.read.cursor import Position
 from tidings.kafka.partitions import NamedTopic, topic_of_id
 from tidings.pacing import slices
 from tidings.protocol.wire.fetch_response import FetchedPartition
@@ -69,6 +70,11 @@ class SessionPartition(NamedTuple):
     offset: Offset
     size_bytes_max: int
     leader_epoch: int
+
+    @property
+    def position(self) -> Position:
+        """What the request reads of this partition."""
+        return Position(self.name, self.offset, self.size_bytes_max)
 
 
 def name_in_session(topic: NamedTopic, partition: int) -> TopicPartition:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.client.consumer import aborted_batches, records_of
+from tidings.engine.calls.base import cursors_of
 from tidings.protocol.batches.fetched import end_of
 from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
@@ -117,12 +118,11 @@ class WaitingConsumer:
 
     def _is_loading(self, broker: SimBroker, partitions: Iterable[int]) -> bool:
         """Whether the broker was waiting for a store, or has stopped since."""
-        log = broker.log
-        return log is None or any(
-            log.background_reads
-            and log.background_reads.has_read(
-                TopicPartition(TOPIC, number), Offset(self.positions[number])
-            )
+        if broker.log is None:
+            return True
+        reads = cursors_of(broker.log).background_reads
+        return reads is not None and any(
+            reads.has_read(TopicPartition(TOPIC, number), Offset(self.positions[number]))
             for number in partitions
         )
 

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.batches import Position, RecordBatch
 from tidings.engine.read.remote.reader import RemoteReader
 from tidings.engine.read.streams import HEADROOM, now_s
 from tidings.errors import Corrupt, TidingsError, Unavailable
@@ -78,10 +78,12 @@ class BackgroundReads:
         """Whether a read is not in progress, and too many others are."""
         return len(self._running) >= READS_MAX and (name, offset) not in self._running
 
-    async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
+    async def align(self, positions: Iterable[Position | None]) -> None:
         """Keep the reads of a consumer's partitions together; see `horizon`."""
         if self._reader.streams.by_partition:
-            await self._reader.align(one for one in positions if one not in self._overdue)
+            await self._reader.align(
+                one if one and one[:2] not in self._overdue else None for one in positions
+            )
 
     def begin(
         self, name: TopicPartition, offset: Offset, size_bytes_max: int, *, is_urgent: bool

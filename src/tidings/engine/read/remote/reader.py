@@ -9,7 +9,7 @@ from tidings.core.entry import InBlob
 from tidings.core.pages import size_of
 from tidings.core.partition import Partition
 from tidings.engine.journal import Journal
-from tidings.engine.read.batches import RecordBatch, batches_of
+from tidings.engine.read.batches import Position, RecordBatch, batches_of
 from tidings.engine.read.joining import CHOSEN_BYTES_MAX
 from tidings.engine.read.reader import Reader
 from tidings.engine.read.record_bytes import IsIntact
@@ -149,12 +149,12 @@ class RemoteReader(Reader):
         if not self.streams.resume(name, offset):
             self.read_ahead.expect(self.new_stream(name, offset, joins=True), size_bytes_max)
 
-    async def align(self, positions: Iterable[tuple[TopicPartition, Offset]]) -> None:
+    async def align(self, positions: Iterable[Position | None]) -> None:
         """Set the horizons for the background reads of a consumer that is at these positions."""
         by_topic: dict[str, list[RemoteStream]] = {}
         pace = Pace()
         async for chunk in slices(positions):
-            for name, offset in chunk:
+            for name, offset, _ in filter(None, chunk):
                 if stream := self.streams.resume(name, offset):
                     if self._has_backlog(name, offset) and not self._live_entry(name, offset):
                         # The stream keeps its old horizon, because reads run during the pauses.

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tidings.engine.read.cache import LoadingCache
+from tidings.engine.cache import LoadingCache
 from tidings.errors import Unavailable
 
 
