@@ -16,7 +16,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec, module_from_spec
-from types import ModuleType, SimpleNamespace
+from types import ModuleType, NoneType, SimpleNamespace, UnionType
+from typing import Any, get_args, get_origin
 
 import kio
 
@@ -64,6 +65,24 @@ def plain_dataclass(cls: type) -> type:
     cls.__doc__ = cls.__name__
     cls.__init__ = _set_fields  # type: ignore[misc] # as `dataclass` does
     return dataclasses.dataclass(init=False, repr=False, eq=False, kw_only=True)(cls)
+
+
+def split_annotation(annotation: Any) -> tuple[Any, bool, bool]:  # noqa: ANN401 -- any annotation of kio
+    """Return the class in a field's annotation, whether it is an array, and whether it is nullable.
+
+    For an array, the class is that of its items.
+    """
+    value, is_nullable = _without_none(annotation)
+    if get_origin(value) is not tuple:
+        return value, False, is_nullable
+    return _without_none(get_args(value)[0])[0], True, is_nullable
+
+
+def _without_none(annotation: object) -> tuple[object, bool]:
+    if not isinstance(annotation, UnionType):
+        return annotation, False
+    (inner,) = [part for part in get_args(annotation) if part is not NoneType]
+    return inner, True
 
 
 def _set_fields(self: object, **values: object) -> None:

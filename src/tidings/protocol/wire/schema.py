@@ -7,19 +7,20 @@ version, its tagged fields (KIP-482).
 
 import dataclasses
 import datetime
-import types
-import typing
 from collections.abc import Mapping
 from functools import cache
 from typing import Any
 
 import msgspec
 
-from tidings.protocol.schema_library import message_module
+from tidings.protocol.schema_library import message_module, split_annotation
 from tidings.protocol.wire.derived_versions import DERIVATIONS, derive
 
 type Entity = Any
-"""An object of one of kio's generated classes. Its attributes are not typed."""
+"""One of kio's classes, or a decoded object of any message, in code that serves all APIs.
+
+Code for one API uses the types in `tidings.kafka.messages` or `tidings.client.messages` instead.
+"""
 
 ENTITY_KIND = "entity"
 """The `kind` of a field that holds a structure. Other kinds are kio's primitive type names."""
@@ -88,11 +89,7 @@ def item_class(entity: Entity, array: str) -> Entity:
 
 
 def _field(field: dataclasses.Field[Any]) -> Field:
-    inner, is_nullable = _without_none(field.type)
-    origin: Entity = typing.get_origin(inner)
-    is_array = origin is tuple
-    if is_array:
-        inner, _ = _without_none(typing.get_args(inner)[0])
+    inner, is_array, is_nullable = split_annotation(field.type)
     is_entity = dataclasses.is_dataclass(inner)
     kind = ENTITY_KIND if is_entity else field.metadata["kafka_type"]
     return Field(
@@ -106,13 +103,6 @@ def _field(field: dataclasses.Field[Any]) -> Field:
         if kind == "records" and not is_nullable
         else _default(field, kind, is_array=is_array),
     )
-
-
-def _without_none(annotation: Entity) -> tuple[Entity, bool]:
-    if not isinstance(annotation, types.UnionType):
-        return annotation, False
-    (inner,) = [part for part in typing.get_args(annotation) if part is not types.NoneType]
-    return inner, True
 
 
 def _default(field: dataclasses.Field[Any], kind: str, *, is_array: bool) -> object:
