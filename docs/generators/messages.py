@@ -21,7 +21,7 @@ A request is an object, and a response is a dictionary. `make generated` writes 
 not exist at run time, so import it under `TYPE_CHECKING`.
 """
 
-from collections.abc import AsyncIterable, Collection, Iterable
+from collections.abc import AsyncIterable, Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import ReadOnly
 from uuid import UUID
@@ -32,7 +32,7 @@ from typing_extensions import TypedDict
 
 from tidings.protocol.wire.paced_encoding import EncodedItems
 
-type Items[T] = Iterable[T | bytes] | AsyncIterable[T | bytes] | EncodedItems
+type Items[T] = Iterable[T] | AsyncIterable[T] | EncodedItems
 """An array of structures, in any form that `tidings.protocol.wire.paced_encoding` accepts."""
 
 class ErrorFields(TypedDict, closed=True):
@@ -49,7 +49,7 @@ A request is a dictionary, and a response is an object. `make generated` writes 
 not exist at run time, so import it under `TYPE_CHECKING`.
 """
 
-from collections.abc import Collection
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import ReadOnly
 from uuid import UUID
@@ -89,6 +89,12 @@ _ENCODED_TYPES = _PLAIN_TYPES | {
     "uuid": "UUID | bytes | None",
 }
 """The type that `tidings.protocol.wire.encoding` accepts for each kind of field."""
+
+_CACHED_AS_BYTES = ("MetadataResponseTopic",)
+"""The structures that a handler passes already encoded.
+
+The encoder accepts bytes for any item, but for a union mypy does not name a misspelled key.
+"""
 
 
 class _Structure(NamedTuple):
@@ -187,7 +193,9 @@ def _dictionary_type(structure: _Structure, *, is_paced: bool) -> str:
         # Tagged fields are always encoded in one step, which needs the length of each array.
         is_tagged = structure.is_in_tagged_field or layouts[max(layouts)].tag is not None
         takes_items = is_paced and name in structure.inner_names and not is_tagged
-        array = "Items[{}]" if takes_items else "Collection[{}]"
+        array = "Items[{}]" if takes_items else "Sequence[{}]"
+        if takes_items and structure.inner_names[name] in _CACHED_AS_BYTES:
+            array = "Items[{} | bytes]"
         annotation = _annotation(structure, name, _ENCODED_TYPES, array)
         lines.append(f"{name}: ReadOnly[{annotation}]{_remark(structure, layouts)}")
     return _class(f"{structure.name}(TypedDict, total=False, closed=True)", lines)

@@ -1,7 +1,7 @@
 """A small Kafka client for the command line. It works with any broker.
 
 `tidings produce` calls `producer`, which looks up a partition's leader in `cluster` and sends the
-request over a `connection`.
+request over a `connection`. The stub file `messages.pyi` has the types of requests and responses.
 
 - `consumer` reads topics, `topic_source` reads them for queries, and `admin` manages topics and
   groups. `fetch_order` rotates the partitions of Fetch requests.

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from enum import IntEnum
+from typing import TYPE_CHECKING
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
@@ -15,7 +16,15 @@ from tidings.protocol.security.acls import (
     ResourceType,
 )
 from tidings.protocol.security.principal import USER, user
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        CreateAclsRequestCreation,
+        DeleteAclsResponseMatchingAcl,
+        DescribeAclsRequest,
+        DescribeAclsResponseAcl,
+        DescribeAclsResponseResource,
+    )
 
 
 def word(value: IntEnum) -> str:
@@ -57,7 +66,7 @@ async def add_acls(cluster: Cluster, added: Sequence[Acl]) -> None:
     Raises:
         BrokerRefused: An ACL was rejected. Others may have been added.
     """
-    creations = [
+    creations: list[CreateAclsRequestCreation] = [
         {
             "resource_type": acl.resource_type,
             "resource_name": acl.resource_name,
@@ -85,7 +94,7 @@ async def remove_acls(cluster: Cluster, unwanted: AclFilter) -> list[Acl]:
     return sorted(_acl(acl, acl) for acl in result.matching_acls)
 
 
-def _filter(acl_filter: AclFilter) -> dict[str, object]:
+def _filter(acl_filter: AclFilter) -> DescribeAclsRequest:
     return {
         "resource_type_filter": acl_filter.resource_type,
         "resource_name_filter": acl_filter.resource_name,
@@ -97,7 +106,10 @@ def _filter(acl_filter: AclFilter) -> dict[str, object]:
     }
 
 
-def _acl(resource: Entity, entry: Entity) -> Acl:
+def _acl(
+    resource: DescribeAclsResponseResource | DeleteAclsResponseMatchingAcl,
+    entry: DescribeAclsResponseAcl | DeleteAclsResponseMatchingAcl,
+) -> Acl:
     return Acl(
         ResourceType(resource.resource_type),
         resource.resource_name,

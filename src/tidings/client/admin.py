@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 from uuid import UUID
 
 from kio.schema.errors import ErrorCode
@@ -12,7 +12,22 @@ from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster, with_retries
 from tidings.client.errors import BrokerRefused, check, explain_refused_deletion
 from tidings.errors import Unavailable
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        ConsumerGroupDescribeResponseGroup,
+        CreateTopicsRequestTopic,
+        DeleteTopicsRequestTopic,
+        DescribeConfigsRequestResource,
+        DescribeGroupsResponseGroup,
+        ListOffsetsRequestPartition,
+        OffsetCommitRequestPartition,
+        OffsetFetchRequestTopic,
+        OffsetFetchResponse,
+        OffsetFetchResponseGroup,
+        ShareGroupDescribeResponseGroup,
+        StreamsGroupDescribeResponseGroup,
+    )
 
 TIMEOUT_MS = 30_000
 
@@ -67,7 +82,7 @@ async def topics(cluster: Cluster) -> dict[str, int]:
     return {
         topic.name: len(topic.partitions)
         for topic in sorted(metadata.topics, key=lambda topic: str(topic.name))
-        if not topic.is_internal
+        if topic.name is not None and not topic.is_internal
     }
 
 
@@ -92,8 +107,15 @@ async def describe_topic(cluster: Cluster, topic: str) -> list[PartitionInfo]:
 
 
 async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
-    """Return a topic's config overrides, or None if the user may not see them."""
-    resource = {"resource_type": _TOPIC, "resource_name": topic, "configuration_keys": None}
+    """Return a topic's config overrides, or None if the user may not see them.
+
+    Sensitive configs are left out, because brokers do not send their values.
+    """
+    resource: DescribeConfigsRequestResource = {
+        "resource_type": _TOPIC,
+        "resource_name": topic,
+        "configuration_keys": None,
+    }
     (result,) = (await cluster.first.ask("describe_configs", resources=[resource])).results
     if result.error_code == ErrorCode.topic_authorization_failed:
         return None
@@ -101,7 +123,7 @@ async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
     return {
         config.name: config.value
         for config in result.configs
-        if config.config_source == _TOPIC_OVERRIDE
+        if config.config_source == _TOPIC_OVERRIDE and config.value is not None
     }
 
 
@@ -125,7 +147,7 @@ async def create_topic(
     Raises:
         BrokerRefused: The topic exists, or is invalid.
     """
-    request = {
+    request: CreateTopicsRequestTopic = {
         "name": topic,
         "num_partitions": partitions,
         "replication_factor": replicas,
@@ -149,7 +171,10 @@ async def delete_topic(cluster: Cluster, topic: str, topic_id: UUID | None = Non
         BrokerRefused: The topic does not exist.
     """
     controller = await cluster.controller()
-    reference = {"name": topic if topic_id is None else None, "topic_id": topic_id}
+    reference: DeleteTopicsRequestTopic = {
+        "name": topic if topic_id is None else None,
+        "topic_id": topic_id,
+    }
     response = await controller.ask(
         "delete_topics", topic_names=[topic], topics=[reference], timeout=TIMEOUT_MS
     )
@@ -174,7 +199,7 @@ async def offsets(
     async def request(leaders: Mapping[int, int]) -> dict[int, int]:
         by_partition: dict[int, int] = {}
         for leader in dict.fromkeys(leaders.values()):
-            requested = [
+            requested: list[ListOffsetsRequestPartition] = [
                 {"partition_index": number, "current_leader_epoch": -1, "timestamp": timestamp_ms}
                 for number, its_leader in leaders.items()
                 if its_leader == leader
@@ -221,12 +246,21 @@ async def groups(cluster: Cluster) -> dict[str, str]:
     return dict(sorted((await with_retries(find, _RETRIABLE)).items()))
 
 
-DESCRIBED_BY = {
+DESCRIBED_BY: Mapping[
+    str, Literal["consumer_group_describe", "share_group_describe", "streams_group_describe"]
+] = {
     CONSUMER: "consumer_group_describe",
     SHARE: "share_group_describe",
     STREAMS: "streams_group_describe",
 }
 """The describe API for each group type that uses broker-side assignment."""
+
+type GroupDescription = (
+    DescribeGroupsResponseGroup
+    | ConsumerGroupDescribeResponseGroup
+    | ShareGroupDescribeResponseGroup
+    | StreamsGroupDescribeResponseGroup
+)
 
 _OF_ANOTHER_TYPE = (ErrorCode.group_id_not_found, ErrorCode.unsupported_version)
 """Kafka advertises such an API even if that type of group is turned off."""
@@ -244,11 +278,11 @@ async def describe_group(cluster: Cluster, group: str, kind: str = "") -> GroupI
                 if ErrorCode(description.error_code) not in _OF_ANOTHER_TYPE:
                     check(f"group {group}", description.error_code)
                     return _group_info(group, description, described_type)
-        (description,) = (await coordinator.ask("describe_groups", groups=[group])).groups
-        if description.error_code == ErrorCode.group_id_not_found:
+        (classic,) = (await coordinator.ask("describe_groups", groups=[group])).groups
+        if classic.error_code == ErrorCode.group_id_not_found:
             return GroupInfo(group, "Dead", [], CLASSIC)
-        check(f"group {group}", description.error_code)
-        return _group_info(group, description, CLASSIC)
+        check(f"group {group}", classic.error_code)
+        return _group_info(group, classic, CLASSIC)
 
     return await with_retries(find, _RETRIABLE)
 
@@ -261,7 +295,7 @@ async def existing_group(cluster: Cluster, group: str) -> GroupInfo:
     return info
 
 
-def _group_info(group: str, description: Entity, kind: str) -> GroupInfo:
+def _group_info(group: str, description: GroupDescription, kind: str) -> GroupInfo:
     members = [
         f"{member.client_id}@{member.client_host.removeprefix('/')}"
         for member in description.members
@@ -314,7 +348,7 @@ async def commits_at(
 
     Several `groups` require version `BATCHED_OFFSET_FETCH` of the API.
     """
-    requested = (
+    requested: list[OffsetFetchRequestTopic] | None = (
         None
         if topics is None
         else [
@@ -328,19 +362,21 @@ async def commits_at(
         groups=[{"group_id": group, "topics": requested} for group in groups],
         require_stable=reports_pending,
     )
-    if not hasattr(response, "groups"):
+    if (batched := getattr(response, "groups", None)) is None:
         (group,) = groups
         return [_group_commits(group, response)]
-    results = {result.group_id: result for result in response.groups}
+    results = {result.group_id: result for result in batched}
     if results.keys() != set(groups):
         raise Unavailable("the coordinator did not return the offsets of the requested groups")
     return [_group_commits(group, results[group]) for group in groups]
 
 
-def _group_commits(group: str, result: Entity) -> GroupCommits:
+def _group_commits(
+    group: str, result: OffsetFetchResponse | OffsetFetchResponseGroup
+) -> GroupCommits:
     error_code = getattr(result, "error_code", ErrorCode.none)
     by_partition, pending = {}, []
-    for topic in result.topics:
+    for topic in getattr(result, "topics", ()):
         for partition in topic.partitions:
             name = topic.name, partition.partition_index
             if partition.error_code == ErrorCode.unstable_offset_commit:
@@ -358,7 +394,7 @@ async def commit(cluster: Cluster, group: str, topic: str, offsets: Mapping[int,
     Raises:
         BrokerRefused: The group has members.
     """
-    partitions = [
+    partitions: list[OffsetCommitRequestPartition] = [
         {"partition_index": number, "committed_offset": offset, "committed_metadata": ""}
         for number, offset in offsets.items()
     ]

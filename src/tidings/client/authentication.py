@@ -65,7 +65,7 @@ async def log_in(
         if reply.error_code != ErrorCode.none:
             subject = f"login of {login.user or 'the owner of the token'} at {connection.address}"
             raise BrokerRefused(subject, reply.error_code, reply.error_message)
-        return bytes(reply.auth_bytes)
+        return reply.auth_bytes
 
     match mechanism:
         case "PLAIN":

@@ -12,7 +12,7 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -23,7 +23,9 @@ from tidings.client.fetch_order import FetchOrder
 from tidings.client.printed_commands import PrintedCommands
 from tidings.client.security import OPEN, ClientSecurity
 from tidings.errors import Unavailable, UnknownTopicOrPartition
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import MetadataRequest, MetadataResponse
 
 RETRY_PAUSE_S = 0.2
 RETRY_TIMEOUT_S = 15.0
@@ -66,20 +68,24 @@ class Cluster:
         """Builds the commands that act on this cluster."""
         self.fetch_order = FetchOrder()
         self._home = home
-        # By broker and channel.
         self._connections: dict[tuple[Broker, int], Connection] = {}
+        """The open connections, by broker and channel."""
         self._brokers: dict[int, Broker] = {}
-        # By topic: the leaders that `on_leaders` found, until `leaders` is called again.
         self._new_leaders: dict[str, dict[int, int]] = {}
+        """The leaders that `on_leaders` found for each topic, until `leaders` is called again."""
 
-    async def metadata(self, topics: Iterable[str] | None, *, creates: bool = False) -> Entity:
+    async def metadata(
+        self, topics: Iterable[str] | None, *, creates: bool = False
+    ) -> MetadataResponse:
         """Request metadata for `topics` (None for all). `creates` allows topic auto-creation.
 
         Raises:
             Unavailable: The broker did not respond.
         """
-        requested = None if topics is None else [{"name": name} for name in topics]
-        fields = {"topics": requested, "allow_auto_topic_creation": creates}
+        fields: MetadataRequest = {
+            "topics": None if topics is None else [{"name": name} for name in topics],
+            "allow_auto_topic_creation": creates,
+        }
         try:
             response = await self.first.ask("metadata", **fields)
         except Unavailable:

@@ -2,12 +2,19 @@
 
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client.cluster import Cluster
 from tidings.client.connection import Connection
 from tidings.client.errors import BrokerRefused, check
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        DescribeConfigsRequestResource,
+        DescribeConfigsResponseResult,
+        IncrementalAlterConfigsRequestConfig,
+        IncrementalAlterConfigsRequestResource,
+    )
 
 ALL_BROKERS = ""
 """The resource name for cluster-wide configs."""
@@ -76,7 +83,7 @@ async def describe_all_configs(
 
     The error for a resource is returned in place of its configs.
     """
-    resources = [
+    resources: list[DescribeConfigsRequestResource] = [
         {"resource_type": owner, "resource_name": name, "configuration_keys": keys}
         for name in names
     ]
@@ -86,7 +93,9 @@ async def describe_all_configs(
     return {result.resource_name: _configs_of(owner, result) for result in response.results}
 
 
-def _configs_of(owner: ConfigResourceType, result: Entity) -> list[Config] | BrokerRefused:
+def _configs_of(
+    owner: ConfigResourceType, result: DescribeConfigsResponseResult
+) -> list[Config] | BrokerRefused:
     if result.error_code:
         subject = _called(owner, result.resource_name)
         return BrokerRefused(subject, result.error_code, result.error_message)
@@ -116,11 +125,15 @@ async def change_configs(
         BrokerRefused: A value is invalid, or the user is not authorized. Nothing was changed.
         Unavailable: The broker did not respond.
     """
-    configs = [
+    configs: list[IncrementalAlterConfigsRequestConfig] = [
         {"name": config, "config_operation": _DELETE if value is None else _SET, "value": value}
         for config, value in changes.items()
     ]
-    resource = {"resource_type": owner, "resource_name": name, "configs": configs}
+    resource: IncrementalAlterConfigsRequestResource = {
+        "resource_type": owner,
+        "resource_name": name,
+        "configs": configs,
+    }
     # A broker changes only its own configs.
     is_one_broker = owner is ConfigResourceType.BROKER and name.isdecimal()
     connection = await (cluster.broker(int(name)) if is_one_broker else cluster.controller())

@@ -5,7 +5,7 @@ import ssl
 import struct
 from dataclasses import replace
 from types import TracebackType
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from tidings.client.errors import check
 from tidings.client.security import OPEN, ClientSecurity
@@ -14,6 +14,9 @@ from tidings.protocol.wire.codec import API_VERSIONS_KEY
 from tidings.protocol.wire.decoding import Cursor, reader_of
 from tidings.protocol.wire.encoding import encode
 from tidings.protocol.wire.schema import Entity, request_class, response_class
+
+if TYPE_CHECKING:
+    from tidings.client.messages import ApiVersionsResponse
 
 TIMEOUT_S = 30.0
 """The timeout for connecting and for each request."""
@@ -76,7 +79,7 @@ by name are used.
 """
 
 _BUFFER_BYTES = 16 * 1024 * 1024
-"""Below this, reading is not paused and resumed for each part of a response."""
+"""The read buffer is large, so that asyncio does not pause and resume during one response."""
 
 _HEAD = struct.Struct(">hhih")
 _SIZE = struct.Struct(">i")
@@ -115,12 +118,15 @@ class Connection:
         self._client_id = client_id.encode()
         self._wire = wire
         self._correlation_id = 0
-        # The broker's lowest and highest version, by API key.
         self._served: dict[int, tuple[int, int]] = {API_VERSIONS_KEY: (0, 0)}
+        """The broker's lowest and highest version, by API key."""
         self._turn = asyncio.Lock()
 
     async def ask(self, module: str, **values: object) -> Entity:
         """Send a request and return the response. `module` is kio's name of the API.
+
+        For a literal name, `mypy_plugin.py` checks `values` and the result against the API's types
+        in `tidings.client.messages`. A field that the negotiated version lacks is left out.
 
         Raises:
             Unavailable: The broker is unreachable, or the request timed out.
@@ -151,7 +157,7 @@ class Connection:
 
     async def learn_versions(self) -> None:
         """Send ApiVersions. This must be the first request."""
-        response = await self.ask("api_versions")
+        response: ApiVersionsResponse = await self.ask("api_versions")
         check("ApiVersions", response.error_code)
         for api in response.api_keys:
             self._served[api.api_key] = (api.min_version, api.max_version)

@@ -8,7 +8,7 @@ offsets therefore passes `must_advance`, and gets either records or an error.
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from itertools import repeat
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -19,8 +19,10 @@ from tidings.protocol.batches.columns import Finder, RecordColumns, add_batch
 from tidings.protocol.batches.fetched import OldFormat, batches_of, end_of, naming_partition
 from tidings.protocol.batches.record_batch import read_header
 from tidings.protocol.batches.records import RecordFields, columns_of, decode_batch, fields_of
-from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.client.messages import FetchRequestPartition, FetchResponsePartition
 
 MAX_WAIT_MS = 500
 FETCH_BYTES_MAX = 8 * 1024 * 1024
@@ -170,23 +172,30 @@ async def request_partitions(
     leaders: Mapping[int, int],
     positions: Mapping[int, int],
     partition_bytes: int,
-    **fields: int,
-) -> list[Entity]:
+    *,
+    isolation_level: int,
+    max_wait: int,
+) -> list[FetchResponsePartition]:
     """Return the leaders' responses for the partitions."""
 
-    async def request(leaders: Mapping[int, int]) -> list[Entity]:
+    async def request(leaders: Mapping[int, int]) -> list[FetchResponsePartition]:
         by_leader: dict[int, dict[TopicPartition, tuple[int, int]]] = {}
         for number, offset in positions.items():
             requests = by_leader.setdefault(leaders[number], {})
             requests[TopicPartition(topic, number)] = offset, partition_bytes
-        responses: dict[int, dict[TopicPartition, Entity]] = {}
+        responses: dict[int, dict[TopicPartition, FetchResponsePartition]] = {}
         errors: list[Exception] = []
 
         async def request_from(leader: int) -> None:
             # An exception would cancel the other requests, and leave their responses unread.
             try:
                 responses[leader] = await _fetch_from(
-                    cluster, leader, by_leader[leader], max_bytes=FETCH_BYTES_MAX, **fields
+                    cluster,
+                    leader,
+                    by_leader[leader],
+                    max_bytes=FETCH_BYTES_MAX,
+                    isolation_level=isolation_level,
+                    max_wait=max_wait,
                 )
             except (BrokerRefused, Unavailable) as error:
                 errors.append(error)
@@ -247,11 +256,13 @@ async def _fetch_from(
     leader: int,
     requests: Mapping[TopicPartition, tuple[int, int]],
     expected_errors: Sequence[ErrorCode] = (),
-    /,
-    **fields: int,
-) -> dict[TopicPartition, Entity]:
+    *,
+    max_bytes: int,
+    isolation_level: int,
+    max_wait: int,
+) -> dict[TopicPartition, FetchResponsePartition]:
     """Return the leader's responses, in the order of `requests`."""
-    by_topic: dict[str, list[dict[str, int]]] = {}
+    by_topic: dict[str, list[FetchRequestPartition]] = {}
     for name in cluster.fetch_order.sorted(requests):
         offset, size_bytes_max = requests[name]
         by_topic.setdefault(name.topic, []).append(
@@ -270,7 +281,9 @@ async def _fetch_from(
             min_bytes=1,
             session_epoch=-1,
             topics=[{"topic": topic, "partitions": rows} for topic, rows in by_topic.items()],
-            **fields,
+            max_bytes=max_bytes,
+            isolation_level=isolation_level,
+            max_wait=max_wait,
         )
         check("Fetch", getattr(reply, "error_code", 0))
         responses = {
@@ -288,9 +301,9 @@ async def _fetch_from(
         await asyncio.sleep(reply.throttle_time.total_seconds())
 
 
-def fetched_of(response: Entity) -> Fetched:
+def fetched_of(response: FetchResponsePartition) -> Fetched:
     """Return the batches in the response for one partition."""
-    data = bytes(response.records or b"")
+    data = response.records or b""
     transactions = [
         (transaction.first_offset, transaction.producer_id)
         for transaction in response.aborted_transactions or ()

@@ -1,5 +1,7 @@
 """Requests an erasure pass from a Tidings cluster, and follows it."""
 
+from typing import TYPE_CHECKING
+
 import msgspec
 from kio.schema.errors import ErrorCode
 
@@ -7,6 +9,12 @@ from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 from tidings.errors import InvalidRequest
 from tidings.protocol.erasure import ERASURE_RESOURCE, ErasureStatus
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        DescribeConfigsRequestResource,
+        IncrementalAlterConfigsRequestResource,
+    )
 
 _SUBJECT = "erasure"
 
@@ -19,7 +27,11 @@ async def request_erasure(cluster: Cluster) -> ErasureStatus:
         InvalidRequest: The broker does not know this request.
         Unavailable: The broker did not respond.
     """
-    resource = {"resource_type": ERASURE_RESOURCE, "resource_name": "", "configs": []}
+    resource: IncrementalAlterConfigsRequestResource = {
+        "resource_type": ERASURE_RESOURCE,
+        "resource_name": "",
+        "configs": [],
+    }
     response = await cluster.first.ask(
         "incremental_alter_configs", resources=[resource], validate_only=False
     )
@@ -39,7 +51,7 @@ async def erasure_status(cluster: Cluster, request: int | None = None) -> Erasur
         BrokerRefused, Unavailable: See `request_erasure`.
     """
     name = "" if request is None else str(request)
-    resource = {
+    resource: DescribeConfigsRequestResource = {
         "resource_type": ERASURE_RESOURCE,
         "resource_name": name,
         "configuration_keys": None,
@@ -49,5 +61,5 @@ async def erasure_status(cluster: Cluster, request: int | None = None) -> Erasur
     )
     (result,) = response.results
     check(_SUBJECT, result.error_code, result.error_message)
-    status, *tables = (config.value for config in result.configs)
+    status, *tables = (config.value or "" for config in result.configs)
     return msgspec.structs.replace(msgspec.json.decode(status, type=ErasureStatus), tables=tables)

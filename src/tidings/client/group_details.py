@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -14,7 +14,17 @@ from tidings.client.share_offsets import SharePosition, move_share_group, share_
 from tidings.client.topics import PartitionKey, offsets_of, summaries
 from tidings.errors import InvalidRequest
 from tidings.protocol.wire.decoding import Cursor
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        ConsumerGroupDescribeResponseGroup,
+        ConsumerGroupDescribeResponseMember,
+        DescribeGroupsResponseGroup,
+        DescribeGroupsResponseMember,
+        OffsetDeleteRequestPartition,
+        ShareGroupDescribeResponseMember,
+        StreamsGroupDescribeResponseMember,
+    )
 
 _RETRIABLE = (
     ErrorCode.coordinator_load_in_progress,
@@ -25,6 +35,14 @@ _RETRIABLE = (
 
 _COUNT = struct.Struct(">i")
 _LENGTH = struct.Struct(">h")
+
+type ConsumerGroup = DescribeGroupsResponseGroup | ConsumerGroupDescribeResponseGroup
+type GroupMember = (
+    DescribeGroupsResponseMember
+    | ConsumerGroupDescribeResponseMember
+    | ShareGroupDescribeResponseMember
+    | StreamsGroupDescribeResponseMember
+)
 
 
 class ListedGroup(NamedTuple):
@@ -130,6 +148,7 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
     Raises:
         BrokerRefused: There is no such group.
     """
+    description: admin.GroupDescription
     try:
         description = await group_description(cluster, group)
         # Only Tidings describes a share group in this way too.
@@ -145,16 +164,16 @@ async def group_details(cluster: Cluster, group: str) -> GroupDetails:
             member.client_id,
             member.client_host.removeprefix("/"),
             instance_id_of(member),
-            _task_partitions(description, member)
-            if hasattr(description, "topology")
-            else partitions_of(member),
+            _partitions_read(description, member),
         )
         for member in description.members
     ]
     return GroupDetails(group, description.group_state, members, is_share)
 
 
-async def _share_or_streams_description(cluster: Cluster, group: str) -> tuple[Entity, str]:
+async def _share_or_streams_description(
+    cluster: Cluster, group: str
+) -> tuple[admin.GroupDescription, str]:
     """Return a group that `group_description` does not find, and its type."""
     kind = (await admin.describe_group(cluster, group)).type
     if kind not in (admin.SHARE, admin.STREAMS):
@@ -165,9 +184,15 @@ async def _share_or_streams_description(cluster: Cluster, group: str) -> tuple[E
     return description, kind
 
 
-def _task_partitions(description: Entity, member: Entity) -> list[PartitionKey]:
-    """Return the partitions that the active tasks of a streams group's member read."""
-    subtopologies = description.topology and description.topology.subtopologies
+def _partitions_read(
+    description: admin.GroupDescription, member: GroupMember
+) -> list[PartitionKey]:
+    """Return a member's partitions. In a streams group, they follow from its active tasks."""
+    active_tasks = getattr(getattr(member, "assignment", None), "active_tasks", None)
+    if active_tasks is None:
+        return partitions_of(member)
+    topology = getattr(description, "topology", None)
+    subtopologies = None if topology is None else topology.subtopologies
     sources = {
         each.subtopology_id: [
             *each.source_topics,
@@ -177,20 +202,21 @@ def _task_partitions(description: Entity, member: Entity) -> list[PartitionKey]:
     }
     return [
         (topic, number)
-        for tasks in member.assignment.active_tasks
+        for tasks in active_tasks
         for topic in sources.get(tasks.subtopology_id, ())
         for number in tasks.partitions
     ]
 
 
-async def group_description(cluster: Cluster, group: str) -> Entity:
+async def group_description(cluster: Cluster, group: str) -> ConsumerGroup:
     """Return a group as DescribeGroups or, for the new protocol, ConsumerGroupDescribe has it.
 
     Raises:
         BrokerRefused: There is no such group.
     """
 
-    async def find() -> Entity:
+    async def find() -> ConsumerGroup:
+        description: ConsumerGroup
         coordinator = await cluster.coordinator(group)
         (description,) = (await coordinator.ask("describe_groups", groups=[group])).groups
         if (
@@ -209,16 +235,18 @@ async def group_description(cluster: Cluster, group: str) -> Entity:
     return await with_retries(find, _RETRIABLE)
 
 
-def instance_id_of(member: Entity) -> str | None:
+def instance_id_of(member: GroupMember) -> str | None:
     """Return the static id of a member in a `group_description`."""
     return getattr(member, "instance_id", None) or getattr(member, "group_instance_id", None)
 
 
-def partitions_of(member: Entity, field: str = "assignment") -> list[PartitionKey]:
+def partitions_of(
+    member: GroupMember, field: Literal["assignment", "target_assignment"] = "assignment"
+) -> list[PartitionKey]:
     """Return the `assignment` or `target_assignment` of a member in a `group_description`."""
     if hasattr(member, "member_assignment"):
         return assigned(member.member_assignment) if field == "assignment" else []
-    topics = getattr(member, field).topic_partitions
+    topics = getattr(getattr(member, field, None), "topic_partitions", ())
     return [(topic.topic_name, number) for topic in topics for number in topic.partitions]
 
 
@@ -357,7 +385,9 @@ async def forget_topic(cluster: Cluster, group: str, topic: str, numbers: Iterab
 
     async def tell() -> None:
         coordinator = await cluster.coordinator(group)
-        partitions = [{"partition_index": number} for number in numbers]
+        partitions: list[OffsetDeleteRequestPartition] = [
+            {"partition_index": number} for number in numbers
+        ]
         response = await coordinator.ask(
             "offset_delete", group_id=group, topics=[{"name": topic, "partitions": partitions}]
         )

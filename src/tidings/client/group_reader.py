@@ -9,7 +9,7 @@ import asyncio
 import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -20,6 +20,12 @@ from tidings.client.errors import BrokerRefused, check
 from tidings.client.topics import PartitionKey, offsets_of, summaries
 from tidings.errors import UnknownTopicOrPartition
 from tidings.protocol.batches.fetched import end_of
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        ConsumerGroupHeartbeatRequestTopicPartition,
+        OffsetCommitRequestPartition,
+    )
 
 REBALANCE_TIMEOUT_MS = 300_000
 
@@ -206,10 +212,14 @@ class GroupReader:
         self._says_all = self._says_owned = False
         if response.assignment is not None:
             await self._take(
-                {topic.topic_id: topic.partitions for topic in response.assignment.topic_partitions}
+                {
+                    topic.topic_id: topic.partitions
+                    for topic in response.assignment.topic_partitions
+                    if topic.topic_id
+                }
             )
 
-    async def _owned(self) -> list[dict[str, object]]:
+    async def _owned(self) -> list[ConsumerGroupHeartbeatRequestTopicPartition]:
         """Return the owned partitions in the heartbeat's format."""
         by_topic = _by_topic(self.positions)
         ids = await self._topic_ids() if by_topic else {}
@@ -222,7 +232,13 @@ class GroupReader:
 
     async def _topic_ids(self) -> dict[uuid.UUID, str]:
         response = await self._cluster.metadata(None if self._pattern else self._topics)
-        return {topic.topic_id: topic.name for topic in response.topics if topic.error_code == 0}
+        return {
+            topic_id: topic.name
+            for topic in response.topics
+            if topic.error_code == 0
+            and topic.name
+            and (topic_id := getattr(topic, "topic_id", None))
+        }
 
     async def _take(self, assigned: Mapping[uuid.UUID, Sequence[int]]) -> None:
         """Apply an assignment: drop revoked partitions, and start reading new ones."""
@@ -359,7 +375,7 @@ class GroupReader:
         Raises:
             BrokerRefused: The client is not authorized, or the group has rebalanced.
         """
-        by_topic: dict[str, list[dict[str, object]]] = {}
+        by_topic: dict[str, list[OffsetCommitRequestPartition]] = {}
         for (topic, number), offset in offsets.items():
             text = (metadata or {}).get((topic, number), "")
             by_topic.setdefault(topic, []).append(
@@ -377,10 +393,10 @@ class GroupReader:
                 {"name": name, "partitions": partitions} for name, partitions in by_topic.items()
             ],
         )
-        for topic in response.topics:
-            for partition in topic.partitions:
+        for result in response.topics:
+            for partition in result.partitions:
                 check(
-                    f"partition {partition.partition_index} of {topic.name}", partition.error_code
+                    f"partition {partition.partition_index} of {result.name}", partition.error_code
                 )
 
     async def committed(

@@ -8,7 +8,7 @@ from bisect import bisect
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client import admin
 from tidings.client.cluster import Cluster
@@ -24,8 +24,10 @@ from tidings.client.consumer import (
 )
 from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.batches.record_batch import read_header
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.transactions.markers import is_abort
+
+if TYPE_CHECKING:
+    from tidings.client.messages import FetchResponsePartition
 
 
 class Marked(NamedTuple):
@@ -55,7 +57,7 @@ class _Tail:
     searched: int = 0
     """The number of offsets at the end whose markers are known."""
     markers: dict[int, list[_Marker]] = field(default_factory=dict)
-    """By producer. Of consecutive markers with the same state, the last one suffices."""
+    """The markers of each producer. A run of markers with one state is kept as its last."""
 
     def state_of(self, producer_id: int, offset: int) -> str:
         markers = self.markers.get(producer_id, [])
@@ -100,12 +102,20 @@ class MarkedReader:
     async def _fetch_once(
         self, positions: Mapping[int, int], partition_bytes: int, max_wait_ms: int
     ) -> list[Fetched]:
-        async def request(numbers: Sequence[int], **fields: int) -> list[Entity]:
+        async def request(
+            numbers: Sequence[int], *, isolation_level: int, max_wait: int
+        ) -> list[FetchResponsePartition]:
             chosen = {number: positions[number] for number in numbers}
             if not chosen:
                 return []
             return await request_partitions(
-                self._cluster, self._topic, self._leaders, chosen, partition_bytes, **fields
+                self._cluster,
+                self._topic,
+                self._leaders,
+                chosen,
+                partition_bytes,
+                isolation_level=isolation_level,
+                max_wait=max_wait,
             )
 
         tails = self._tails

@@ -4,7 +4,7 @@ A request is a dictionary, and a response is an object. `make generated` writes 
 not exist at run time, so import it under `TYPE_CHECKING`.
 """
 
-from collections.abc import Collection
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import ReadOnly
 from uuid import UUID
@@ -16,12 +16,12 @@ class InSomeVersions[T]:
     """Marks an attribute that some versions lack. Read it with `getattr` and a default."""
 
 class AlterClientQuotasRequest(TypedDict, total=False, closed=True):
-    entries: ReadOnly[Collection[AlterClientQuotasRequestEntry]]
+    entries: ReadOnly[Sequence[AlterClientQuotasRequestEntry]]
     validate_only: ReadOnly[bool]
 
 class AlterClientQuotasRequestEntry(TypedDict, total=False, closed=True):
-    entity: ReadOnly[Collection[AlterClientQuotasRequestEntity]]
-    ops: ReadOnly[Collection[AlterClientQuotasRequestOp]]
+    entity: ReadOnly[Sequence[AlterClientQuotasRequestEntity]]
+    ops: ReadOnly[Sequence[AlterClientQuotasRequestOp]]
 
 class AlterClientQuotasRequestEntity(TypedDict, total=False, closed=True):
     entity_type: ReadOnly[str]
@@ -47,11 +47,11 @@ class AlterClientQuotasResponseEntity(Struct, frozen=True):
 
 class AlterShareGroupOffsetsRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
-    topics: ReadOnly[Collection[AlterShareGroupOffsetsRequestTopic]]
+    topics: ReadOnly[Sequence[AlterShareGroupOffsetsRequestTopic]]
 
 class AlterShareGroupOffsetsRequestTopic(TypedDict, total=False, closed=True):
     topic_name: ReadOnly[str]
-    partitions: ReadOnly[Collection[AlterShareGroupOffsetsRequestPartition]]
+    partitions: ReadOnly[Sequence[AlterShareGroupOffsetsRequestPartition]]
 
 class AlterShareGroupOffsetsRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
@@ -74,8 +74,8 @@ class AlterShareGroupOffsetsResponsePartition(Struct, frozen=True):
     error_message: str | None
 
 class AlterUserScramCredentialsRequest(TypedDict, total=False, closed=True):
-    deletions: ReadOnly[Collection[AlterUserScramCredentialsRequestDeletion]]
-    upsertions: ReadOnly[Collection[AlterUserScramCredentialsRequestUpsertion]]
+    deletions: ReadOnly[Sequence[AlterUserScramCredentialsRequestDeletion]]
+    upsertions: ReadOnly[Sequence[AlterUserScramCredentialsRequestUpsertion]]
 
 class AlterUserScramCredentialsRequestDeletion(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
@@ -110,7 +110,7 @@ class ApiVersionsResponseApiKey(Struct, frozen=True):
     max_version: int
 
 class ConsumerGroupDescribeRequest(TypedDict, total=False, closed=True):
-    group_ids: ReadOnly[Collection[str]]
+    group_ids: ReadOnly[Sequence[str]]
     include_authorized_operations: ReadOnly[bool]
 
 class ConsumerGroupDescribeResponse(Struct, frozen=True):
@@ -155,14 +155,14 @@ class ConsumerGroupHeartbeatRequest(TypedDict, total=False, closed=True):
     instance_id: ReadOnly[str | None]
     rack_id: ReadOnly[str | None]
     rebalance_timeout: ReadOnly[int]
-    subscribed_topic_names: ReadOnly[Collection[str] | None]
+    subscribed_topic_names: ReadOnly[Sequence[str] | None]
     subscribed_topic_regex: ReadOnly[str | None]
     server_assignor: ReadOnly[str | None]
-    topic_partitions: ReadOnly[Collection[ConsumerGroupHeartbeatRequestTopicPartition] | None]
+    topic_partitions: ReadOnly[Sequence[ConsumerGroupHeartbeatRequestTopicPartition] | None]
 
 class ConsumerGroupHeartbeatRequestTopicPartition(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ConsumerGroupHeartbeatResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -181,7 +181,7 @@ class ConsumerGroupHeartbeatResponseTopicPartition(Struct, frozen=True):
     partitions: tuple[int, ...]
 
 class CreateAclsRequest(TypedDict, total=False, closed=True):
-    creations: ReadOnly[Collection[CreateAclsRequestCreation]]
+    creations: ReadOnly[Sequence[CreateAclsRequestCreation]]
 
 class CreateAclsRequestCreation(TypedDict, total=False, closed=True):
     resource_type: ReadOnly[int]
@@ -201,17 +201,17 @@ class CreateAclsResponseResult(Struct, frozen=True):
     error_message: str | None
 
 class CreatePartitionsRequest(TypedDict, total=False, closed=True):
-    topics: ReadOnly[Collection[CreatePartitionsRequestTopic]]
+    topics: ReadOnly[Sequence[CreatePartitionsRequestTopic]]
     timeout: ReadOnly[int]
     validate_only: ReadOnly[bool]
 
 class CreatePartitionsRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
     count: ReadOnly[int]
-    assignments: ReadOnly[Collection[CreatePartitionsRequestAssignment] | None]
+    assignments: ReadOnly[Sequence[CreatePartitionsRequestAssignment] | None]
 
 class CreatePartitionsRequestAssignment(TypedDict, total=False, closed=True):
-    broker_ids: ReadOnly[Collection[int]]
+    broker_ids: ReadOnly[Sequence[int]]
 
 class CreatePartitionsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -223,7 +223,7 @@ class CreatePartitionsResponseResult(Struct, frozen=True):
     error_message: str | None
 
 class CreateTopicsRequest(TypedDict, total=False, closed=True):
-    topics: ReadOnly[Collection[CreateTopicsRequestTopic]]
+    topics: ReadOnly[Sequence[CreateTopicsRequestTopic]]
     timeout: ReadOnly[int]
     validate_only: ReadOnly[bool]
 
@@ -231,12 +231,12 @@ class CreateTopicsRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
     num_partitions: ReadOnly[int]
     replication_factor: ReadOnly[int]
-    assignments: ReadOnly[Collection[CreateTopicsRequestAssignment]]
-    configs: ReadOnly[Collection[CreateTopicsRequestConfig]]
+    assignments: ReadOnly[Sequence[CreateTopicsRequestAssignment]]
+    configs: ReadOnly[Sequence[CreateTopicsRequestConfig]]
 
 class CreateTopicsRequestAssignment(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
-    broker_ids: ReadOnly[Collection[int]]
+    broker_ids: ReadOnly[Sequence[int]]
 
 class CreateTopicsRequestConfig(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
@@ -264,7 +264,7 @@ class CreateTopicsResponseConfig(Struct, frozen=True):
     is_sensitive: bool
 
 class DeleteAclsRequest(TypedDict, total=False, closed=True):
-    filters: ReadOnly[Collection[DeleteAclsRequestFilter]]
+    filters: ReadOnly[Sequence[DeleteAclsRequestFilter]]
 
 class DeleteAclsRequestFilter(TypedDict, total=False, closed=True):
     resource_type_filter: ReadOnly[int]
@@ -296,7 +296,7 @@ class DeleteAclsResponseMatchingAcl(Struct, frozen=True):
     permission_type: int
 
 class DeleteGroupsRequest(TypedDict, total=False, closed=True):
-    groups_names: ReadOnly[Collection[str]]
+    groups_names: ReadOnly[Sequence[str]]
 
 class DeleteGroupsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -307,12 +307,12 @@ class DeleteGroupsResponseResult(Struct, frozen=True):
     error_code: int
 
 class DeleteRecordsRequest(TypedDict, total=False, closed=True):
-    topics: ReadOnly[Collection[DeleteRecordsRequestTopic]]
+    topics: ReadOnly[Sequence[DeleteRecordsRequestTopic]]
     timeout: ReadOnly[int]
 
 class DeleteRecordsRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partitions: ReadOnly[Collection[DeleteRecordsRequestPartition]]
+    partitions: ReadOnly[Sequence[DeleteRecordsRequestPartition]]
 
 class DeleteRecordsRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
@@ -333,7 +333,7 @@ class DeleteRecordsResponsePartition(Struct, frozen=True):
 
 class DeleteShareGroupOffsetsRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
-    topics: ReadOnly[Collection[DeleteShareGroupOffsetsRequestTopic]]
+    topics: ReadOnly[Sequence[DeleteShareGroupOffsetsRequestTopic]]
 
 class DeleteShareGroupOffsetsRequestTopic(TypedDict, total=False, closed=True):
     topic_name: ReadOnly[str]
@@ -351,9 +351,9 @@ class DeleteShareGroupOffsetsResponseResponse(Struct, frozen=True):
     error_message: str | None
 
 class DeleteTopicsRequest(TypedDict, total=False, closed=True):
-    topic_names: ReadOnly[Collection[str]]  # v1 to v5
+    topic_names: ReadOnly[Sequence[str]]  # v1 to v5
     timeout: ReadOnly[int]
-    topics: ReadOnly[Collection[DeleteTopicsRequestTopic]]  # v6
+    topics: ReadOnly[Sequence[DeleteTopicsRequestTopic]]  # v6
 
 class DeleteTopicsRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str | None]
@@ -397,7 +397,7 @@ class DescribeAclsResponseAcl(Struct, frozen=True):
     permission_type: int
 
 class DescribeClientQuotasRequest(TypedDict, total=False, closed=True):
-    components: ReadOnly[Collection[DescribeClientQuotasRequestComponent]]
+    components: ReadOnly[Sequence[DescribeClientQuotasRequestComponent]]
     strict: ReadOnly[bool]
 
 class DescribeClientQuotasRequestComponent(TypedDict, total=False, closed=True):
@@ -444,14 +444,14 @@ class DescribeClusterResponseBroker(Struct, frozen=True):
     rack: str | None
 
 class DescribeConfigsRequest(TypedDict, total=False, closed=True):
-    resources: ReadOnly[Collection[DescribeConfigsRequestResource]]
+    resources: ReadOnly[Sequence[DescribeConfigsRequestResource]]
     include_synonyms: ReadOnly[bool]
     include_documentation: ReadOnly[bool]  # v3 to v4
 
 class DescribeConfigsRequestResource(TypedDict, total=False, closed=True):
     resource_type: ReadOnly[int]
     resource_name: ReadOnly[str]
-    configuration_keys: ReadOnly[Collection[str] | None]
+    configuration_keys: ReadOnly[Sequence[str] | None]
 
 class DescribeConfigsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -480,7 +480,7 @@ class DescribeConfigsResponseSynonym(Struct, frozen=True):
     source: int
 
 class DescribeGroupsRequest(TypedDict, total=False, closed=True):
-    groups: ReadOnly[Collection[str]]
+    groups: ReadOnly[Sequence[str]]
     include_authorized_operations: ReadOnly[bool]  # v3 to v5
 
 class DescribeGroupsResponse(Struct, frozen=True):
@@ -505,11 +505,11 @@ class DescribeGroupsResponseMember(Struct, frozen=True):
     group_instance_id: InSomeVersions[str | None]  # v4 to v5
 
 class DescribeLogDirsRequest(TypedDict, total=False, closed=True):
-    topics: ReadOnly[Collection[DescribeLogDirsRequestTopic] | None]
+    topics: ReadOnly[Sequence[DescribeLogDirsRequestTopic] | None]
 
 class DescribeLogDirsRequestTopic(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class DescribeLogDirsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -534,15 +534,15 @@ class DescribeLogDirsResponsePartition(Struct, frozen=True):
     is_future_key: bool
 
 class DescribeShareGroupOffsetsRequest(TypedDict, total=False, closed=True):
-    groups: ReadOnly[Collection[DescribeShareGroupOffsetsRequestGroup]]
+    groups: ReadOnly[Sequence[DescribeShareGroupOffsetsRequestGroup]]
 
 class DescribeShareGroupOffsetsRequestGroup(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
-    topics: ReadOnly[Collection[DescribeShareGroupOffsetsRequestTopic] | None]
+    topics: ReadOnly[Sequence[DescribeShareGroupOffsetsRequestTopic] | None]
 
 class DescribeShareGroupOffsetsRequestTopic(TypedDict, total=False, closed=True):
     topic_name: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class DescribeShareGroupOffsetsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -568,7 +568,7 @@ class DescribeShareGroupOffsetsResponsePartition(Struct, frozen=True):
     lag: InSomeVersions[int]  # v1
 
 class DescribeTransactionsRequest(TypedDict, total=False, closed=True):
-    transactional_ids: ReadOnly[Collection[str]]
+    transactional_ids: ReadOnly[Sequence[str]]
 
 class DescribeTransactionsResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -589,7 +589,7 @@ class DescribeTransactionsResponseTopic(Struct, frozen=True):
     partitions: tuple[int, ...]
 
 class DescribeUserScramCredentialsRequest(TypedDict, total=False, closed=True):
-    users: ReadOnly[Collection[DescribeUserScramCredentialsRequestUser] | None]
+    users: ReadOnly[Sequence[DescribeUserScramCredentialsRequestUser] | None]
 
 class DescribeUserScramCredentialsRequestUser(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
@@ -616,20 +616,20 @@ class FetchRequest(TypedDict, total=False, closed=True):
     min_bytes: ReadOnly[int]
     max_bytes: ReadOnly[int]
     isolation_level: ReadOnly[int]
-    topics: ReadOnly[Collection[FetchRequestTopic]]
+    topics: ReadOnly[Sequence[FetchRequestTopic]]
     session_id: ReadOnly[int]  # v7 to v12
     session_epoch: ReadOnly[int]  # v7 to v12
-    forgotten_topics_data: ReadOnly[Collection[FetchRequestForgottenTopicsData]]  # v7 to v12
+    forgotten_topics_data: ReadOnly[Sequence[FetchRequestForgottenTopicsData]]  # v7 to v12
     rack_id: ReadOnly[str]  # v11 to v12
     cluster_id: ReadOnly[str | None]  # v12
 
 class FetchRequestTopic(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]
-    partitions: ReadOnly[Collection[FetchRequestPartition]]
+    partitions: ReadOnly[Sequence[FetchRequestPartition]]
 
 class FetchRequestForgottenTopicsData(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class FetchRequestPartition(TypedDict, total=False, closed=True):
     partition: ReadOnly[int]
@@ -701,13 +701,13 @@ class HeartbeatResponse(Struct, frozen=True):
     throttle_time: InSomeVersions[timedelta]  # v1 to v4
 
 class IncrementalAlterConfigsRequest(TypedDict, total=False, closed=True):
-    resources: ReadOnly[Collection[IncrementalAlterConfigsRequestResource]]
+    resources: ReadOnly[Sequence[IncrementalAlterConfigsRequestResource]]
     validate_only: ReadOnly[bool]
 
 class IncrementalAlterConfigsRequestResource(TypedDict, total=False, closed=True):
     resource_type: ReadOnly[int]
     resource_name: ReadOnly[str]
-    configs: ReadOnly[Collection[IncrementalAlterConfigsRequestConfig]]
+    configs: ReadOnly[Sequence[IncrementalAlterConfigsRequestConfig]]
 
 class IncrementalAlterConfigsRequestConfig(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
@@ -742,7 +742,7 @@ class JoinGroupRequest(TypedDict, total=False, closed=True):
     rebalance_timeout: ReadOnly[int]
     member_id: ReadOnly[str]
     protocol_type: ReadOnly[str]
-    protocols: ReadOnly[Collection[JoinGroupRequestProtocol]]
+    protocols: ReadOnly[Sequence[JoinGroupRequestProtocol]]
     group_instance_id: ReadOnly[str | None]  # v5 to v7
 
 class JoinGroupRequestProtocol(TypedDict, total=False, closed=True):
@@ -767,7 +767,7 @@ class JoinGroupResponseMember(Struct, frozen=True):
 class LeaveGroupRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
     member_id: ReadOnly[str]  # v0 to v2
-    members: ReadOnly[Collection[LeaveGroupRequestMember]]  # v3 to v5
+    members: ReadOnly[Sequence[LeaveGroupRequestMember]]  # v3 to v5
 
 class LeaveGroupRequestMember(TypedDict, total=False, closed=True):
     member_id: ReadOnly[str]
@@ -785,8 +785,8 @@ class LeaveGroupResponseMember(Struct, frozen=True):
     error_code: int
 
 class ListGroupsRequest(TypedDict, total=False, closed=True):
-    states_filter: ReadOnly[Collection[str]]  # v4 to v5
-    types_filter: ReadOnly[Collection[str]]  # v5
+    states_filter: ReadOnly[Sequence[str]]  # v4 to v5
+    types_filter: ReadOnly[Sequence[str]]  # v5
 
 class ListGroupsResponse(Struct, frozen=True):
     error_code: int
@@ -801,12 +801,12 @@ class ListGroupsResponseGroup(Struct, frozen=True):
 
 class ListOffsetsRequest(TypedDict, total=False, closed=True):
     replica_id: ReadOnly[int]
-    topics: ReadOnly[Collection[ListOffsetsRequestTopic]]
+    topics: ReadOnly[Sequence[ListOffsetsRequestTopic]]
     isolation_level: ReadOnly[int]  # v2 to v7
 
 class ListOffsetsRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partitions: ReadOnly[Collection[ListOffsetsRequestPartition]]
+    partitions: ReadOnly[Sequence[ListOffsetsRequestPartition]]
 
 class ListOffsetsRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
@@ -829,8 +829,8 @@ class ListOffsetsResponsePartition(Struct, frozen=True):
     leader_epoch: InSomeVersions[int]  # v4 to v7
 
 class ListTransactionsRequest(TypedDict, total=False, closed=True):
-    state_filters: ReadOnly[Collection[str]]
-    producer_id_filters: ReadOnly[Collection[int]]
+    state_filters: ReadOnly[Sequence[str]]
+    producer_id_filters: ReadOnly[Sequence[int]]
     duration_filter: ReadOnly[int]  # v1
 
 class ListTransactionsResponse(Struct, frozen=True):
@@ -845,7 +845,7 @@ class ListTransactionsResponseTransactionState(Struct, frozen=True):
     transaction_state: str
 
 class MetadataRequest(TypedDict, total=False, closed=True):
-    topics: ReadOnly[Collection[MetadataRequestTopic] | None]
+    topics: ReadOnly[Sequence[MetadataRequestTopic] | None]
     allow_auto_topic_creation: ReadOnly[bool]  # v4 to v12
     include_cluster_authorized_operations: ReadOnly[bool]  # v8 to v10
     include_topic_authorized_operations: ReadOnly[bool]  # v8 to v12
@@ -890,12 +890,12 @@ class OffsetCommitRequest(TypedDict, total=False, closed=True):
     generation_id_or_member_epoch: ReadOnly[int]
     member_id: ReadOnly[str]
     retention_time: ReadOnly[int]  # v2 to v4
-    topics: ReadOnly[Collection[OffsetCommitRequestTopic]]
+    topics: ReadOnly[Sequence[OffsetCommitRequestTopic]]
     group_instance_id: ReadOnly[str | None]  # v7 to v9
 
 class OffsetCommitRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partitions: ReadOnly[Collection[OffsetCommitRequestPartition]]
+    partitions: ReadOnly[Sequence[OffsetCommitRequestPartition]]
 
 class OffsetCommitRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
@@ -917,11 +917,11 @@ class OffsetCommitResponsePartition(Struct, frozen=True):
 
 class OffsetDeleteRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
-    topics: ReadOnly[Collection[OffsetDeleteRequestTopic]]
+    topics: ReadOnly[Sequence[OffsetDeleteRequestTopic]]
 
 class OffsetDeleteRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partitions: ReadOnly[Collection[OffsetDeleteRequestPartition]]
+    partitions: ReadOnly[Sequence[OffsetDeleteRequestPartition]]
 
 class OffsetDeleteRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
@@ -941,21 +941,21 @@ class OffsetDeleteResponsePartition(Struct, frozen=True):
 
 class OffsetFetchRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]  # v1 to v7
-    topics: ReadOnly[Collection[OffsetFetchRequestTopic] | None]  # v1 to v7; None only in v2 to v7
+    topics: ReadOnly[Sequence[OffsetFetchRequestTopic] | None]  # v1 to v7; None only in v2 to v7
     require_stable: ReadOnly[bool]  # v7 to v8
-    groups: ReadOnly[Collection[OffsetFetchRequestGroup]]  # v8
+    groups: ReadOnly[Sequence[OffsetFetchRequestGroup]]  # v8
 
 class OffsetFetchRequestTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partition_indexes: ReadOnly[Collection[int]]
+    partition_indexes: ReadOnly[Sequence[int]]
 
 class OffsetFetchRequestGroup(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
-    topics: ReadOnly[Collection[OffsetFetchRequestGroupTopic] | None]
+    topics: ReadOnly[Sequence[OffsetFetchRequestGroupTopic] | None]
 
 class OffsetFetchRequestGroupTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partition_indexes: ReadOnly[Collection[int]]
+    partition_indexes: ReadOnly[Sequence[int]]
 
 class OffsetFetchResponse(Struct, frozen=True):
     topics: InSomeVersions[tuple[OffsetFetchResponseTopic, ...]]  # v1 to v7
@@ -994,11 +994,11 @@ class ProduceRequest(TypedDict, total=False, closed=True):
     transactional_id: ReadOnly[str | None]
     acks: ReadOnly[int]
     timeout: ReadOnly[int]
-    topic_data: ReadOnly[Collection[ProduceRequestTopicData]]
+    topic_data: ReadOnly[Sequence[ProduceRequestTopicData]]
 
 class ProduceRequestTopicData(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
-    partition_data: ReadOnly[Collection[ProduceRequestPartitionData]]
+    partition_data: ReadOnly[Sequence[ProduceRequestPartitionData]]
 
 class ProduceRequestPartitionData(TypedDict, total=False, closed=True):
     index: ReadOnly[int]
@@ -1062,25 +1062,25 @@ class ShareFetchRequest(TypedDict, total=False, closed=True):
     max_bytes: ReadOnly[int]
     max_records: ReadOnly[int]
     batch_size: ReadOnly[int]
-    topics: ReadOnly[Collection[ShareFetchRequestTopic]]
-    forgotten_topics_data: ReadOnly[Collection[ShareFetchRequestForgottenTopicsData]]
+    topics: ReadOnly[Sequence[ShareFetchRequestTopic]]
+    forgotten_topics_data: ReadOnly[Sequence[ShareFetchRequestForgottenTopicsData]]
 
 class ShareFetchRequestTopic(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
-    partitions: ReadOnly[Collection[ShareFetchRequestPartition]]
+    partitions: ReadOnly[Sequence[ShareFetchRequestPartition]]
 
 class ShareFetchRequestForgottenTopicsData(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ShareFetchRequestPartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
-    acknowledgement_batches: ReadOnly[Collection[ShareFetchRequestAcknowledgementBatch]]
+    acknowledgement_batches: ReadOnly[Sequence[ShareFetchRequestAcknowledgementBatch]]
 
 class ShareFetchRequestAcknowledgementBatch(TypedDict, total=False, closed=True):
     first_offset: ReadOnly[int]
     last_offset: ReadOnly[int]
-    acknowledge_types: ReadOnly[Collection[int]]
+    acknowledge_types: ReadOnly[Sequence[int]]
 
 class ShareFetchResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -1120,7 +1120,7 @@ class ShareFetchResponseAcquiredRecord(Struct, frozen=True):
     delivery_count: int
 
 class ShareGroupDescribeRequest(TypedDict, total=False, closed=True):
-    group_ids: ReadOnly[Collection[str]]
+    group_ids: ReadOnly[Sequence[str]]
     include_authorized_operations: ReadOnly[bool]
 
 class ShareGroupDescribeResponse(Struct, frozen=True):
@@ -1160,7 +1160,7 @@ class ShareGroupHeartbeatRequest(TypedDict, total=False, closed=True):
     member_id: ReadOnly[str]
     member_epoch: ReadOnly[int]
     rack_id: ReadOnly[str | None]
-    subscribed_topic_names: ReadOnly[Collection[str] | None]
+    subscribed_topic_names: ReadOnly[Sequence[str] | None]
 
 class ShareGroupHeartbeatResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -1179,7 +1179,7 @@ class ShareGroupHeartbeatResponseTopicPartition(Struct, frozen=True):
     partitions: tuple[int, ...]
 
 class StreamsGroupDescribeRequest(TypedDict, total=False, closed=True):
-    group_ids: ReadOnly[Collection[str]]
+    group_ids: ReadOnly[Sequence[str]]
     include_authorized_operations: ReadOnly[bool]
 
 class StreamsGroupDescribeResponse(Struct, frozen=True):
@@ -1262,23 +1262,23 @@ class StreamsGroupHeartbeatRequest(TypedDict, total=False, closed=True):
     rack_id: ReadOnly[str | None]
     rebalance_timeout: ReadOnly[int]
     topology: ReadOnly[StreamsGroupHeartbeatRequestTopology | None]
-    active_tasks: ReadOnly[Collection[StreamsGroupHeartbeatRequestActiveTask] | None]
-    standby_tasks: ReadOnly[Collection[StreamsGroupHeartbeatRequestActiveTask] | None]
-    warmup_tasks: ReadOnly[Collection[StreamsGroupHeartbeatRequestActiveTask] | None]
+    active_tasks: ReadOnly[Sequence[StreamsGroupHeartbeatRequestActiveTask] | None]
+    standby_tasks: ReadOnly[Sequence[StreamsGroupHeartbeatRequestActiveTask] | None]
+    warmup_tasks: ReadOnly[Sequence[StreamsGroupHeartbeatRequestActiveTask] | None]
     process_id: ReadOnly[str | None]
     user_endpoint: ReadOnly[StreamsGroupHeartbeatRequestUserEndpoint | None]
-    client_tags: ReadOnly[Collection[StreamsGroupHeartbeatRequestClientTag] | None]
-    task_offsets: ReadOnly[Collection[StreamsGroupHeartbeatRequestTaskOffset] | None]
-    task_end_offsets: ReadOnly[Collection[StreamsGroupHeartbeatRequestTaskOffset] | None]
+    client_tags: ReadOnly[Sequence[StreamsGroupHeartbeatRequestClientTag] | None]
+    task_offsets: ReadOnly[Sequence[StreamsGroupHeartbeatRequestTaskOffset] | None]
+    task_end_offsets: ReadOnly[Sequence[StreamsGroupHeartbeatRequestTaskOffset] | None]
     shutdown_application: ReadOnly[bool]
 
 class StreamsGroupHeartbeatRequestTopology(TypedDict, total=False, closed=True):
     epoch: ReadOnly[int]
-    subtopologies: ReadOnly[Collection[StreamsGroupHeartbeatRequestSubtopology]]
+    subtopologies: ReadOnly[Sequence[StreamsGroupHeartbeatRequestSubtopology]]
 
 class StreamsGroupHeartbeatRequestActiveTask(TypedDict, total=False, closed=True):
     subtopology_id: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class StreamsGroupHeartbeatRequestUserEndpoint(TypedDict, total=False, closed=True):
     host: ReadOnly[str]
@@ -1295,23 +1295,23 @@ class StreamsGroupHeartbeatRequestTaskOffset(TypedDict, total=False, closed=True
 
 class StreamsGroupHeartbeatRequestSubtopology(TypedDict, total=False, closed=True):
     subtopology_id: ReadOnly[str]
-    source_topics: ReadOnly[Collection[str]]
-    source_topic_regex: ReadOnly[Collection[str]]
-    state_changelog_topics: ReadOnly[Collection[StreamsGroupHeartbeatRequestStateChangelogTopic]]
-    repartition_sink_topics: ReadOnly[Collection[str]]
-    repartition_source_topics: ReadOnly[Collection[StreamsGroupHeartbeatRequestStateChangelogTopic]]
-    copartition_groups: ReadOnly[Collection[StreamsGroupHeartbeatRequestCopartitionGroup]]
+    source_topics: ReadOnly[Sequence[str]]
+    source_topic_regex: ReadOnly[Sequence[str]]
+    state_changelog_topics: ReadOnly[Sequence[StreamsGroupHeartbeatRequestStateChangelogTopic]]
+    repartition_sink_topics: ReadOnly[Sequence[str]]
+    repartition_source_topics: ReadOnly[Sequence[StreamsGroupHeartbeatRequestStateChangelogTopic]]
+    copartition_groups: ReadOnly[Sequence[StreamsGroupHeartbeatRequestCopartitionGroup]]
 
 class StreamsGroupHeartbeatRequestStateChangelogTopic(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
     partitions: ReadOnly[int]
     replication_factor: ReadOnly[int]
-    topic_configs: ReadOnly[Collection[StreamsGroupHeartbeatRequestClientTag]]
+    topic_configs: ReadOnly[Sequence[StreamsGroupHeartbeatRequestClientTag]]
 
 class StreamsGroupHeartbeatRequestCopartitionGroup(TypedDict, total=False, closed=True):
-    source_topics: ReadOnly[Collection[int]]
-    source_topic_regex: ReadOnly[Collection[int]]
-    repartition_source_topics: ReadOnly[Collection[int]]
+    source_topics: ReadOnly[Sequence[int]]
+    source_topic_regex: ReadOnly[Sequence[int]]
+    repartition_source_topics: ReadOnly[Sequence[int]]
 
 class StreamsGroupHeartbeatResponse(Struct, frozen=True):
     throttle_time: timedelta
@@ -1354,7 +1354,7 @@ class SyncGroupRequest(TypedDict, total=False, closed=True):
     group_id: ReadOnly[str]
     generation_id: ReadOnly[int]
     member_id: ReadOnly[str]
-    assignments: ReadOnly[Collection[SyncGroupRequestAssignment]]
+    assignments: ReadOnly[Sequence[SyncGroupRequestAssignment]]
     group_instance_id: ReadOnly[str | None]  # v3 to v5
     protocol_type: ReadOnly[str | None]  # v5
     protocol_name: ReadOnly[str | None]  # v5

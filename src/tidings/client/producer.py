@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from random import Random
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -21,7 +21,12 @@ from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.partitioning import JAVA, group_by_partition, partition_by
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import NO_PRODUCER, encode_columns
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        ProduceRequestPartitionData,
+        ProduceResponsePartitionResponse,
+    )
 
 TIMEOUT_MS = 30_000
 
@@ -268,11 +273,12 @@ class Producer:
 
     async def _produce(
         self, leader: int, batches: Mapping[int, list[int]], delivery: _Delivery
-    ) -> Sequence[Entity]:
+    ) -> Sequence[ProduceResponsePartitionResponse]:
         connection = await self._cluster.broker(leader)
         if not connection.is_open:
             raise Unavailable(f"the connection to {connection.address} was lost")
-        partition_data, work = [], 0
+        partition_data: list[ProduceRequestPartitionData] = []
+        work = 0
         for number, batch in batches.items():
             sequences = self._sequences
             stamp = await sequences.stamp(connection, number) if sequences else NO_PRODUCER
@@ -297,7 +303,11 @@ class Producer:
         return list(response.responses[0].partition_responses)
 
     def _settle(
-        self, response: Entity, batch: list[int], queue: _Queue, delivery: _Delivery
+        self,
+        response: ProduceResponsePartitionResponse,
+        batch: list[int],
+        queue: _Queue,
+        delivery: _Delivery,
     ) -> None:
         number, code = response.index, response.error_code
         if code == ErrorCode.none:

@@ -1,12 +1,15 @@
 """Describes and changes client quotas."""
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 
-Clients = Mapping[str, str | None]
+if TYPE_CHECKING:
+    from tidings.client.messages import AlterClientQuotasRequestEntry
+
+type Clients = Mapping[str, str | None]
 """A quota entity: `user`, `client-id` or `ip`, each with a name or None for the default."""
 
 
@@ -48,7 +51,7 @@ async def change_quota(
         BrokerRefused: A quota is invalid, or the user is not authorized. Nothing was changed.
         Unavailable: The broker did not respond.
     """
-    entry = {
+    entry: AlterClientQuotasRequestEntry = {
         "entity": [{"entity_type": kind, "entity_name": name} for kind, name in clients.items()],
         "ops": [
             {"key": name, "value": value or 0.0, "remove": value is None}

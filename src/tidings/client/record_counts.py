@@ -6,7 +6,7 @@ partitions, and only once for each batch.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from uuid import UUID
 
 from tidings.client.cluster import Cluster
@@ -14,6 +14,9 @@ from tidings.client.topics import PartitionKey, TopicSummary, sizes
 from tidings.errors import Unavailable
 from tidings.protocol.batches.fetched import batches_of
 from tidings.protocol.batches.record_batch import read_header
+
+if TYPE_CHECKING:
+    from tidings.client.messages import FetchRequestPartition
 
 COUNTED_BYTES_MAX = 256 * 1024
 """The maximum size of a partition whose records are counted exactly. For larger partitions, the
@@ -67,7 +70,7 @@ class RecordCounts:
         }
         if len(self._known) > PARTITIONS_MAX:
             self._known.clear()
-        by_leader: dict[int, dict[str, list[dict[str, int]]]] = {}
+        by_leader: dict[int, dict[str, list[FetchRequestPartition]]] = {}
         counts: dict[PartitionKey, _Counted] = {}
         for key, (topic, leader) in partitions.items():
             counted = self._counted(topic, key, starts[key], sizes.get(key, 0))
@@ -108,7 +111,7 @@ async def records_below(
     return sum(max(min(counts[key], offset - starts[key]), 0) for key, offset in offsets.items())
 
 
-def _asked(number: int, offset: int) -> dict[str, int]:
+def _asked(number: int, offset: int) -> FetchRequestPartition:
     return {
         "partition": number,
         "current_leader_epoch": -1,
@@ -120,7 +123,7 @@ def _asked(number: int, offset: int) -> dict[str, int]:
 async def _read(
     cluster: Cluster,
     leader: int,
-    by_topic: Mapping[str, list[dict[str, int]]],
+    by_topic: Mapping[str, list[FetchRequestPartition]],
     counts: dict[PartitionKey, _Counted],
 ) -> None:
     """Fetch once and count the records. Partitions that the user may not read are skipped."""
@@ -139,7 +142,7 @@ async def _read(
         for partition in topic.partitions:
             if partition.error_code == 0 and partition.records:
                 key = (topic.topic, partition.partition_index)
-                counts[key] = _continued(counts[key], bytes(partition.records))
+                counts[key] = _continued(counts[key], partition.records)
 
 
 def _continued(counted: _Counted, data: bytes) -> _Counted:

@@ -1,12 +1,18 @@
 """Reads and sets share group start offsets, the offsets at which unfinished records begin."""
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.client.checked_coordinator import Coordinator
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 from tidings.client.topics import PartitionKey
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        AlterShareGroupOffsetsRequestPartition,
+        AlterShareGroupOffsetsRequestTopic,
+    )
 
 UNKNOWN = -1
 """The start offset of a partition from which the group has not read, or a lag that is not known."""
@@ -48,19 +54,22 @@ async def move_share_group(
     Raises:
         BrokerRefused: The group has members. Offsets of some topics may have been set.
     """
-    by_topic: dict[str, list[dict[str, int]]] = {}
+    by_topic: dict[str, list[AlterShareGroupOffsetsRequestPartition]] = {}
     for (topic, number), offset in offsets.items():
-        partition = {"partition_index": number, "start_offset": offset}
+        partition: AlterShareGroupOffsetsRequestPartition = {
+            "partition_index": number,
+            "start_offset": offset,
+        }
         by_topic.setdefault(topic, []).append(partition)
-    topics = [
+    topics: list[AlterShareGroupOffsetsRequestTopic] = [
         {"topic_name": topic, "partitions": partitions} for topic, partitions in by_topic.items()
     ]
     coordinator = await cluster.coordinator(group)
     response = await coordinator.ask("alter_share_group_offsets", group_id=group, topics=topics)
     check(f"group {group}", response.error_code, response.error_message)
-    for topic in response.responses:
-        for row in topic.partitions:
-            subject = f"partition {row.partition_index} of {topic.topic_name}"
+    for result in response.responses:
+        for row in result.partitions:
+            subject = f"partition {row.partition_index} of {result.topic_name}"
             check(subject, row.error_code, row.error_message)
 
 

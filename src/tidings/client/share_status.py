@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -11,6 +12,9 @@ from tidings.client.connection import Connection
 from tidings.client.errors import BrokerRefused, check
 from tidings.errors import TidingsError
 from tidings.protocol.share_status import SHARE_STATUS_RESOURCE, ShareStatus, longest
+
+if TYPE_CHECKING:
+    from tidings.client.messages import DescribeConfigsRequestResource
 
 LEADER_TIMEOUT_S = 5.0
 """How long the other leaders may take to answer."""
@@ -75,7 +79,7 @@ async def _completed(cluster: Cluster, group: str, status: ShareStatus) -> Share
 
 
 async def _ask(broker: Connection, group: str) -> ShareStatus | None:
-    resource = {
+    resource: DescribeConfigsRequestResource = {
         "resource_type": SHARE_STATUS_RESOURCE,
         "resource_name": group,
         "configuration_keys": None,
@@ -85,4 +89,4 @@ async def _ask(broker: Connection, group: str) -> ShareStatus | None:
     if result.error_code == ErrorCode.invalid_request:
         return None
     check(f"group {group}", result.error_code, result.error_message)
-    return msgspec.json.decode(result.configs[0].value, type=ShareStatus)
+    return msgspec.json.decode(result.configs[0].value or "", type=ShareStatus)

@@ -1,7 +1,7 @@
 """Describes topics in bulk, adds partitions and deletes records."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from uuid import UUID
 
 from kio.schema.errors import ErrorCode
@@ -11,7 +11,16 @@ from tidings.client.cluster import Cluster
 from tidings.client.configs import Config, ConfigResourceType, describe_configs
 from tidings.client.errors import BrokerRefused, check, explain_refused_deletion
 from tidings.errors import UnknownTopicOrPartition
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        CreatePartitionsRequestTopic,
+        DeleteRecordsRequestPartition,
+        DescribeLogDirsRequestTopic,
+        ListOffsetsRequestPartition,
+        ListOffsetsRequestTopic,
+        MetadataResponseTopic,
+    )
 
 PartitionKey = tuple[str, int]
 """A topic and a partition."""
@@ -41,14 +50,15 @@ async def summaries(
     return {
         topic.name: summary_of(topic)
         for topic in sorted(response.topics, key=lambda topic: str(topic.name))
-        if topic.error_code == 0
+        if topic.name is not None and topic.error_code == 0
     }
 
 
-def summary_of(topic: Entity) -> TopicSummary:
+def summary_of(topic: MetadataResponseTopic) -> TopicSummary:
     """Convert a topic of a Metadata response."""
     return TopicSummary(
-        topic.name,
+        # The name is null only for an unknown topic id, and this client requests topics by name.
+        topic.name or "",
         {partition.partition_index: partition.leader_id for partition in topic.partitions},
         {
             partition.partition_index: list(partition.replica_nodes)
@@ -121,11 +131,11 @@ async def offsets_of(
         BrokerRefused: A leader returned an error, and `is_complete` is set.
         Unavailable: A broker did not respond.
     """
-    by_leader: dict[int, list[dict[str, object]]] = {}
+    by_leader: dict[int, list[ListOffsetsRequestTopic]] = {}
     for topic in topics:
-        requests: dict[int, list[dict[str, int]]] = {}
+        requests: dict[int, list[ListOffsetsRequestPartition]] = {}
         for number, leader in topic.leaders.items():
-            entry = {
+            entry: ListOffsetsRequestPartition = {
                 "partition_index": number,
                 "current_leader_epoch": -1,
                 "timestamp": timestamp_ms,
@@ -141,12 +151,12 @@ async def offsets_of(
         response = await connection.ask(
             "list_offsets", replica_id=-1, isolation_level=int(committed), topics=requested
         )
-        for topic in response.topics:
-            for partition in topic.partitions:
+        for result in response.topics:
+            for partition in result.partitions:
                 if partition.error_code == 0:
-                    offsets[topic.name, partition.partition_index] = partition.offset
+                    offsets[result.name, partition.partition_index] = partition.offset
                 elif is_complete:
-                    subject = f"partition {partition.partition_index} of {topic.name}"
+                    subject = f"partition {partition.partition_index} of {result.name}"
                     raise BrokerRefused(subject, partition.error_code)
     return offsets
 
@@ -162,7 +172,7 @@ async def sizes(
         Unavailable: A broker did not respond.
         BrokerRefused: A broker returned another error.
     """
-    requested = None
+    requested: list[DescribeLogDirsRequestTopic] | None = None
     if topics is not None:
         requested = [{"topic": topic.name, "partitions": list(topic.leaders)} for topic in topics]
     by_partition: dict[PartitionKey, int] = {}
@@ -202,7 +212,7 @@ async def add_partitions(cluster: Cluster, topic: str, count: int, *, is_try: bo
     Raises:
         BrokerRefused: There is no such topic, or it already has at least `count` partitions.
     """
-    request = {"name": topic, "count": count, "assignments": None}
+    request: CreatePartitionsRequestTopic = {"name": topic, "count": count, "assignments": None}
     connection = await cluster.controller()
     response = await connection.ask(
         "create_partitions", topics=[request], timeout=TIMEOUT_MS, validate_only=is_try
@@ -218,10 +228,11 @@ async def delete_records(cluster: Cluster, topic: str, before: Mapping[int, int]
         BrokerRefused: There is no such topic, or a partition failed. Others may have succeeded.
     """
     leaders = await cluster.leaders(topic)
-    by_leader: dict[int, list[dict[str, int]]] = {}
+    by_leader: dict[int, list[DeleteRecordsRequestPartition]] = {}
     for number, offset in before.items():
-        partition = {"partition_index": number, "offset": offset}
-        by_leader.setdefault(leaders[number], []).append(partition)
+        by_leader.setdefault(leaders[number], []).append(
+            {"partition_index": number, "offset": offset}
+        )
     refused: BrokerRefused | None = None
     for leader, partitions in by_leader.items():
         connection = await cluster.broker(leader)

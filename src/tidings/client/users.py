@@ -5,12 +5,19 @@ The client salts and hashes the password, so the plaintext never leaves this pro
 
 import secrets
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import check
 from tidings.protocol.login.scram import ITERATIONS_MIN, SALT_BYTES, Scram, salted_password
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        AlterUserScramCredentialsRequestDeletion,
+        AlterUserScramCredentialsRequestUpsertion,
+    )
 
 
 async def users(cluster: Cluster) -> Mapping[str, Sequence[Scram]]:
@@ -52,7 +59,7 @@ async def set_password(
     """
     for scram in mechanisms:
         salt = secrets.token_bytes(SALT_BYTES)
-        upsertion = {
+        upsertion: AlterUserScramCredentialsRequestUpsertion = {
             "name": name,
             "mechanism": scram.number,
             "iterations": iterations,
@@ -74,8 +81,15 @@ async def delete_user(cluster: Cluster, name: str, mechanisms: Sequence[Scram]) 
         await _alter(cluster, name, deletions=[{"name": name, "mechanism": scram.number}])
 
 
-async def _alter(cluster: Cluster, name: str, **changes: object) -> None:
-    request = {"deletions": [], "upsertions": [], **changes}
-    response = await cluster.first.ask("alter_user_scram_credentials", **request)
+async def _alter(
+    cluster: Cluster,
+    name: str,
+    *,
+    deletions: Sequence[AlterUserScramCredentialsRequestDeletion] = (),
+    upsertions: Sequence[AlterUserScramCredentialsRequestUpsertion] = (),
+) -> None:
+    response = await cluster.first.ask(
+        "alter_user_scram_credentials", deletions=deletions, upsertions=upsertions
+    )
     for result in response.results:
         check(f"user {name}", result.error_code, result.error_message)

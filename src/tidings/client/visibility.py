@@ -59,10 +59,11 @@ async def missing_right(cluster: Cluster, kind: ResourceType) -> str | None:
 
 async def _may_describe(cluster: Cluster, kind: ResourceType, names: Sequence[str]) -> bool:
     if kind is ResourceType.TOPIC:
-        results = (await cluster.metadata(names)).topics
+        codes = [topic.error_code for topic in (await cluster.metadata(names)).topics]
     elif kind is ResourceType.GROUP:
-        results = (await cluster.first.ask("describe_groups", groups=names)).groups
+        groups = (await cluster.first.ask("describe_groups", groups=names)).groups
+        codes = [group.error_code for group in groups]
     else:
         response = await cluster.first.ask("describe_transactions", transactional_ids=names)
-        results = response.transaction_states
-    return all(result.error_code in _AUTHORIZED for result in results)
+        codes = [state.error_code for state in response.transaction_states]
+    return all(code in _AUTHORIZED for code in codes)

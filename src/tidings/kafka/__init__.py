@@ -9,7 +9,8 @@ The modules, from the outermost layer to the innermost. Each imports only those 
 - `metrics` serves metrics and health checks.
 - `cluster` joins several brokers into a cluster, and `web` hosts the HTTP services.
 - `server` accepts connections, splits the stream into requests and sends responses in order.
-- `apis` lists the APIs and their versions, and `handlers` has a function for each.
+- `apis` lists the APIs and their versions, and `handlers` has a function for each. The stub
+  file `messages.pyi` has the types of their requests and responses.
 - `job_counts` counts the jobs of share groups by state.
 - `broker` holds the state that all handlers share.
 - `groups` coordinates consumer, streams and share groups.

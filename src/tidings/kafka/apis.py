@@ -2,14 +2,13 @@
 
 The ApiVersions response, request dispatch and docs/reference/kafka-support.md are all derived
 from it. To add an API, write a handler and add a row here. Two APIs have a fast path that bypasses
-their rows:
-typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typical Fetch requests to
-`fetch_fast_path`. Both give the same responses, but faster; `tidings.kafka.state.fast_paths` says
-when they are open.
+their rows: typical Produce requests go to `tidings.kafka.server.produce_rounds`, and typical Fetch
+requests to `fetch_fast_path`. Both give the same responses, but faster;
+`tidings.kafka.state.fast_paths` says when they are open.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -54,37 +53,46 @@ from tidings.protocol.wire.codec import (
     PRODUCE_KEY,
     Buffers,
     Encoded,
-    field,
 )
-from tidings.protocol.wire.schema import Entity
 
-ResponseBody = Mapping[str, Any] | Encoded | None
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ApiVersionsRequest, ApiVersionsResponse
+
+type ResponseBody = Mapping[str, object] | Encoded | None
 """A response body: encoded buffers, or a version-independent mapping of kio field names to values.
 
 None means that the client expects no response.
 """
 
-Handler = Callable[[Broker, Context, Entity], Awaitable[ResponseBody]]
+type Handler[Request, Response] = Callable[
+    [Broker, Context, Request], Awaitable[Response | Encoded | None]
+]
 """An API handler. The request has only the fields that exist in its API version."""
 
-BurstHandler = Callable[[Broker, Context, Sequence[Entity]], Awaitable[Sequence[ResponseBody]]]
+type BurstHandler[Request, Response] = Callable[
+    [Broker, Context, Sequence[Request]], Awaitable[Sequence[Response]]
+]
 """Handles consecutive same-version requests from one connection, and returns a response for each.
 
 Requests may share a response object, which is then encoded once.
 """
 
-Respond = Callable[[Encoded | None], Buffers]
+type Respond = Callable[[Encoded | None], Buffers]
 """Builds a complete response by prepending the size and header to a body."""
 
-Begin = Callable[[Broker, Context, Entity, Respond], PendingAppend[Buffers]]
+type Begin[Request] = Callable[[Broker, Context, Request, Respond], PendingAppend[Buffers]]
 """Starts handling a request inline, without an asyncio task.
 
 The returned object provides the complete response once it is ready.
 """
 
 
-class Api(msgspec.Struct, frozen=True):
-    """One supported API."""
+class Api[Request = Any, Response = Mapping[str, object]](msgspec.Struct, frozen=True):
+    """One supported API.
+
+    For each row of the table, `mypy_plugin.py` sets the type parameters to the messages of
+    `module`. So the handler of another API is a type error.
+    """
 
     key: int
     """The API key."""
@@ -98,15 +106,15 @@ class Api(msgspec.Struct, frozen=True):
     highest: int
     """The highest supported version."""
 
-    handler: Handler
+    handler: Handler[Request, Response]
 
-    begin: Begin | None = None
+    begin: Begin[Request] | None = None
     """A variant of the handler that runs inline, without an asyncio task.
 
     It halves the CPU time of Produce requests that cannot join a round.
     """
 
-    burst_handler: BurstHandler | None = None
+    burst_handler: BurstHandler[Request, Response] | None = None
     """A variant of the handler that processes a connection's queued requests together."""
 
     advertised_from: int | None = None
@@ -134,10 +142,12 @@ class Api(msgspec.Struct, frozen=True):
         return self.lowest <= version <= self.highest
 
 
-async def _api_versions(broker: Broker, context: Context, request: Entity) -> ResponseBody:
+async def _api_versions(
+    broker: Broker, context: Context, request: ApiVersionsRequest
+) -> ApiVersionsResponse:
     if error := api_versions.check(request, broker.cluster_id):
         return api_versions.body((), error)
-    software_name = field(request, "client_software_name", "")
+    software_name = getattr(request, "client_software_name", "")
     broker.early_joiners.note(context.client.host, context.client_id, software_name)
     context.turn.needs_hidden_epoch = leader_epochs.needs_hidden_epoch(
         api_versions.software_of(request), context.api_version
@@ -162,7 +172,7 @@ SASL_HANDSHAKE_KEY = 17
 OFFSET_FOR_LEADER_EPOCH_KEY = 23
 SASL_AUTHENTICATE_KEY = 36
 
-APIS = (
+APIS: tuple[Api, ...] = (
     # librdkafka disables compression unless the broker lists Produce v0.
     Api(
         PRODUCE_KEY,
@@ -176,7 +186,7 @@ APIS = (
         carries_records=True,
     ),
     Api(FETCH_KEY, "fetch", 4, 18, fetch.fetch, only_reads=True),
-    Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),
+    Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),  # type: ignore[arg-type]
     Api(METADATA_KEY, "metadata", 0, 13, metadata.metadata),
     Api(8, "offset_commit", 1, 10, offsets.offset_commit, burst_handler=offsets.offset_commits),
     Api(9, "offset_fetch", 1, 10, offsets.offset_fetch),

@@ -4,7 +4,7 @@ A request is an object, and a response is a dictionary. `make generated` writes 
 not exist at run time, so import it under `TYPE_CHECKING`.
 """
 
-from collections.abc import AsyncIterable, Collection, Iterable
+from collections.abc import AsyncIterable, Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import ReadOnly
 from uuid import UUID
@@ -15,7 +15,7 @@ from typing_extensions import TypedDict
 
 from tidings.protocol.wire.paced_encoding import EncodedItems
 
-type Items[T] = Iterable[T | bytes] | AsyncIterable[T | bytes] | EncodedItems
+type Items[T] = Iterable[T] | AsyncIterable[T] | EncodedItems
 """An array of structures, in any form that `tidings.protocol.wire.paced_encoding` accepts."""
 
 class ErrorFields(TypedDict, closed=True):
@@ -45,7 +45,7 @@ class ProduceRequestPartitionData(Struct, frozen=True):
 class ProduceResponse(TypedDict, total=False, closed=True):
     responses: ReadOnly[Items[ProduceResponseResponse]]
     throttle_time: ReadOnly[int]
-    node_endpoints: ReadOnly[Collection[ProduceResponseNodeEndpoint]]  # v10 to v13
+    node_endpoints: ReadOnly[Sequence[ProduceResponseNodeEndpoint]]  # v10 to v13
 
 class ProduceResponseResponse(TypedDict, total=False, closed=True):
     name: ReadOnly[str]  # v3 to v12
@@ -119,7 +119,7 @@ class FetchResponse(TypedDict, total=False, closed=True):
     responses: ReadOnly[Items[FetchResponseResponse]]
     error_code: ReadOnly[ErrorCode]  # v7 to v18
     session_id: ReadOnly[int]  # v7 to v18
-    node_endpoints: ReadOnly[Collection[FetchResponseNodeEndpoint]]  # v16 to v18
+    node_endpoints: ReadOnly[Sequence[FetchResponseNodeEndpoint]]  # v16 to v18
 
 class FetchResponseResponse(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]  # v4 to v12
@@ -188,7 +188,7 @@ class ListOffsetsResponseTopic(TypedDict, total=False, closed=True):
 class ListOffsetsResponsePartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
     error_code: ReadOnly[ErrorCode]
-    old_style_offsets: ReadOnly[Collection[int]]  # v0
+    old_style_offsets: ReadOnly[Sequence[int]]  # v0
     timestamp: ReadOnly[int]  # v1 to v11
     offset: ReadOnly[int]  # v1 to v11
     leader_epoch: ReadOnly[int]  # v4 to v11
@@ -205,7 +205,7 @@ class MetadataRequestTopic(Struct, frozen=True):
 
 class MetadataResponse(TypedDict, total=False, closed=True):
     brokers: ReadOnly[Items[MetadataResponseBroker]]
-    topics: ReadOnly[Items[MetadataResponseTopic]]
+    topics: ReadOnly[Items[MetadataResponseTopic | bytes]]
     controller_id: ReadOnly[int]  # v1 to v13
     cluster_id: ReadOnly[str | None]  # v2 to v13
     throttle_time: ReadOnly[int]  # v3 to v13
@@ -230,9 +230,9 @@ class MetadataResponsePartition(TypedDict, total=False, closed=True):
     error_code: ReadOnly[ErrorCode]
     partition_index: ReadOnly[int]
     leader_id: ReadOnly[int]
-    replica_nodes: ReadOnly[Collection[int]]
-    isr_nodes: ReadOnly[Collection[int]]
-    offline_replicas: ReadOnly[Collection[int]]  # v5 to v13
+    replica_nodes: ReadOnly[Sequence[int]]
+    isr_nodes: ReadOnly[Sequence[int]]
+    offline_replicas: ReadOnly[Sequence[int]]  # v5 to v13
     leader_epoch: ReadOnly[int]  # v7 to v13
 
 class OffsetCommitRequest(Struct, frozen=True):
@@ -471,7 +471,7 @@ class SaslHandshakeRequest(Struct, frozen=True):
 
 class SaslHandshakeResponse(TypedDict, total=False, closed=True):
     error_code: ReadOnly[ErrorCode]
-    mechanisms: ReadOnly[Collection[str]]
+    mechanisms: ReadOnly[Sequence[str]]
 
 class ApiVersionsRequest(Struct, frozen=True):
     client_software_name: InSomeVersions[str]  # v3 to v5
@@ -483,9 +483,9 @@ class ApiVersionsResponse(TypedDict, total=False, closed=True):
     error_code: ReadOnly[ErrorCode]
     api_keys: ReadOnly[Items[ApiVersionsResponseApiKey]]
     throttle_time: ReadOnly[int]  # v1 to v5
-    supported_features: ReadOnly[Collection[ApiVersionsResponseSupportedFeature]]  # v3 to v5
+    supported_features: ReadOnly[Sequence[ApiVersionsResponseSupportedFeature]]  # v3 to v5
     finalized_features_epoch: ReadOnly[int]  # v3 to v5
-    finalized_features: ReadOnly[Collection[ApiVersionsResponseFinalizedFeature]]  # v3 to v5
+    finalized_features: ReadOnly[Sequence[ApiVersionsResponseFinalizedFeature]]  # v3 to v5
     zk_migration_ready: ReadOnly[bool]  # v3 to v5
 
 class ApiVersionsResponseApiKey(TypedDict, total=False, closed=True):
@@ -1135,9 +1135,9 @@ class ListPartitionReassignmentsResponseTopic(TypedDict, total=False, closed=Tru
 
 class ListPartitionReassignmentsResponsePartition(TypedDict, total=False, closed=True):
     partition_index: ReadOnly[int]
-    replicas: ReadOnly[Collection[int]]
-    adding_replicas: ReadOnly[Collection[int]]
-    removing_replicas: ReadOnly[Collection[int]]
+    replicas: ReadOnly[Sequence[int]]
+    adding_replicas: ReadOnly[Sequence[int]]
+    removing_replicas: ReadOnly[Sequence[int]]
 
 class OffsetDeleteRequest(Struct, frozen=True):
     group_id: str
@@ -1412,7 +1412,7 @@ class DescribeTransactionsResponseTransactionState(TypedDict, total=False, close
 
 class DescribeTransactionsResponseTopic(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ListTransactionsRequest(Struct, frozen=True):
     state_filters: tuple[str, ...]
@@ -1423,7 +1423,7 @@ class ListTransactionsRequest(Struct, frozen=True):
 class ListTransactionsResponse(TypedDict, total=False, closed=True):
     throttle_time: ReadOnly[int]
     error_code: ReadOnly[ErrorCode]
-    unknown_state_filters: ReadOnly[Collection[str]]
+    unknown_state_filters: ReadOnly[Sequence[str]]
     transaction_states: ReadOnly[Items[ListTransactionsResponseTransactionState]]
 
 class ListTransactionsResponseTransactionState(TypedDict, total=False, closed=True):
@@ -1461,7 +1461,7 @@ class ConsumerGroupHeartbeatResponseAssignment(TypedDict, total=False, closed=Tr
 
 class ConsumerGroupHeartbeatResponseTopicPartition(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ConsumerGroupDescribeRequest(Struct, frozen=True):
     group_ids: tuple[str, ...]
@@ -1489,7 +1489,7 @@ class ConsumerGroupDescribeResponseMember(TypedDict, total=False, closed=True):
     member_epoch: ReadOnly[int]
     client_id: ReadOnly[str]
     client_host: ReadOnly[str]
-    subscribed_topic_names: ReadOnly[Collection[str]]
+    subscribed_topic_names: ReadOnly[Sequence[str]]
     subscribed_topic_regex: ReadOnly[str | None]
     assignment: ReadOnly[ConsumerGroupDescribeResponseAssignment]
     target_assignment: ReadOnly[ConsumerGroupDescribeResponseAssignment]
@@ -1501,7 +1501,7 @@ class ConsumerGroupDescribeResponseAssignment(TypedDict, total=False, closed=Tru
 class ConsumerGroupDescribeResponseTopicPartition(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
     topic_name: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ListConfigResourcesRequest(Struct, frozen=True):
     resource_types: InSomeVersions[tuple[int, ...]]  # v1
@@ -1549,11 +1549,11 @@ class DescribeTopicPartitionsResponsePartition(TypedDict, total=False, closed=Tr
     partition_index: ReadOnly[int]
     leader_id: ReadOnly[int]
     leader_epoch: ReadOnly[int]
-    replica_nodes: ReadOnly[Collection[int]]
-    isr_nodes: ReadOnly[Collection[int]]
-    eligible_leader_replicas: ReadOnly[Collection[int] | None]
-    last_known_elr: ReadOnly[Collection[int] | None]
-    offline_replicas: ReadOnly[Collection[int]]
+    replica_nodes: ReadOnly[Sequence[int]]
+    isr_nodes: ReadOnly[Sequence[int]]
+    eligible_leader_replicas: ReadOnly[Sequence[int] | None]
+    last_known_elr: ReadOnly[Sequence[int] | None]
+    offline_replicas: ReadOnly[Sequence[int]]
 
 class ShareGroupHeartbeatRequest(Struct, frozen=True):
     group_id: str
@@ -1576,7 +1576,7 @@ class ShareGroupHeartbeatResponseAssignment(TypedDict, total=False, closed=True)
 
 class ShareGroupHeartbeatResponseTopicPartition(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ShareGroupDescribeRequest(Struct, frozen=True):
     group_ids: tuple[str, ...]
@@ -1603,7 +1603,7 @@ class ShareGroupDescribeResponseMember(TypedDict, total=False, closed=True):
     member_epoch: ReadOnly[int]
     client_id: ReadOnly[str]
     client_host: ReadOnly[str]
-    subscribed_topic_names: ReadOnly[Collection[str]]
+    subscribed_topic_names: ReadOnly[Sequence[str]]
     assignment: ReadOnly[ShareGroupDescribeResponseAssignment]
 
 class ShareGroupDescribeResponseAssignment(TypedDict, total=False, closed=True):
@@ -1612,7 +1612,7 @@ class ShareGroupDescribeResponseAssignment(TypedDict, total=False, closed=True):
 class ShareGroupDescribeResponseTopicPartition(TypedDict, total=False, closed=True):
     topic_id: ReadOnly[UUID | bytes | None]
     topic_name: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class ShareFetchRequest(Struct, frozen=True):
     group_id: str | None
@@ -1814,7 +1814,7 @@ class StreamsGroupHeartbeatResponseStatus(TypedDict, total=False, closed=True):
 
 class StreamsGroupHeartbeatResponseActiveTask(TypedDict, total=False, closed=True):
     subtopology_id: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class StreamsGroupHeartbeatResponsePartitionsByUserEndpoint(TypedDict, total=False, closed=True):
     user_endpoint: ReadOnly[StreamsGroupHeartbeatResponseUserEndpoint]
@@ -1827,7 +1827,7 @@ class StreamsGroupHeartbeatResponseUserEndpoint(TypedDict, total=False, closed=T
 
 class StreamsGroupHeartbeatResponseActivePartition(TypedDict, total=False, closed=True):
     topic: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class StreamsGroupDescribeRequest(Struct, frozen=True):
     group_ids: tuple[str, ...]
@@ -1879,8 +1879,8 @@ class StreamsGroupDescribeResponseTopologyDescription(TypedDict, total=False, cl
 
 class StreamsGroupDescribeResponseSubtopology(TypedDict, total=False, closed=True):
     subtopology_id: ReadOnly[str]
-    source_topics: ReadOnly[Collection[str]]
-    repartition_sink_topics: ReadOnly[Collection[str]]
+    source_topics: ReadOnly[Sequence[str]]
+    repartition_sink_topics: ReadOnly[Sequence[str]]
     state_changelog_topics: ReadOnly[Items[StreamsGroupDescribeResponseStateChangelogTopic]]
     repartition_source_topics: ReadOnly[Items[StreamsGroupDescribeResponseStateChangelogTopic]]
 
@@ -1918,15 +1918,15 @@ class StreamsGroupDescribeResponseStateChangelogTopic(TypedDict, total=False, cl
 
 class StreamsGroupDescribeResponseActiveTask(TypedDict, total=False, closed=True):
     subtopology_id: ReadOnly[str]
-    partitions: ReadOnly[Collection[int]]
+    partitions: ReadOnly[Sequence[int]]
 
 class StreamsGroupDescribeResponseNode(TypedDict, total=False, closed=True):
     name: ReadOnly[str]
     node_type: ReadOnly[int]
-    source_topics: ReadOnly[Collection[str]]
+    source_topics: ReadOnly[Sequence[str]]
     sink_topic: ReadOnly[str | None]
-    stores: ReadOnly[Collection[str]]
-    successors: ReadOnly[Collection[str]]
+    stores: ReadOnly[Sequence[str]]
+    successors: ReadOnly[Sequence[str]]
 
 class DescribeShareGroupOffsetsRequest(Struct, frozen=True):
     groups: tuple[DescribeShareGroupOffsetsRequestGroup, ...]

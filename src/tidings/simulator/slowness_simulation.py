@@ -15,19 +15,21 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from tidings.deployment.generation import read_generation
 from tidings.deployment.shared import ENGINE
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, encode_batch
-from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
 from tidings.simulator.clients.cluster_clients import create_topic
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.cluster_plan import CLUSTER, ClusterPlan
 from tidings.simulator.simulation import Outcome, converge
 from tidings.testing.clock import EPOCH_MS
+
+if TYPE_CHECKING:
+    from tidings.client.messages import ProduceResponsePartitionResponse
 
 SLOWNESS: Final = "slowness"
 """The name of these runs for `tidings sim --design`."""
@@ -226,7 +228,9 @@ async def _give_up_early(world: ClusterWorld, host: str) -> None:
         calls.close()
 
 
-async def _produce(calls: KafkaCaller, host: str, partition: int, size_bytes: int) -> Entity:
+async def _produce(
+    calls: KafkaCaller, host: str, partition: int, size_bytes: int
+) -> ProduceResponsePartitionResponse:
     """Send one record, and return the response for its partition."""
     batch = encode_batch([RecordFields(EPOCH_MS, None, bytes(size_bytes), ())], Compression.NONE)
     response = await calls.ask(
@@ -275,9 +279,10 @@ class _Producer:
     async def _send(self, host: str) -> bool:
         size_bytes = LARGE_BYTES if self._partition % 2 else 1
         result = await _produce(self._calls, host, self._partition, size_bytes)
-        self._world.trace.add(self.name, f"sent to {host}", result.error_message or "acknowledged")
+        message = getattr(result, "error_message", None)
+        self._world.trace.add(self.name, f"sent to {host}", message or "acknowledged")
         life = next(node.life for node in self._world.nodes if node.node_id == host)
         assert not result.error_code or life is None or life.number > 1, (
-            f"A27: {host} did not store a record of {self.name}: {result.error_message}"
+            f"A27: {host} did not store a record of {self.name}: {message}"
         )
         return not result.error_code

@@ -83,7 +83,7 @@ async def _source_of(cluster: Cluster, topic: str) -> tuple[Source, dict[int, in
     check(f"topic {topic}", response.topics[0].error_code)
     found = summary_of(response.topics[0])
     leaders = found.leaders if min(found.leaders.values()) >= 0 else await cluster.leaders(topic)
-    return Source(response.cluster_id or "", str(found.topic_id or "")), leaders
+    return Source(getattr(response, "cluster_id", None) or "", str(found.topic_id or "")), leaders
 
 
 class LetterAccount:

@@ -30,7 +30,8 @@ def kafka_cluster(*, client: ToolClient) -> None:
     """Print the cluster id."""
 
     async def run(cluster: Cluster) -> None:
-        say(f"Cluster ID: {(await cluster.metadata([])).cluster_id}")
+        cluster_id = getattr(await cluster.metadata([]), "cluster_id", None)
+        say(f"Cluster ID: {cluster_id}")
 
     client.run(run, waits=False)
 

@@ -5,10 +5,16 @@ from itertools import groupby
 
 from tidings.cli.output import say
 from tidings.client.cluster import Cluster
-from tidings.client.group_details import ListedGroup, group_offsets, instance_id_of, partitions_of
+from tidings.client.group_details import (
+    ConsumerGroup,
+    GroupMember,
+    ListedGroup,
+    group_offsets,
+    instance_id_of,
+    partitions_of,
+)
 from tidings.client.topics import PartitionKey
 from tidings.inputs.text_tables import aligned
-from tidings.protocol.wire.schema import Entity
 
 MISSING = "-"
 
@@ -52,7 +58,7 @@ def say_groups(groups: Sequence[ListedGroup], *, has_type: bool, has_state: bool
         say(f"{name:{width}}{kind_cell}{state_cell}")
 
 
-def say_activity(description: Entity) -> None:
+def say_activity(description: ConsumerGroup) -> None:
     """Tell on standard error why a group's assignment may be incomplete."""
     if description.group_state == "Stable":
         return
@@ -63,7 +69,7 @@ def say_activity(description: Entity) -> None:
         say(f"Warning: Consumer group '{description.group_id}' is rebalancing.", err=True)
 
 
-def _member_cells(description: Entity, member: Entity) -> dict[str, object]:
+def _member_cells(description: ConsumerGroup, member: GroupMember) -> dict[str, object]:
     return {
         "GROUP": description.group_id,
         "CONSUMER-ID": member.member_id,
@@ -72,9 +78,11 @@ def _member_cells(description: Entity, member: Entity) -> dict[str, object]:
     }
 
 
-async def say_offsets(cluster: Cluster, description: Entity) -> None:
+async def say_offsets(cluster: Cluster, description: ConsumerGroup) -> None:
     """Print each member's partitions with their lag, and then the unassigned ones."""
-    members = sorted(description.members, key=lambda member: -len(partitions_of(member)))
+    members: list[GroupMember] = sorted(
+        description.members, key=lambda member: -len(partitions_of(member))
+    )
     owners = {
         partition: _member_cells(description, member)
         for member in members
@@ -94,7 +102,7 @@ async def say_offsets(cluster: Cluster, description: Entity) -> None:
         )
 
 
-def say_members(description: Entity, *, is_verbose: bool) -> None:
+def say_members(description: ConsumerGroup, *, is_verbose: bool) -> None:
     """Print a row for each member."""
     titles = ["GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-ID", "#PARTITIONS"]
     if not any(map(instance_id_of, description.members)):
@@ -124,13 +132,13 @@ def _assignment(partitions: Iterable[PartitionKey]) -> str:
     return ";".join(topics) or MISSING
 
 
-async def say_state(cluster: Cluster, description: Entity, *, is_verbose: bool) -> None:
+async def say_state(cluster: Cluster, description: ConsumerGroup, *, is_verbose: bool) -> None:
     """Print a group's coordinator, assignor and state."""
     node = await cluster.first.ask("find_coordinator", key=description.group_id, key_type=0)
     assignor = getattr(description, "assignor_name", "") or getattr(
         description, "protocol_data", ""
     )
-    row = {
+    row: dict[str, object] = {
         "GROUP": description.group_id,
         "COORDINATOR (ID)": f"{node.host}:{node.port}  ({node.node_id})",
         "ASSIGNMENT-STRATEGY": assignor or MISSING,

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING
 
 import click
 from kio.schema.errors import ErrorCode
@@ -23,7 +24,9 @@ from tidings.image.tools.command import (
     say_fields,
 )
 from tidings.image.tools.connection import ToolClient, client_options
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.client.messages import MetadataResponsePartition
 
 _OVERRIDES, _UNAVAILABLE = "--topics-with-overrides", "--unavailable-partitions"
 _UNDER_REPLICATED = "--under-replicated-partitions"
@@ -158,7 +161,7 @@ async def _describe(cluster: Cluster, topic: str, options: Collection[str]) -> N
             )
 
 
-def _faults(partition: Entity) -> list[str]:
+def _faults(partition: MetadataResponsePartition) -> list[str]:
     """Return the options that select a partition because of its state."""
     is_lagging = len(partition.isr_nodes) < len(partition.replica_nodes)
     problems = [_UNAVAILABLE] if partition.leader_id < 0 else []

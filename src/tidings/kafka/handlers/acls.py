@@ -8,14 +8,14 @@ the first flexible version; v3 adds resources of the type USER.
 import itertools
 import logging
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
-from tidings.kafka.handlers.refusal import ItemError, check_right, error_fields
+from tidings.kafka.handlers.refusal import NO_ERROR, ItemError, check_right, error_fields
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER, Right
 from tidings.pacing import Pace
 from tidings.protocol.security.acls import (
@@ -29,8 +29,22 @@ from tidings.protocol.security.acls import (
     document,
     is_host,
 )
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        CreateAclsRequest,
+        CreateAclsRequestCreation,
+        CreateAclsResponse,
+        DeleteAclsRequest,
+        DeleteAclsRequestFilter,
+        DeleteAclsResponse,
+        DeleteAclsResponseFilterResult,
+        DeleteAclsResponseMatchingAcl,
+        DescribeAclsRequest,
+        DescribeAclsResponse,
+        DescribeAclsResponseAcl,
+        ErrorFields,
+    )
 
 logger = logging.getLogger(__name__)
 
@@ -40,12 +54,10 @@ ACLS_MAX = 10_000
 SAVED_TOGETHER = 1_000
 """The maximum number of ACLs saved per journal operation."""
 
-Values = dict[str, Any]
 
-_DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
-
-
-async def describe_acls(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_acls(
+    broker: Broker, context: Context, request: DescribeAclsRequest
+) -> DescribeAclsResponse:
     """Return the ACLs that match a filter, grouped by resource."""
     acl_filter = _filter(request)
     try:
@@ -57,7 +69,7 @@ async def describe_acls(broker: Broker, context: Context, request: Entity) -> Va
         matching, lambda acl: (acl.resource_type, acl.resource_name, acl.pattern_type)
     )
     return {
-        **_DONE,
+        **NO_ERROR,
         "resources": (
             {
                 "resource_type": resource_type,
@@ -70,7 +82,9 @@ async def describe_acls(broker: Broker, context: Context, request: Entity) -> Va
     }
 
 
-async def create_acls(broker: Broker, context: Context, request: Entity) -> Values:
+async def create_acls(
+    broker: Broker, context: Context, request: CreateAclsRequest
+) -> CreateAclsResponse:
     """Create ACLs. Creating an ACL that already exists is not an error."""
     count = len(request.creations)
     try:
@@ -79,12 +93,12 @@ async def create_acls(broker: Broker, context: Context, request: Entity) -> Valu
     except (ItemError, TidingsError) as refusal:
         return {"results": [error_fields(refusal)] * count}
     pace = Pace()
-    results: list[Values] = []
+    results: list[ErrorFields] = []
     valid: dict[Acl, None] = {}
     async for creation in pace.over(request.creations):
         acl = _acl(creation)
         results.append(_checked(acl))
-        if results[-1] is _DONE:
+        if results[-1] is NO_ERROR:
             valid[acl] = None
     try:
         await _save(broker, {document(acl)[0]: document(acl)[1] async for acl in pace.over(valid)})
@@ -99,7 +113,9 @@ async def create_acls(broker: Broker, context: Context, request: Entity) -> Valu
     return {"results": results}
 
 
-async def delete_acls(broker: Broker, context: Context, request: Entity) -> Values:
+async def delete_acls(
+    broker: Broker, context: Context, request: DeleteAclsRequest
+) -> DeleteAclsResponse:
     """Delete the ACLs that each filter matches, and return them."""
     pace = Pace()
     filters = [_filter(acl_filter) async for acl_filter in pace.over(request.filters)]
@@ -111,16 +127,16 @@ async def delete_acls(broker: Broker, context: Context, request: Entity) -> Valu
         _check_count(len(matched))
         await _save(broker, {document(acl)[0]: None async for acl in pace.over(matched)})
     except (ItemError, TidingsError) as refusal:
-        refused = {**error_fields(refusal), "matching_acls": []}
+        refused: DeleteAclsResponseFilterResult = {**error_fields(refusal), "matching_acls": []}
         return {"filter_results": [refused] * len(filters)}
     async for acl in pace.over(matched):
         logger.info("%r deleted %s", context.client.principal, acl)
     return {
         "filter_results": (
             {
-                **_DONE,
+                **NO_ERROR,
                 "matching_acls": (
-                    {**_DONE, **_resource(acl), **_entry(acl)} for acl in by_filter[acl_filter]
+                    {**NO_ERROR, **_resource(acl), **_entry(acl)} for acl in by_filter[acl_filter]
                 ),
             }
             for acl_filter in filters
@@ -187,15 +203,15 @@ async def _save(broker: Broker, documents: Mapping[str, bytes | None]) -> None:
         await broker.log.save_documents(chunk)
 
 
-def _checked(acl: Acl) -> Values:
+def _checked(acl: Acl) -> ErrorFields:
     try:
         check_acl(acl)
     except InvalidRequest as error:
         return {"error_code": code_of(error), "error_message": str(error)}
-    return _DONE
+    return NO_ERROR
 
 
-def _acl(creation: Entity) -> Acl:
+def _acl(creation: CreateAclsRequestCreation) -> Acl:
     """Decode one ACL from a CreateAcls request.
 
     Raises:
@@ -205,7 +221,7 @@ def _acl(creation: Entity) -> Acl:
         return Acl(
             ResourceType(creation.resource_type),
             creation.resource_name,
-            PatternType(field(creation, "resource_pattern_type", PatternType.LITERAL)),
+            PatternType(getattr(creation, "resource_pattern_type", PatternType.LITERAL)),
             creation.principal,
             creation.host,
             Operation(creation.operation),
@@ -215,7 +231,7 @@ def _acl(creation: Entity) -> Acl:
         raise InvalidRequest(f"invalid ACL: {error}") from error
 
 
-def _filter(fields: Entity) -> AclFilter:
+def _filter(fields: DescribeAclsRequest | DeleteAclsRequestFilter) -> AclFilter:
     """Decode the filter of a request.
 
     Raises:
@@ -225,7 +241,7 @@ def _filter(fields: Entity) -> AclFilter:
         return AclFilter(
             ResourceType(fields.resource_type_filter),
             fields.resource_name_filter,
-            PatternType(field(fields, "pattern_type_filter", PatternType.LITERAL)),
+            PatternType(getattr(fields, "pattern_type_filter", PatternType.LITERAL)),
             fields.principal_filter,
             fields.host_filter,
             Operation(fields.operation),
@@ -235,7 +251,7 @@ def _filter(fields: Entity) -> AclFilter:
         raise InvalidRequest(f"invalid ACL filter: {error}") from error
 
 
-def _resource(acl: Acl) -> Values:
+def _resource(acl: Acl) -> DeleteAclsResponseMatchingAcl:
     return {
         "resource_type": acl.resource_type,
         "resource_name": acl.resource_name,
@@ -243,7 +259,7 @@ def _resource(acl: Acl) -> Values:
     }
 
 
-def _entry(acl: Acl) -> Values:
+def _entry(acl: Acl) -> DescribeAclsResponseAcl:
     return {
         "principal": acl.principal,
         "host": acl.host,

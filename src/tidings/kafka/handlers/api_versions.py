@@ -18,17 +18,17 @@ broker serves any partition, and redirects requests that are meant for a coordin
 
 import re
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ApiVersionsRequest, ApiVersionsResponse
 
 _SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?")
 """Matches valid client software names and versions, as in Kafka."""
 
-_SOFTWARE_FIELDS = ("client_software_name", "client_software_version")
+_SOFTWARE_FIELDS: Final = ("client_software_name", "client_software_version")
 _LIBRDKAFKA = re.compile(r"rdkafka|confluent-kafka|kcat", re.IGNORECASE)
 
 _FEATURE_LEVEL_0_SINCE = 4
@@ -45,7 +45,7 @@ FEATURES = (
 
 def body(
     ranges: Iterable[tuple[int, int, int]], error: ErrorCode = ErrorCode.none, *, version: int = 0
-) -> dict[str, Any]:
+) -> ApiVersionsResponse:
     """Return the response. Each range is an API key with its lowest and highest version."""
     supported = FEATURES if version >= _FEATURE_LEVEL_0_SINCE else ()
     return {
@@ -66,9 +66,9 @@ def body(
     }
 
 
-def software_of(request: Entity) -> str:
+def software_of(request: ApiVersionsRequest) -> str:
     """Return the name and version of the client's software; blank if the request has none."""
-    return " ".join(field(request, name, "") for name in _SOFTWARE_FIELDS)
+    return " ".join(getattr(request, name, "") for name in _SOFTWARE_FIELDS)
 
 
 def is_librdkafka(software: str) -> bool:
@@ -76,13 +76,13 @@ def is_librdkafka(software: str) -> bool:
     return _LIBRDKAFKA.search(software) is not None
 
 
-def check(request: Entity, cluster_id: str) -> ErrorCode:
+def check(request: ApiVersionsRequest, cluster_id: str) -> ErrorCode:
     """Validate an ApiVersions request and return its error code."""
-    if not all(_SOFTWARE.fullmatch(field(request, name, "none")) for name in _SOFTWARE_FIELDS):
+    if not all(_SOFTWARE.fullmatch(getattr(request, name, "none")) for name in _SOFTWARE_FIELDS):
         return ErrorCode.invalid_request
-    expected_cluster_id: str | None = field(request, "cluster_id", None)
+    expected_cluster_id = getattr(request, "cluster_id", None)
     names_cluster = expected_cluster_id is not None
-    names_node = field(request, "node_id", _NO_NODE) != _NO_NODE
+    names_node = getattr(request, "node_id", _NO_NODE) != _NO_NODE
     if names_cluster != names_node:
         return ErrorCode.invalid_request
     if expected_cluster_id not in (None, cluster_id):

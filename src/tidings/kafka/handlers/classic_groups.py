@@ -22,8 +22,9 @@ LeaveGroup
         the one member
 """
 
+from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -42,20 +43,45 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.security.rights import READ_GROUP
 from tidings.pacing import slices
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        HeartbeatRequest,
+        HeartbeatResponse,
+        JoinGroupRequest,
+        JoinGroupResponse,
+        LeaveGroupRequest,
+        LeaveGroupRequestMember,
+        LeaveGroupResponse,
+        OffsetCommitRequest,
+        SyncGroupRequest,
+        SyncGroupResponse,
+        TxnOffsetCommitRequest,
+    )
 
 _MILLISECOND = timedelta(milliseconds=1)
 
+type _FromMember = (
+    HeartbeatRequest
+    | JoinGroupRequest
+    | LeaveGroupRequest
+    | LeaveGroupRequestMember
+    | OffsetCommitRequest
+    | SyncGroupRequest
+    | TxnOffsetCommitRequest
+)
 
-async def join_group(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+
+async def join_group(
+    broker: Broker, context: Context, request: JoinGroupRequest
+) -> JoinGroupResponse:
     """Wait until the member has joined the next generation."""
     if not context.allows(READ_GROUP, request.group_id):
         return _joined(context, READ_GROUP.refusal, JoinAnswer())
     if not request.group_id:
         return _joined(context, ErrorCode.invalid_group_id, JoinAnswer())
     session_timeout_ms = request.session_timeout // _MILLISECOND
-    rebalance_timeout = field(request, "rebalance_timeout", request.session_timeout)
+    rebalance_timeout = getattr(request, "rebalance_timeout", request.session_timeout)
     client_id = context.client_id or ""
     claim = claim_of(request)
     join = JoinRequest(
@@ -83,7 +109,7 @@ async def join_group(broker: Broker, context: Context, request: Entity) -> dict[
     return _joined(context, code_of_refusal(answer.error), answer)
 
 
-def _joined(context: Context, code: ErrorCode, answer: JoinAnswer) -> dict[str, Any]:
+def _joined(context: Context, code: ErrorCode, answer: JoinAnswer) -> JoinGroupResponse:
     no_name = None if context.api_version >= 7 else ""
     return {
         "error_code": code,
@@ -104,14 +130,16 @@ def _joined(context: Context, code: ErrorCode, answer: JoinAnswer) -> dict[str, 
     }
 
 
-async def sync_group(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def sync_group(
+    broker: Broker, context: Context, request: SyncGroupRequest
+) -> SyncGroupResponse:
     """Wait for the member's assignment."""
     if not context.allows(READ_GROUP, request.group_id):
         return _synced(READ_GROUP.refusal, SyncAnswer())
     if not request.group_id:
         return _synced(ErrorCode.invalid_group_id, SyncAnswer())
-    protocol_type: str | None = getattr(request, "protocol_type", None)
-    protocol: str | None = getattr(request, "protocol_name", None)
+    protocol_type = getattr(request, "protocol_type", None)
+    protocol = getattr(request, "protocol_name", None)
     if context.api_version >= 5 and (protocol_type is None or protocol is None):
         return _synced(ErrorCode.inconsistent_group_protocol, SyncAnswer())
     sync = SyncRequest(
@@ -130,7 +158,7 @@ async def sync_group(broker: Broker, context: Context, request: Entity) -> dict[
     return _synced(code_of_refusal(answer.error), answer)
 
 
-def _synced(code: ErrorCode, answer: SyncAnswer) -> dict[str, Any]:
+def _synced(code: ErrorCode, answer: SyncAnswer) -> SyncGroupResponse:
     return {
         "error_code": code,
         "protocol_type": answer.protocol_type,
@@ -139,7 +167,9 @@ def _synced(code: ErrorCode, answer: SyncAnswer) -> dict[str, Any]:
     }
 
 
-async def heartbeat(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def heartbeat(
+    broker: Broker, context: Context, request: HeartbeatRequest
+) -> HeartbeatResponse:
     """Extend the session of a member."""
     if not context.allows(READ_GROUP, request.group_id):
         return {"error_code": READ_GROUP.refusal}
@@ -154,7 +184,9 @@ async def heartbeat(broker: Broker, context: Context, request: Entity) -> dict[s
     return {"error_code": code_of_refusal(refusal)}
 
 
-async def leave_group(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def leave_group(
+    broker: Broker, context: Context, request: LeaveGroupRequest
+) -> LeaveGroupResponse:
     """Remove members from the group."""
     if not context.allows(READ_GROUP, request.group_id):
         return {"error_code": READ_GROUP.refusal}
@@ -163,7 +195,8 @@ async def leave_group(broker: Broker, context: Context, request: Entity) -> dict
     is_single = context.api_version < 3
     members: list[tuple[Claim, GroupError]] = []
     refusal = GroupError.NONE
-    async for chunk in slices([request] if is_single else request.members):
+    leaving: Sequence[_FromMember] = getattr(request, "members", (request,))
+    async for chunk in slices(leaving):
         claims = [claim_of(member) for member in chunk]
         try:
             answer: LeaveAnswer = await broker.coordinator.leave(request.group_id, claims)
@@ -188,6 +221,6 @@ async def leave_group(broker: Broker, context: Context, request: Entity) -> dict
     }
 
 
-def claim_of(request: Entity) -> Claim:
+def claim_of(request: _FromMember) -> Claim:
     """Return the member identity that a request claims."""
     return Claim(getattr(request, "member_id", ""), getattr(request, "group_instance_id", None))

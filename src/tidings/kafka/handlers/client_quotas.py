@@ -5,13 +5,14 @@ v1 is the first flexible version; nothing else has changed.
 
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import Conflict, InvalidRequest
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.refusal import (
+    NO_ERROR,
     REFUSALS,
     ItemError,
     check_right,
@@ -28,14 +29,22 @@ from tidings.kafka.security.quota_limits import (
     limit_of,
 )
 from tidings.kafka.security.rights import ALTER_CLUSTER_CONFIGS, DESCRIBE_CLUSTER_CONFIGS
-from tidings.protocol.wire.schema import Entity as Message
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterClientQuotasRequest,
+        AlterClientQuotasRequestEntry,
+        AlterClientQuotasRequestOp,
+        AlterClientQuotasResponse,
+        AlterClientQuotasResponseEntry,
+        DescribeClientQuotasRequest,
+        DescribeClientQuotasRequestComponent,
+        DescribeClientQuotasResponse,
+        DescribeClientQuotasResponseEntity,
+    )
 
 ATTEMPTS_MAX = 10
 """The maximum number of attempts when other clients change the same quota concurrently."""
-
-Values = dict[str, Any]
-
-_DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
 
 class _Match(IntEnum):
@@ -49,7 +58,9 @@ class _Match(IntEnum):
 # Describing -------------------------------------------------------------------------------------
 
 
-async def describe_client_quotas(broker: Broker, context: Context, request: Message) -> Values:
+async def describe_client_quotas(
+    broker: Broker, context: Context, request: DescribeClientQuotasRequest
+) -> DescribeClientQuotasResponse:
     """Return the quotas of the entities that match a filter."""
     try:
         check_right(context, DESCRIBE_CLUSTER_CONFIGS)
@@ -58,7 +69,7 @@ async def describe_client_quotas(broker: Broker, context: Context, request: Mess
     except REFUSALS as refusal:
         return {**error_fields(refusal), "entries": None}
     return {
-        **_DONE,
+        **NO_ERROR,
         "entries": (
             {
                 "entity": _entity_parts(entity),
@@ -70,7 +81,7 @@ async def describe_client_quotas(broker: Broker, context: Context, request: Mess
     }
 
 
-def _check_filter(components: Sequence[Message]) -> None:
+def _check_filter(components: Sequence[DescribeClientQuotasRequestComponent]) -> None:
     types = [component.entity_type for component in components]
     if len(set(types)) < len(types):
         raise InvalidRequest("the filter has a duplicate entity type")
@@ -88,7 +99,7 @@ def _check_filter(components: Sequence[Message]) -> None:
         raise InvalidRequest("the ip entity type cannot be combined with user or client-id")
 
 
-def _matches(request: Message, names: dict[str, str | None]) -> bool:
+def _matches(request: DescribeClientQuotasRequest, names: dict[str, str | None]) -> bool:
     if request.strict and len(names) != len(request.components):
         return False
     return all(
@@ -101,14 +112,21 @@ def _matches(request: Message, names: dict[str, str | None]) -> bool:
 # Altering ---------------------------------------------------------------------------------------
 
 
-async def alter_client_quotas(broker: Broker, context: Context, request: Message) -> Values:
+async def alter_client_quotas(
+    broker: Broker, context: Context, request: AlterClientQuotasRequest
+) -> AlterClientQuotasResponse:
     """Set and remove quotas, or only validate the changes."""
     return {
         "entries": (await _altered(broker, context, request, entry) for entry in request.entries)
     }
 
 
-async def _altered(broker: Broker, context: Context, request: Message, entry: Message) -> Values:
+async def _altered(
+    broker: Broker,
+    context: Context,
+    request: AlterClientQuotasRequest,
+    entry: AlterClientQuotasRequestEntry,
+) -> AlterClientQuotasResponseEntry:
     parts = [(part.entity_type, part.entity_name) for part in entry.entity]
     try:
         check_right(context, ALTER_CLUSTER_CONFIGS)
@@ -116,12 +134,16 @@ async def _altered(broker: Broker, context: Context, request: Message, entry: Me
     except REFUSALS as refusal:
         fields = error_fields(refusal)
     else:
-        fields = _DONE
+        fields = NO_ERROR
     return {**fields, "entity": _entity_parts(tuple(parts))}
 
 
 async def _alter(
-    broker: Broker, entity: QuotaEntity, operations: Sequence[Message], *, validate_only: bool
+    broker: Broker,
+    entity: QuotaEntity,
+    operations: Sequence[AlterClientQuotasRequestOp],
+    *,
+    validate_only: bool,
 ) -> None:
     keys = {operation.key for operation in operations}
     if len(keys) < len(operations):
@@ -156,5 +178,5 @@ async def _alter(
     )
 
 
-def _entity_parts(entity: QuotaEntity) -> list[Values]:
+def _entity_parts(entity: QuotaEntity) -> list[DescribeClientQuotasResponseEntity]:
     return [{"entity_type": kind, "entity_name": name} for kind, name in entity]

@@ -8,7 +8,7 @@ DescribeTopicPartitions returns topics by name, a limited number of partitions a
 cursor for the next request (KIP-966).
 """
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -23,9 +23,17 @@ from tidings.kafka.handlers.metadata import (
 )
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
 from tidings.pacing import Pace
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, name_refusal
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        DescribeClusterRequest,
+        DescribeClusterResponse,
+        DescribeTopicPartitionsRequest,
+        DescribeTopicPartitionsResponse,
+        DescribeTopicPartitionsResponseNextCursor,
+        DescribeTopicPartitionsResponseTopic,
+    )
 
 PARTITIONS_PER_RESPONSE_MAX = 2000
 """The maximum page size of DescribeTopicPartitions. Clients may request fewer partitions."""
@@ -33,15 +41,15 @@ PARTITIONS_PER_RESPONSE_MAX = 2000
 _ENDPOINT_BROKER = 1
 _ENDPOINT_CONTROLLER = 2
 
-Values = dict[str, Any]
 
-
-async def describe_cluster(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_cluster(
+    broker: Broker, context: Context, request: DescribeClusterRequest
+) -> DescribeClusterResponse:
     """Return the cluster's id and its brokers."""
-    endpoint_type = field(request, "endpoint_type", _ENDPOINT_BROKER)
+    endpoint_type = getattr(request, "endpoint_type", _ENDPOINT_BROKER)
     if endpoint_type != _ENDPOINT_BROKER:
         return _wrong_endpoint(endpoint_type)
-    wants_fenced = field(request, "include_fenced_brokers", default=False)
+    wants_fenced = getattr(request, "include_fenced_brokers", False)
     fenced = broker.brokers.absent(context.listener) if wants_fenced else ()
     return {
         "error_code": ErrorCode.none,
@@ -49,7 +57,13 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
         "cluster_id": broker.cluster_id,
         "controller_id": broker.controller_id,
         "brokers": [
-            {**node._asdict(), "broker_id": node.node_id, "is_fenced": node in fenced}
+            {
+                "broker_id": node.node_id,
+                "host": node.host,
+                "port": node.port,
+                "rack": node.rack,
+                "is_fenced": node in fenced,
+            }
             for node in (*broker.brokers.live(context.listener), *fenced)
         ],
         "cluster_authorized_operations": (
@@ -60,7 +74,7 @@ async def describe_cluster(broker: Broker, context: Context, request: Entity) ->
     }
 
 
-def _wrong_endpoint(endpoint_type: int) -> Values:
+def _wrong_endpoint(endpoint_type: int) -> DescribeClusterResponse:
     is_controller = endpoint_type == _ENDPOINT_CONTROLLER
     return {
         "error_code": (
@@ -82,7 +96,9 @@ class _Place(msgspec.Struct, frozen=True):
     partition: int
 
 
-async def describe_topic_partitions(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_topic_partitions(
+    broker: Broker, context: Context, request: DescribeTopicPartitionsRequest
+) -> DescribeTopicPartitionsResponse:
     """Return one page of partition metadata for the requested topics, or for all topics."""
     await broker.catch_up()
     names = sorted({topic.name for topic in request.topics}) or [
@@ -101,7 +117,7 @@ async def describe_topic_partitions(broker: Broker, context: Context, request: E
     )
 
 
-def _refused(name: str, error_code: ErrorCode) -> Values:
+def _refused(name: str, error_code: ErrorCode) -> DescribeTopicPartitionsResponseTopic:
     return {
         "error_code": error_code,
         "name": name,
@@ -111,8 +127,8 @@ def _refused(name: str, error_code: ErrorCode) -> Values:
 
 async def _from_place(
     broker: Broker, context: Context, names: list[str], start: _Place, limit: int
-) -> Values:
-    topics: list[Values] = []
+) -> DescribeTopicPartitionsResponse:
+    topics: list[DescribeTopicPartitionsResponseTopic] = []
     async for name in Pace().over(names):
         if limit == 0:
             return {"topics": topics, "next_cursor": _cursor(_Place(name, 0))}
@@ -132,11 +148,11 @@ async def _from_place(
     return {"topics": topics, "next_cursor": None}
 
 
-def _cursor(position: _Place) -> Values:
+def _cursor(position: _Place) -> DescribeTopicPartitionsResponseNextCursor:
     return {"topic_name": position.topic, "partition_index": position.partition}
 
 
-def _unknown_topic(context: Context, name: str) -> Values:
+def _unknown_topic(context: Context, name: str) -> DescribeTopicPartitionsResponseTopic:
     invalid = name_refusal(name) is not None
     return {
         "error_code": (
@@ -147,7 +163,9 @@ def _unknown_topic(context: Context, name: str) -> Values:
     }
 
 
-def _topic(broker: Broker, context: Context, name: str, topic: Topic, partitions: range) -> Values:
+def _topic(
+    broker: Broker, context: Context, name: str, topic: Topic, partitions: range
+) -> DescribeTopicPartitionsResponseTopic:
     return {
         "error_code": ErrorCode.none,
         "name": name,

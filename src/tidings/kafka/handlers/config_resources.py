@@ -4,7 +4,7 @@ v0 lists only client metrics subscriptions.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -12,10 +12,11 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.configs.client_metrics import subscriptions
 from tidings.kafka.handlers.configs import Resource
-from tidings.kafka.handlers.refusal import ItemError, check_right, error_fields
+from tidings.kafka.handlers.refusal import ItemError, check_right, refusal_code
 from tidings.kafka.security.rights import DESCRIBE_CLUSTER_CONFIGS
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ListConfigResourcesRequest, ListConfigResourcesResponse
 
 
 def _topics(broker: Broker) -> Iterable[str]:
@@ -36,10 +37,10 @@ _NAMES: dict[int, Callable[[Broker], Iterable[str]]] = {
 
 
 async def list_config_resources(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: ListConfigResourcesRequest
+) -> ListConfigResourcesResponse:
     """Return the names of all resources of the requested types, or of all types."""
-    types: Sequence[int] = field(request, "resource_types", default=(Resource.CLIENT_METRICS,))
+    types: Sequence[int] = getattr(request, "resource_types", (Resource.CLIENT_METRICS,))
     types = types or list(_NAMES)
     if not _NAMES.keys() >= set(types):
         return {"error_code": ErrorCode.unsupported_version, "config_resources": []}
@@ -47,7 +48,7 @@ async def list_config_resources(
         check_right(context, DESCRIBE_CLUSTER_CONFIGS)
         await broker.log.barrier()
     except (ItemError, TidingsError) as refusal:
-        return {**error_fields(refusal), "config_resources": []}
+        return {"error_code": refusal_code(refusal), "config_resources": []}
     return {
         "error_code": ErrorCode.none,
         "config_resources": [

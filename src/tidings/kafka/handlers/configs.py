@@ -13,7 +13,8 @@ the encoding.
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -46,7 +47,14 @@ from tidings.kafka.configs.client_metrics import (
 from tidings.kafka.configs.cluster_configs import parse_cluster_configs
 from tidings.kafka.configs.group_configs import GROUP_CONFIGS, INTERNAL_CONFIGS
 from tidings.kafka.handlers.erasure import describe_pass, request_pass
-from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields, repeated
+from tidings.kafka.handlers.refusal import (
+    NO_ERROR,
+    REFUSALS,
+    ItemError,
+    check_right,
+    error_fields,
+    repeated,
+)
 from tidings.kafka.handlers.share_status import describe_share_status
 from tidings.kafka.security.rights import (
     ALTER_CLUSTER,
@@ -62,13 +70,29 @@ from tidings.kafka.security.rights import (
 from tidings.protocol.erasure import ERASURE_RESOURCE
 from tidings.protocol.security.acls import CLUSTER_NAME, ResourceType
 from tidings.protocol.share_status import SHARE_STATUS_RESOURCE
-from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.paced_encoding import EncodedItems, EncodingPace, encode_items
-from tidings.protocol.wire.schema import Entity, item_class, response_class
+from tidings.protocol.wire.schema import item_class, response_class
 from tidings.topics.configs import check_consistent, own_configs, parse_configs, with_synonyms
 from tidings.topics.names import name_refusal
 
-Values = dict[str, Any]
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterConfigsRequest,
+        AlterConfigsRequestConfig,
+        AlterConfigsRequestResource,
+        AlterConfigsResponse,
+        AlterConfigsResponseResponse,
+        DescribeConfigsRequest,
+        DescribeConfigsRequestResource,
+        DescribeConfigsResponse,
+        DescribeConfigsResponseConfig,
+        DescribeConfigsResponseResult,
+        DescribeConfigsResponseSynonym,
+        IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsRequestConfig,
+        IncrementalAlterConfigsRequestResource,
+        IncrementalAlterConfigsResponse,
+    )
 
 
 class Resource(IntEnum):
@@ -135,7 +159,9 @@ class _Value(NamedTuple):
 # Describing -------------------------------------------------------------------------------------
 
 
-async def describe_configs(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_configs(
+    broker: Broker, context: Context, request: DescribeConfigsRequest
+) -> DescribeConfigsResponse:
     """Describe the configs of topics, groups, this broker, or the cluster's dynamic defaults."""
     await broker.log.barrier()
     if any(resource.resource_type == Resource.BROKER for resource in request.resources):
@@ -154,7 +180,7 @@ async def describe_configs(broker: Broker, context: Context, request: Entity) ->
     }
 
 
-_KnownConfigs = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], EncodedItems]
+type _KnownConfigs = dict[tuple[frozenset[tuple[str, str]], frozenset[str]], EncodedItems]
 """A cache of encoded topic configs, keyed by the topic's overrides and the requested names.
 
 Most topics have the same configs.
@@ -165,15 +191,22 @@ KNOWN_CONFIGS_MAX = 100
 
 
 async def _describe(
-    broker: Broker, context: Context, request: Entity, requested: Entity, cache: _KnownConfigs
-) -> Values:
-    resource = {"resource_type": requested.resource_type, "resource_name": requested.resource_name}
+    broker: Broker,
+    context: Context,
+    request: DescribeConfigsRequest,
+    requested: DescribeConfigsRequestResource,
+    cache: _KnownConfigs,
+) -> DescribeConfigsResponseResult:
+    resource: DescribeConfigsResponseResult = {
+        "resource_type": requested.resource_type,
+        "resource_name": requested.resource_name,
+    }
     names = frozenset(requested.configuration_keys or ())
     try:
         configs = await _configs_of(broker, context, requested, names)
     except REFUSALS as refusal:
         return {**resource, **error_fields(refusal)}
-    described = {**resource, "error_code": ErrorCode.none, "error_message": None}
+    described: DescribeConfigsResponseResult = {**resource, **NO_ERROR}
     topic = broker.log.state.topics.get(requested.resource_name)
     if requested.resource_type != Resource.TOPIC or topic is None:
         return {**described, "configs": _wanted_of(configs, request, names)}
@@ -191,23 +224,30 @@ async def _describe(
 
 
 def _wanted_of(
-    configs: Iterable[Values], request: Entity, names: Collection[str]
-) -> Iterator[Values]:
+    configs: Iterable[DescribeConfigsResponseConfig],
+    request: DescribeConfigsRequest,
+    names: Collection[str],
+) -> Iterator[DescribeConfigsResponseConfig]:
     """Yield the configs listed in `names`, or all configs if `names` is empty."""
+    wants_synonyms = getattr(request, "include_synonyms", False)
+    wants_documentation = getattr(request, "include_documentation", False)
     for config in configs:
         if names and config["name"] not in names:
             continue
-        config["is_default"] = config["config_source"] == _Source.DEFAULT
-        if not field(request, "include_synonyms", default=False):
-            del config["synonyms"]
-        if not field(request, "include_documentation", default=False):
-            config["documentation"] = None
-        yield config
+        yield {
+            **config,
+            "is_default": config["config_source"] == _Source.DEFAULT,
+            "synonyms": config["synonyms"] if wants_synonyms else (),
+            "documentation": config["documentation"] if wants_documentation else None,
+        }
 
 
 async def _configs_of(
-    broker: Broker, context: Context, resource: Entity, names: Collection[str]
-) -> Iterable[Values]:
+    broker: Broker,
+    context: Context,
+    resource: DescribeConfigsRequestResource,
+    names: Collection[str],
+) -> Iterable[DescribeConfigsResponseConfig]:
     """Return a resource's configs. Topic configs are filtered by `names`, unless it is empty."""
     _check_right(context, _RIGHTS_TO_DESCRIBE, resource)
     name = resource.resource_name
@@ -248,11 +288,11 @@ async def _configs_of(
             raise _unknown_resource(other)
 
 
-def _described_status(status: msgspec.Struct) -> Values:
+def _described_status(status: msgspec.Struct) -> DescribeConfigsResponseConfig:
     return _described_text("status", msgspec.json.encode(status).decode())
 
 
-def _described_text(name: str, value: str) -> Values:
+def _described_text(name: str, value: str) -> DescribeConfigsResponseConfig:
     return {
         "name": name,
         "value": value,
@@ -265,7 +305,7 @@ def _described_text(name: str, value: str) -> Values:
     }
 
 
-def _described_logger(name: str, level: str) -> Values:
+def _described_logger(name: str, level: str) -> DescribeConfigsResponseConfig:
     return {
         "name": name,
         "value": level,
@@ -278,21 +318,25 @@ def _described_logger(name: str, level: str) -> Values:
     }
 
 
-def _check_right(context: Context, rights: Mapping[int, Right], resource: Entity) -> None:
+def _check_right(
+    context: Context,
+    rights: Mapping[int, Right],
+    resource: DescribeConfigsRequestResource | _AlteredResource,
+) -> None:
     right = rights.get(resource.resource_type)
     if right is not None:
         of_cluster = right.resource_type is ResourceType.CLUSTER
         check_right(context, right, CLUSTER_NAME if of_cluster else resource.resource_name)
 
 
-def _required_name(resource: Entity, kind: str) -> str:
+def _required_name(resource: DescribeConfigsRequestResource | _AlteredResource, kind: str) -> str:
     """Return the resource name of a group or subscription. The resource need not exist yet."""
     if not resource.resource_name:
         raise ItemError(ErrorCode.invalid_request, f"a {kind} name is required")
-    return str(resource.resource_name)
+    return resource.resource_name
 
 
-def _describe_group(broker: Broker, group_id: str) -> Iterator[Values]:
+def _describe_group(broker: Broker, group_id: str) -> Iterator[DescribeConfigsResponseConfig]:
     own = broker.group_configs.own(group_id)
     for name, config in GROUP_CONFIGS.items():
         if name in INTERNAL_CONFIGS and name not in own:
@@ -309,7 +353,9 @@ def _describe_group(broker: Broker, group_id: str) -> Iterator[Values]:
         yield _described(config, values)
 
 
-def _describe_subscription(broker: Broker, subscription: str) -> Iterator[Values]:
+def _describe_subscription(
+    broker: Broker, subscription: str
+) -> Iterator[DescribeConfigsResponseConfig]:
     own = subscriptions(broker.log).own(subscription)
     for name, config in SUBSCRIPTION_CONFIGS.items():
         default = _Value(None, config.default, _Source.DEFAULT)
@@ -343,7 +389,7 @@ def _unknown_resource(resource_type: int) -> ItemError:
 
 def describe_topic_configs(
     broker: Broker, configs: Mapping[str, str], names: Collection[str] = ()
-) -> Iterator[Values]:
+) -> Iterator[DescribeConfigsResponseConfig]:
     """Yield a topic's configs for DescribeConfigs, filtered by `names` if given.
 
     `configs` holds the topic's overrides.
@@ -364,7 +410,7 @@ def describe_topic_configs(
         yield _described(config, values)
 
 
-def _described(config: Config, values: Sequence[_Value]) -> Values:
+def _described(config: Config, values: Sequence[_Value]) -> DescribeConfigsResponseConfig:
     """Describe a config. The first of `values` that is set is the effective value."""
     set_values = [value for value in values if value.value is not None]
     return {
@@ -373,10 +419,18 @@ def _described(config: Config, values: Sequence[_Value]) -> Values:
         "read_only": False,
         "config_source": set_values[0].source,
         "is_sensitive": False,
-        "synonyms": [value._asdict() for value in set_values if value.name is not None],
+        "synonyms": _synonyms(set_values),
         "config_type": config.type,
         "documentation": _documentation(config),
     }
+
+
+def _synonyms(values: Iterable[_Value]) -> list[DescribeConfigsResponseSynonym]:
+    return [
+        {"name": name, "value": value, "source": source}
+        for name, value, source in values
+        if name is not None
+    ]
 
 
 def _documentation(config: Config) -> str:
@@ -401,7 +455,9 @@ def _dynamic_values(broker: Broker, name: str) -> list[_Value]:
     return values
 
 
-def _broker_config(config: BrokerConfig, start: Start, dynamic: Sequence[_Value]) -> Values:
+def _broker_config(
+    config: BrokerConfig, start: Start, dynamic: Sequence[_Value]
+) -> DescribeConfigsResponseConfig:
     at_start = config.at_start(start)
     is_default = at_start in (None, config.default)
     source = _Source.DEFAULT if is_default else _Source.BROKER_START
@@ -412,7 +468,7 @@ def _broker_config(config: BrokerConfig, start: Start, dynamic: Sequence[_Value]
         "read_only": not config.is_changeable,
         "config_source": values[0].source,
         "is_sensitive": False,
-        "synonyms": [value._asdict() for value in values],
+        "synonyms": _synonyms(values),
         "config_type": config.type,
         "documentation": _documentation(config),
     }
@@ -420,7 +476,7 @@ def _broker_config(config: BrokerConfig, start: Start, dynamic: Sequence[_Value]
 
 # Altering ---------------------------------------------------------------------------------------
 
-_Changes = dict[str, str | None]
+type _Changes = dict[str, str | None]
 """Maps config names to new values; None removes a config."""
 
 
@@ -431,27 +487,56 @@ class _Table(msgspec.Struct, frozen=True):
     parse: Callable[[Mapping[str, str]], dict[str, str]]
 
 
-_Plan = Callable[[_Table, Mapping[str, str], Sequence[Entity]], _Changes]
-"""Computes changes from a resource's current configs and a client's request."""
+type _AlteredResource = AlterConfigsRequestResource | IncrementalAlterConfigsRequestResource
+
+type _Plan = Callable[[_Table, Mapping[str, str]], _Changes]
+"""Computes the changes that a client requests, from a resource's current configs."""
 
 
-async def incremental_alter_configs(broker: Broker, context: Context, request: Entity) -> Values:
+async def incremental_alter_configs(
+    broker: Broker, context: Context, request: IncrementalAlterConfigsRequest
+) -> IncrementalAlterConfigsResponse:
     """Change some configs and leave the others as they are."""
-    return await _alter_all(broker, context, request, _plan_increments)
-
-
-async def alter_configs(broker: Broker, context: Context, request: Entity) -> Values:
-    """Replace all configs of each resource."""
-    return await _alter_all(broker, context, request, _plan_replacement)
-
-
-async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _Plan) -> Values:
-    await broker.log.barrier()
-    duplicates = await repeated(
-        (resource.resource_type, resource.resource_name) for resource in request.resources
+    return await _alter_all(
+        broker,
+        context,
+        request.resources,
+        _plan_increments,
+        _plan_levels,
+        validate_only=request.validate_only,
     )
 
-    async def alter(resource: Entity) -> None:
+
+async def alter_configs(
+    broker: Broker, context: Context, request: AlterConfigsRequest
+) -> AlterConfigsResponse:
+    """Replace all configs of each resource."""
+    return await _alter_all(
+        broker,
+        context,
+        request.resources,
+        _plan_replacement,
+        _refuse_levels,
+        validate_only=request.validate_only,
+    )
+
+
+async def _alter_all[Requested: _AlteredResource](
+    broker: Broker,
+    context: Context,
+    resources: Sequence[Requested],
+    plan_configs: Callable[[Requested, _Table, Mapping[str, str]], _Changes],
+    plan_levels: Callable[[Requested], _Changes],
+    *,
+    validate_only: bool,
+) -> AlterConfigsResponse:
+    """Alter each resource. The two APIs have the same response, and differ only in their plans."""
+    await broker.log.barrier()
+    duplicates = await repeated(
+        (resource.resource_type, resource.resource_name) for resource in resources
+    )
+
+    async def alter(resource: Requested) -> None:
         if (resource.resource_type, resource.resource_name) in duplicates:
             raise ItemError(
                 ErrorCode.invalid_request, f"{resource.resource_name!r} is named more than once"
@@ -461,59 +546,50 @@ async def _alter_all(broker: Broker, context: Context, request: Entity, plan: _P
                 ErrorCode.invalid_request, "a config appears more than once in the request"
             )
         _check_right(context, _RIGHTS_TO_ALTER, resource)
+        plan = partial(plan_configs, resource)
         match resource.resource_type:
             case Resource.TOPIC:
-                await _alter_topic(broker, resource, plan, validate_only=request.validate_only)
+                await _alter_topic(broker, resource, plan, validate_only=validate_only)
             case Resource.BROKER:
-                await _alter_broker(broker, resource, plan, validate_only=request.validate_only)
+                await _alter_broker(broker, resource, plan, validate_only=validate_only)
             case Resource.BROKER_LOGGER:
-                _alter_loggers(broker, resource, plan, validate_only=request.validate_only)
+                _check_broker(broker, resource.resource_name)
+                _alter_loggers(plan_levels(resource), validate_only=validate_only)
             case Resource.CLIENT_METRICS:
-                await _alter_subscription(
-                    broker, resource, plan, validate_only=request.validate_only
-                )
+                await _alter_subscription(broker, resource, plan, validate_only=validate_only)
             case Resource.GROUP:
-                await _alter_group(broker, resource, plan, validate_only=request.validate_only)
+                await _alter_group(broker, resource, plan, validate_only=validate_only)
             case Resource.ERASURE:
-                await request_pass(broker, validate_only=request.validate_only)
+                await request_pass(broker, validate_only=validate_only)
             case other:
                 raise _unknown_resource(other)
 
-    return {
-        "responses": (await _outcome(resource, alter(resource)) for resource in request.resources)
+    return {"responses": (await _outcome(resource, alter(resource)) for resource in resources)}
+
+
+async def _outcome(
+    requested: _AlteredResource, alteration: Awaitable[None]
+) -> AlterConfigsResponseResponse:
+    resource: AlterConfigsResponseResponse = {
+        "resource_type": requested.resource_type,
+        "resource_name": requested.resource_name,
     }
-
-
-async def _outcome(requested: Entity, alteration: Awaitable[None]) -> Values:
-    resource = {"resource_type": requested.resource_type, "resource_name": requested.resource_name}
     try:
         await alteration
     except REFUSALS as refusal:
         return {**resource, **error_fields(refusal)}
-    return {**resource, "error_code": ErrorCode.none, "error_message": None}
+    return {**resource, **NO_ERROR}
 
 
-def _alter_loggers(broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool) -> None:
+def _alter_loggers(changes: _Changes, *, validate_only: bool) -> None:
     """Change the levels of this broker's loggers."""
-    _check_broker(broker, resource.resource_name)
-    if plan is not _plan_increments or any(
-        config.config_operation not in (_Operation.SET, _Operation.DELETE)
-        for config in resource.configs
-    ):
-        raise ItemError(
-            ErrorCode.invalid_request, "log levels support only incremental SET and DELETE"
-        )
-    changes = {
-        config.name: config.value if config.config_operation == _Operation.SET else None
-        for config in resource.configs
-    }
     check_levels(changes)
     if not validate_only:
         change_levels(changes)
 
 
 async def _alter_topic(
-    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: _AlteredResource, plan: _Plan, *, validate_only: bool
 ) -> None:
     if not resource.resource_name:
         raise ItemError(
@@ -529,7 +605,7 @@ async def _alter_topic(
         check_release(TOPIC_CONFIGS, parsed, broker.brokers.oldest_release)
         return parsed
 
-    changes = plan(_Table(TOPIC_CONFIGS, parse), present, resource.configs)
+    changes = plan(_Table(TOPIC_CONFIGS, parse), present)
     changes = with_synonyms(present, changes)
     merged = {**present, **changes}
     check_consistent({name: value for name, value in merged.items() if value is not None})
@@ -540,7 +616,7 @@ async def _alter_topic(
 
 
 async def _alter_broker(
-    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: _AlteredResource, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change this broker's configs, or the cluster's defaults if the resource name is empty."""
     if resource.resource_name:
@@ -548,7 +624,7 @@ async def _alter_broker(
     table = _Table(CLUSTER_CONFIGS, parse_cluster_configs)
     try:
         await broker.configs.change(
-            lambda present: plan(table, present, resource.configs),
+            partial(plan, table),
             resource.resource_name,
             validate_only=validate_only,
         )
@@ -558,7 +634,7 @@ async def _alter_broker(
 
 
 async def _alter_group(
-    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: _AlteredResource, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change the configs of a group."""
 
@@ -570,20 +646,20 @@ async def _alter_group(
     table = _Table(GROUP_CONFIGS, parse)
     await broker.group_configs.change(
         _required_name(resource, "group"),
-        lambda present: plan(table, present, resource.configs),
+        partial(plan, table),
         validate_only=validate_only,
     )
 
 
 async def _alter_subscription(
-    broker: Broker, resource: Entity, plan: _Plan, *, validate_only: bool
+    broker: Broker, resource: _AlteredResource, plan: _Plan, *, validate_only: bool
 ) -> None:
     """Change the configs of a client metrics subscription."""
     table = _Table(SUBSCRIPTION_CONFIGS, parse_subscription_configs)
     try:
         await subscriptions(broker.log).change(
             _required_name(resource, "subscription"),
-            lambda present: plan(table, present, resource.configs),
+            partial(plan, table),
             validate_only=validate_only,
         )
     except InvalidConfig as error:
@@ -591,34 +667,50 @@ async def _alter_subscription(
 
 
 def _plan_replacement(
-    table: _Table, present: Mapping[str, str], configs: Sequence[Entity]
+    resource: AlterConfigsRequestResource, table: _Table, present: Mapping[str, str]
 ) -> _Changes:
-    for config in configs:
-        _check_value(config)
-    parsed = table.parse({config.name: config.value for config in configs})
+    parsed = table.parse({config.name: _required_value(config) for config in resource.configs})
     removed: _Changes = dict.fromkeys(present)
     return {**removed, **parsed}
 
 
 def _plan_increments(
-    table: _Table, present: Mapping[str, str], configs: Sequence[Entity]
+    resource: IncrementalAlterConfigsRequestResource, table: _Table, present: Mapping[str, str]
 ) -> _Changes:
-    return {config.name: _increment(table, present, config) for config in configs}
+    return {config.name: _increment(table, present, config) for config in resource.configs}
 
 
-def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str | None:
+def _plan_levels(resource: IncrementalAlterConfigsRequestResource) -> _Changes:
+    if any(
+        config.config_operation not in (_Operation.SET, _Operation.DELETE)
+        for config in resource.configs
+    ):
+        _refuse_levels(resource)
+    return {
+        config.name: config.value if config.config_operation == _Operation.SET else None
+        for config in resource.configs
+    }
+
+
+def _refuse_levels(_resource: _AlteredResource) -> NoReturn:
+    raise ItemError(ErrorCode.invalid_request, "log levels support only incremental SET and DELETE")
+
+
+def _increment(
+    table: _Table, present: Mapping[str, str], config: IncrementalAlterConfigsRequestConfig
+) -> str | None:
     """Return the new value of one config; None if it is removed."""
     if config.config_operation == _Operation.DELETE:
         return None
-    _check_value(config)
+    requested = _required_value(config)
     match config.config_operation:
         case _Operation.SET:
-            value = config.value
+            value = requested
         case _Operation.APPEND:
             items = _items(table, present, config)
-            value = ",".join([*items, *split_list(config.value)])
+            value = ",".join([*items, *split_list(requested)])
         case _Operation.SUBTRACT:
-            unwanted = split_list(config.value)
+            unwanted = split_list(requested)
             value = ",".join(
                 item for item in _items(table, present, config) if item not in unwanted
             )
@@ -631,7 +723,9 @@ def _increment(table: _Table, present: Mapping[str, str], config: Entity) -> str
     return table.parse({config.name: value})[config.name]
 
 
-def _items(table: _Table, present: Mapping[str, str], config: Entity) -> list[str]:
+def _items(
+    table: _Table, present: Mapping[str, str], config: IncrementalAlterConfigsRequestConfig
+) -> list[str]:
     definition = table.rows.get(config.name)
     if definition is None or definition.type is not ConfigType.LIST:
         text = f"{config.name} is not a list, so APPEND and SUBTRACT do not apply"
@@ -639,6 +733,9 @@ def _items(table: _Table, present: Mapping[str, str], config: Entity) -> list[st
     return split_list(present.get(config.name, definition.default))
 
 
-def _check_value(config: Entity) -> None:
+def _required_value(
+    config: AlterConfigsRequestConfig | IncrementalAlterConfigsRequestConfig,
+) -> str:
     if config.value is None:
         raise ItemError(ErrorCode.invalid_request, f"{config.name} needs a value")
+    return config.value

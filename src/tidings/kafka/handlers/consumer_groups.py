@@ -12,10 +12,10 @@ ConsumerGroupDescribe
 
 import asyncio
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -38,11 +38,21 @@ from tidings.core.membership.messages import (
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
-from tidings.kafka.handlers.group_admin import not_found_text, shows_topics, with_operations
+from tidings.kafka.handlers.group_admin import group_operations, not_found_text, shows_topics
 from tidings.kafka.handlers.refusal import ItemError, error_fields, lacking
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TOPIC, READ_GROUP
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ConsumerGroupDescribeRequest,
+        ConsumerGroupDescribeResponse,
+        ConsumerGroupDescribeResponseAssignment,
+        ConsumerGroupDescribeResponseMember,
+        ConsumerGroupHeartbeatRequest,
+        ConsumerGroupHeartbeatResponse,
+        ConsumerGroupHeartbeatResponseAssignment,
+        ShareGroupDescribeResponseGroup,
+    )
 
 WAITING_INTERVAL_MS = 1_000
 """The maximum heartbeat interval while a member waits for partitions that others still own."""
@@ -52,8 +62,8 @@ _CLASSIC, _CONSUMER = 0, 1
 
 
 async def consumer_group_heartbeat(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: ConsumerGroupHeartbeatRequest
+) -> ConsumerGroupHeartbeatResponse:
     """Handle a ConsumerGroupHeartbeat: join the group, get the current assignment, or leave."""
     refusal = _refusal(context, request)
     if refusal is not None:
@@ -75,7 +85,7 @@ async def consumer_group_heartbeat(
         assignment_interval_ms=settings.consumer_assignment_interval_ms,
         rebalance_timeout_ms=None if rebalance_timeout_ms < 0 else rebalance_timeout_ms,
         topics=request.subscribed_topic_names,
-        pattern=field(request, "subscribed_topic_regex", None),
+        pattern=getattr(request, "subscribed_topic_regex", None),
         assignor=request.server_assignor,
         owned=None
         if request.topic_partitions is None
@@ -94,7 +104,7 @@ async def consumer_group_heartbeat(
     return heartbeat_response(answer, settings.consumer_heartbeat_interval_ms)
 
 
-def _refusal(context: Context, request: Entity) -> ItemError | None:
+def _refusal(context: Context, request: ConsumerGroupHeartbeatRequest) -> ItemError | None:
     if not context.allows(READ_GROUP, request.group_id):
         return lacking(READ_GROUP, request.group_id)
     for name in request.subscribed_topic_names or ():
@@ -103,7 +113,7 @@ def _refusal(context: Context, request: Entity) -> ItemError | None:
     return None
 
 
-def _invalid_field(context: Context, request: Entity) -> str | None:
+def _invalid_field(context: Context, request: ConsumerGroupHeartbeatRequest) -> str | None:
     """Validate a heartbeat's fields. Return an error message, or None if they are valid."""
     joins = request.member_epoch == JOINS
     if not request.group_id:
@@ -121,10 +131,10 @@ def _invalid_field(context: Context, request: Entity) -> str | None:
     return _invalid_join_field(request) if joins else None
 
 
-def _invalid_join_field(request: Entity) -> str | None:
+def _invalid_join_field(request: ConsumerGroupHeartbeatRequest) -> str | None:
     if request.rebalance_timeout < timedelta():
         return "RebalanceTimeoutMs is required when joining"
-    pattern = field(request, "subscribed_topic_regex", None)
+    pattern = getattr(request, "subscribed_topic_regex", None)
     if request.subscribed_topic_names is None and pattern is None:
         return "SubscribedTopicNames or SubscribedTopicRegex is required when joining"
     if request.topic_partitions is None or request.topic_partitions:
@@ -144,9 +154,9 @@ REASONS = {
 """Default error messages, used when the coordinator gives no reason."""
 
 
-def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> dict[str, Any]:
+def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> ConsumerGroupHeartbeatResponse:
     """Build a ConsumerGroupHeartbeat or ShareGroupHeartbeat response."""
-    assignment = None
+    assignment: ConsumerGroupHeartbeatResponseAssignment | None = None
     if answer.assignment is not None:
         partitions: Planned = {}
         for topic_id, partition in answer.assignment:
@@ -173,20 +183,32 @@ def heartbeat_response(answer: ConsumerAnswer, interval_ms: int) -> dict[str, An
 
 
 async def consumer_group_describe(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: ConsumerGroupDescribeRequest
+) -> ConsumerGroupDescribeResponse:
     """Describe consumer groups."""
-    described = (
+    results = (
         await describe(broker, context, group_id, ConsumerGroupDocument)
         for group_id in request.group_ids
     )
-    return {"groups": with_operations(context, request, described)}
+    return {
+        "groups": (
+            {
+                **group,
+                "members": [_member(broker.log.state.topic_ids, member) for member in members],
+                "authorized_operations": group_operations(context, request, group),
+            }
+            async for group, members in results
+        )
+    }
+
+
+type _Described = tuple[ShareGroupDescribeResponseGroup, Sequence[ConsumerMemberDocument]]
 
 
 async def describe(
     broker: Broker, context: Context, group_id: str, kind: type[SubscribedGroupDocument]
-) -> dict[str, Any]:
-    """Describe a consumer or share group."""
+) -> _Described:
+    """Return the fields that consumer and share groups have in common, and the group's members."""
     # A request may name thousands of groups, and nothing below yields to the event loop.
     await asyncio.sleep(0)
     if not context.allows(DESCRIBE_GROUP, group_id):
@@ -203,7 +225,6 @@ async def describe(
         text = not_found_text(group_id, group_type, exists=description is not None)
         return _undescribed(group_id, ErrorCode.group_id_not_found, text)
     document = description.document
-    names = broker.log.state.topic_ids
     if not shows_topics(broker, context, document):
         text = f"the group reads a topic on which you lack {DESCRIBE_TOPIC}"
         return _undescribed(group_id, DESCRIBE_TOPIC.refusal, text)
@@ -217,16 +238,12 @@ async def describe(
         "assignor_name": "simple"
         if isinstance(document, ShareGroupDocument)
         else choose_assignor(member.assignor for member in document.members),
-        "members": [
-            _member(names, member, is_shared=isinstance(document, ShareGroupDocument))
-            for member in document.members
-        ],
-    }
+    }, document.members
 
 
 def _member(
-    names: Mapping[bytes, str], member: ConsumerMemberDocument, *, is_shared: bool
-) -> dict[str, Any]:
+    names: Mapping[bytes, str], member: ConsumerMemberDocument
+) -> ConsumerGroupDescribeResponseMember:
     return {
         "member_id": member.member_id,
         "instance_id": member.instance_id,
@@ -236,14 +253,16 @@ def _member(
         "client_host": member.client_host,
         "subscribed_topic_names": member.topics,
         "subscribed_topic_regex": member.pattern,
-        # Members of a share group have their whole target at once.
-        "assignment": _partitions(names, member.target if is_shared else member.assigned),
-        "target_assignment": _partitions(names, member.target),
+        "assignment": assignment_fields(names, member.assigned),
+        "target_assignment": assignment_fields(names, member.target),
         "member_type": _CLASSIC if member.protocols else _CONSUMER,
     }
 
 
-def _partitions(names: Mapping[bytes, str], partitions: Held | Planned) -> dict[str, Any]:
+def assignment_fields(
+    names: Mapping[bytes, str], partitions: Held | Planned
+) -> ConsumerGroupDescribeResponseAssignment:
+    """Describe a member's partitions. `names` has the name of each existing topic, by its id."""
     return {
         "topic_partitions": [
             {
@@ -257,7 +276,7 @@ def _partitions(names: Mapping[bytes, str], partitions: Held | Planned) -> dict[
     }
 
 
-def _undescribed(group_id: str, code: ErrorCode, text: str) -> dict[str, Any]:
+def _undescribed(group_id: str, code: ErrorCode, text: str) -> _Described:
     return {
         "error_code": code,
         "error_message": text,
@@ -266,5 +285,4 @@ def _undescribed(group_id: str, code: ErrorCode, text: str) -> dict[str, Any]:
         "group_epoch": 0,
         "assignment_epoch": 0,
         "assignor_name": "",
-        "members": [],
-    }
+    }, ()

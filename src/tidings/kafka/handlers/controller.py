@@ -15,29 +15,38 @@ UnregisterBroker v0 removes a stopped broker from the cluster. A live broker can
 because it would register again immediately.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.api_versions import FEATURES
-from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields
+from tidings.kafka.handlers.refusal import NO_ERROR, REFUSALS, ItemError, check_right, error_fields
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import METADATA_TOPIC
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        DescribeQuorumRequest,
+        DescribeQuorumResponse,
+        DescribeQuorumResponsePartition,
+        UnregisterBrokerRequest,
+        UnregisterBrokerResponse,
+        UpdateFeaturesRequest,
+        UpdateFeaturesResponse,
+        UpdateFeaturesResponseResult,
+    )
 
 _EPOCH = 0
 """The leader epoch of the metadata log. It is constant, because there are no elections."""
 
 _UNKNOWN = -1
 
-Values = dict[str, Any]
 
-_DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
-
-
-async def describe_quorum(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_quorum(
+    broker: Broker, context: Context, request: DescribeQuorumRequest
+) -> DescribeQuorumResponse:
     """Describe the journal as Kafka's metadata log, with the brokers as its replicas."""
     try:
         check_right(context, DESCRIBE_CLUSTER)
@@ -47,7 +56,7 @@ async def describe_quorum(broker: Broker, context: Context, request: Entity) -> 
     # The Java client requires an uppercase listener name.
     listener = context.listener.name.upper() or "PLAINTEXT"
     return {
-        **_DONE,
+        **NO_ERROR,
         "topics": (
             {
                 "topic_name": topic.topic_name,
@@ -70,12 +79,12 @@ async def describe_quorum(broker: Broker, context: Context, request: Entity) -> 
     }
 
 
-def _quorum(broker: Broker) -> Values:
+def _quorum(broker: Broker) -> DescribeQuorumResponsePartition:
     end, now_ms = int(broker.log.state.next_slot), broker.clock.now_ms()
     voters = [(node_id, end, now_ms) for node_id in broker.brokers.node_ids]
     voters += [(node_id, _UNKNOWN, _UNKNOWN) for node_id in broker.brokers.absent_ids]
     return {
-        **_DONE,
+        **NO_ERROR,
         "partition_index": 0,
         "leader_id": broker.settings.node_id,
         "leader_epoch": _EPOCH,
@@ -94,7 +103,7 @@ def _quorum(broker: Broker) -> Values:
     }
 
 
-def _no_quorum(topic: str, partition: int) -> Values:
+def _no_quorum(topic: str, partition: int) -> DescribeQuorumResponsePartition:
     text = f"partition {partition} of {topic} has no quorum; only {METADATA_TOPIC}-0 has one"
     return {
         "partition_index": partition,
@@ -108,7 +117,9 @@ def _no_quorum(topic: str, partition: int) -> Values:
     }
 
 
-async def update_features(broker: Broker, context: Context, request: Entity) -> Values:
+async def update_features(
+    broker: Broker, context: Context, request: UpdateFeaturesRequest
+) -> UpdateFeaturesResponse:
     """Accept the current feature levels, and reject all others."""
     del broker
     try:
@@ -117,11 +128,15 @@ async def update_features(broker: Broker, context: Context, request: Entity) -> 
             _check_feature(update.feature, update.max_version_level)
     except (ItemError, TidingsError) as refusal:
         return {**error_fields(refusal), "results": []}
-    done = [{"feature": update.feature, **_DONE} for update in request.feature_updates]
-    return {**_DONE, "results": done}
+    done: list[UpdateFeaturesResponseResult] = [
+        {"feature": update.feature, **NO_ERROR} for update in request.feature_updates
+    ]
+    return {**NO_ERROR, "results": done}
 
 
-async def unregister_broker(broker: Broker, context: Context, request: Entity) -> Values:
+async def unregister_broker(
+    broker: Broker, context: Context, request: UnregisterBrokerRequest
+) -> UnregisterBrokerResponse:
     """Remove the registration of a broker that is permanently gone."""
     node_id = request.broker_id
     try:
@@ -135,7 +150,7 @@ async def unregister_broker(broker: Broker, context: Context, request: Entity) -
         await broker.brokers.unregister(node_id)
     except REFUSALS as refusal:
         return error_fields(refusal)
-    return _DONE
+    return NO_ERROR
 
 
 def _check_feature(name: str, level: int) -> None:

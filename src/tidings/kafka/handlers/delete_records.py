@@ -6,7 +6,7 @@ v2 is the first flexible version; nothing else has changed.
 import asyncio
 from functools import partial
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -16,8 +16,15 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.errors import code_of
 from tidings.kafka.handlers.concurrency import together
 from tidings.kafka.security.rights import DELETE_TOPIC
-from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        DeleteRecordsRequest,
+        DeleteRecordsRequestPartition,
+        DeleteRecordsResponse,
+        DeleteRecordsResponsePartition,
+    )
 
 TO_HIGH_WATERMARK = -1
 """The special offset that means the high watermark, and so deletes all records."""
@@ -31,7 +38,9 @@ Kafka applies the client's timeout only to the wait for followers, so clients ma
 _NO_OFFSET = -1
 
 
-async def delete_records(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def delete_records(
+    broker: Broker, context: Context, request: DeleteRecordsRequest
+) -> DeleteRecordsResponse:
     """Delete the records below an offset, for each partition of the request."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + max(request.timeout.total_seconds(), TIMEOUT_S_MIN)
@@ -65,8 +74,8 @@ async def _answer(
     context: Context,
     deadline: float,
     outage: ErrorCode,
-    requested: tuple[str, Entity],
-) -> dict[str, Any]:
+    requested: tuple[str, DeleteRecordsRequestPartition],
+) -> DeleteRecordsResponsePartition:
     topic, partition = requested
     name = TopicPartition(topic, partition.partition_index)
     if not context.allows(DELETE_TOPIC, topic):
@@ -85,8 +94,8 @@ async def _answer(
 
 
 def _answered(
-    partition: Entity, error_code: ErrorCode, low_watermark: int = _NO_OFFSET
-) -> dict[str, Any]:
+    partition: DeleteRecordsRequestPartition, error_code: ErrorCode, low_watermark: int = _NO_OFFSET
+) -> DeleteRecordsResponsePartition:
     return {
         "partition_index": partition.partition_index,
         "low_watermark": low_watermark,

@@ -4,7 +4,7 @@ v1 adds transactional ids, and v4 batches of keys. v6 adds share coordinators, w
 own brokers need.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -12,8 +12,21 @@ from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.refusal import error_fields, lacking
 from tidings.kafka.known_brokers import group_key, preferred_broker, transaction_key
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from typing_extensions import TypedDict
+
+    from tidings.kafka.messages import FindCoordinatorRequest, FindCoordinatorResponse
+
+    class _Coordinator(TypedDict, total=False, closed=True):
+        """The whole response before v4, and the result for one key from then on."""
+
+        error_code: ErrorCode
+        error_message: str | None
+        node_id: int
+        host: str
+        port: int
+
 
 _GROUP, _TRANSACTION = 0, 1
 _KEY_OF = {_GROUP: group_key, _TRANSACTION: transaction_key}
@@ -22,23 +35,25 @@ _RIGHT_OF = {_GROUP: DESCRIBE_GROUP, _TRANSACTION: DESCRIBE_TRANSACTIONAL_ID}
 
 _MANY_KEYS_FROM = 4
 
-_NO_COORDINATOR: dict[str, Any] = {"node_id": -1, "host": "", "port": -1}
+_NO_COORDINATOR: _Coordinator = {"node_id": -1, "host": "", "port": -1}
 
 
-async def find_coordinator(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def find_coordinator(
+    broker: Broker, context: Context, request: FindCoordinatorRequest
+) -> FindCoordinatorResponse:
     """Return the coordinator of each requested key."""
-    key_type = field(request, "key_type", default=_GROUP)
+    key_type = getattr(request, "key_type", _GROUP)
     if context.api_version < _MANY_KEYS_FROM:
-        return _coordinator(broker, context, key_type, request.key)
+        return _coordinator(broker, context, key_type, getattr(request, "key", ""))
     return {
         "coordinators": (
             {"key": key, **_coordinator(broker, context, key_type, key)}
-            for key in request.coordinator_keys
+            for key in getattr(request, "coordinator_keys", ())
         )
     }
 
 
-def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> dict[str, Any]:
+def _coordinator(broker: Broker, context: Context, key_type: int, key: str) -> _Coordinator:
     if key_type in _KEY_OF:
         right = _RIGHT_OF[key_type]
         if not context.allows(right, key):

@@ -14,9 +14,9 @@ DeleteGroups
     v3  an error message for each group; always null here
 """
 
-from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from itertools import starmap
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -50,9 +50,25 @@ from tidings.kafka.security.rights import (
 )
 from tidings.pacing import Pace
 from tidings.protocol.security.acls import ResourceType
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.share_documents import forget_partitions
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ConsumerGroupDescribeRequest,
+        ConsumerGroupDescribeResponseGroup,
+        DeleteGroupsRequest,
+        DeleteGroupsResponse,
+        DescribeGroupsRequest,
+        DescribeGroupsResponse,
+        DescribeGroupsResponseGroup,
+        DescribeGroupsResponseMember,
+        ListGroupsRequest,
+        ListGroupsResponse,
+        ListGroupsResponseGroup,
+        ShareGroupDescribeRequest,
+        StreamsGroupDescribeRequest,
+        StreamsGroupDescribeResponseGroup,
+    )
 
 _TYPES = {
     GroupDocument: "classic",
@@ -78,42 +94,44 @@ _OLDER_STATES = {
 _OPERATIONS_NOT_REQUESTED = -(2**31)
 
 
-async def with_operations(
-    context: Context,
-    request: Entity,
-    described: Iterable[dict[str, Any]] | AsyncIterable[dict[str, Any]],
-) -> AsyncIterator[dict[str, Any]]:
-    """Add the client's authorized operations to each group description, if they were requested."""
-    if isinstance(described, AsyncIterable):
-        async for group in described:
-            yield _with_operations(context, request, group)
-    else:
-        for group in described:
-            yield _with_operations(context, request, group)
+type _DescribeRequest = (
+    ConsumerGroupDescribeRequest
+    | DescribeGroupsRequest
+    | ShareGroupDescribeRequest
+    | StreamsGroupDescribeRequest
+)
+type _DescribedGroup = (
+    ConsumerGroupDescribeResponseGroup
+    | DescribeGroupsResponseGroup
+    | StreamsGroupDescribeResponseGroup
+)
 
 
-def _with_operations(context: Context, request: Entity, group: dict[str, Any]) -> dict[str, Any]:
-    operations = _OPERATIONS_NOT_REQUESTED
-    if group["error_code"] == ErrorCode.none and field(
-        request, "include_authorized_operations", default=False
+def group_operations(context: Context, request: _DescribeRequest, group: _DescribedGroup) -> int:
+    """Return the client's authorized operations on a described group, if they were requested."""
+    if group["error_code"] == ErrorCode.none and getattr(
+        request, "include_authorized_operations", False
     ):
-        operations = context.authorizer.operations(
-            context.client, ResourceType.GROUP, group["group_id"]
-        )
-    return {**group, "authorized_operations": operations}
+        return context.authorizer.operations(context.client, ResourceType.GROUP, group["group_id"])
+    return _OPERATIONS_NOT_REQUESTED
 
 
-async def describe_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def describe_groups(
+    broker: Broker, context: Context, request: DescribeGroupsRequest
+) -> DescribeGroupsResponse:
     """Describe groups with their members."""
+    groups = (
+        await _describe(broker, context, group_id) for group_id in dict.fromkeys(request.groups)
+    )
     return {
         "groups": (
-            _with_operations(context, request, await _describe(broker, context, group_id))
-            for group_id in dict.fromkeys(request.groups)
+            {**group, "authorized_operations": group_operations(context, request, group)}
+            async for group in groups
         )
     }
 
 
-async def _describe(broker: Broker, context: Context, group_id: str) -> dict[str, Any]:
+async def _describe(broker: Broker, context: Context, group_id: str) -> DescribeGroupsResponseGroup:
     if not context.allows(DESCRIBE_GROUP, group_id):
         return _undescribed(group_id, DESCRIBE_GROUP.refusal, None)
     try:
@@ -173,7 +191,9 @@ def _topic_names(names: Mapping[bytes, str], document: SubscribedGroupDocument) 
     return topics
 
 
-def _described(group_id: str, state: GroupState, document: GroupDocument) -> dict[str, Any]:
+def _described(
+    group_id: str, state: GroupState, document: GroupDocument
+) -> DescribeGroupsResponseGroup:
     is_stable = state is GroupState.STABLE
     return {
         "error_code": ErrorCode.none,
@@ -186,7 +206,9 @@ def _described(group_id: str, state: GroupState, document: GroupDocument) -> dic
     }
 
 
-def _member(document: GroupDocument, member: MemberDocument, *, is_stable: bool) -> dict[str, Any]:
+def _member(
+    document: GroupDocument, member: MemberDocument, *, is_stable: bool
+) -> DescribeGroupsResponseMember:
     metadata = [
         protocol.metadata for protocol in member.protocols if protocol.name == document.protocol
     ]
@@ -200,7 +222,7 @@ def _member(document: GroupDocument, member: MemberDocument, *, is_stable: bool)
     }
 
 
-def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> dict[str, Any]:
+def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> DescribeGroupsResponseGroup:
     return {
         "error_code": code,
         "error_message": text,
@@ -212,14 +234,16 @@ def _undescribed(group_id: str, code: ErrorCode, text: str | None) -> dict[str, 
     }
 
 
-async def list_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def list_groups(
+    broker: Broker, context: Context, request: ListGroupsRequest
+) -> ListGroupsResponse:
     """List the groups that this broker coordinates.
 
     If the client queries only this broker, list all groups.
     """
     shows_all = context.allows_silently(DESCRIBE_CLUSTER)
-    states = _filter_of(request, "states_filter")
-    types = _filter_of(request, "types_filter")
+    states = [state.lower() for state in getattr(request, "states_filter", ())]
+    types = [kind.lower() for kind in getattr(request, "types_filter", ())]
     try:
         descriptions = await broker.coordinator.list_groups(with_others=context.is_only_asked)
     except TidingsError as error:
@@ -236,7 +260,7 @@ async def list_groups(broker: Broker, context: Context, request: Entity) -> dict
     }
 
 
-def _listed(group_id: str, description: Description) -> dict[str, str]:
+def _listed(group_id: str, description: Description) -> ListGroupsResponseGroup:
     state, document = description
     return {
         "group_id": group_id,
@@ -248,12 +272,9 @@ def _listed(group_id: str, description: Description) -> dict[str, str]:
     }
 
 
-def _filter_of(request: Entity, name: str) -> list[str]:
-    values: Sequence[str] = field(request, name, default=())
-    return [value.lower() for value in values]
-
-
-async def delete_groups(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def delete_groups(
+    broker: Broker, context: Context, request: DeleteGroupsRequest
+) -> DeleteGroupsResponse:
     """Delete groups that have no members, with their committed offsets."""
     codes: dict[str, ErrorCode] = {}
     deleted: set[str] = set()

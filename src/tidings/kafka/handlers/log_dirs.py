@@ -9,7 +9,7 @@ AlterReplicaLogDirs v1 to v2 accepts only moves to the current log dir.
 """
 
 from collections.abc import AsyncIterator, Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -19,18 +19,27 @@ from tidings.kafka.handlers.metadata import partition_row
 from tidings.kafka.known_brokers import broker_count
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
 from tidings.pacing import Pace, slices
-from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterReplicaLogDirsRequest,
+        AlterReplicaLogDirsResponse,
+        DescribeLogDirsRequest,
+        DescribeLogDirsResponse,
+        DescribeLogDirsResponsePartition,
+        DescribeLogDirsResponseTopic,
+    )
 
 LOG_DIR = "tidings"
 """A placeholder name for the log dir, since clients do not need the real path."""
 
 _UNKNOWN = -1
 
-Values = dict[str, Any]
 
-
-async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -> Values:
+async def describe_log_dirs(
+    broker: Broker, context: Context, request: DescribeLogDirsRequest
+) -> DescribeLogDirsResponse:
     """Return the sizes of the partitions for which Metadata lists this broker as a replica."""
     if not context.allows(DESCRIBE_CLUSTER):
         return {"error_code": DESCRIBE_CLUSTER.refusal, "results": []}
@@ -49,7 +58,9 @@ async def describe_log_dirs(broker: Broker, context: Context, request: Entity) -
     }
 
 
-async def alter_replica_log_dirs(broker: Broker, context: Context, request: Entity) -> Values:
+async def alter_replica_log_dirs(
+    broker: Broker, context: Context, request: AlterReplicaLogDirsRequest
+) -> AlterReplicaLogDirsResponse:
     """Accept moves to the only log dir, and reject all others."""
     is_allowed = context.allows(ALTER_CLUSTER)
     await broker.log.barrier()
@@ -81,7 +92,9 @@ def _move(broker: Broker, path: str, topic: str, partition: int) -> ErrorCode:
     return ErrorCode.none
 
 
-async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIterator[Values]:
+async def _topics(
+    broker: Broker, context: Context, request: DescribeLogDirsRequest
+) -> AsyncIterator[DescribeLogDirsResponseTopic]:
     topics = broker.log.state.topics
     requested: Iterable[tuple[str, Iterable[int] | None]] = (
         ((name, None) for name in sorted(topics))
@@ -102,7 +115,7 @@ async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIte
             yield _topic(broker, name, partitions)
 
 
-def _topic(broker: Broker, name: str, partitions: list[int]) -> Values:
+def _topic(broker: Broker, name: str, partitions: list[int]) -> DescribeLogDirsResponseTopic:
     return {"name": name, "partitions": (_partition(broker, name, index) for index in partitions)}
 
 
@@ -117,7 +130,7 @@ def _is_replica(broker: Broker, context: Context, name: str, topic: Topic, index
     return broker.settings.node_id in replicas
 
 
-def _partition(broker: Broker, topic: str, index: int) -> Values:
+def _partition(broker: Broker, topic: str, index: int) -> DescribeLogDirsResponsePartition:
     partition = broker.log.state.partitions.get(TopicPartition(topic, index))
     return {
         "partition_index": index,

@@ -16,7 +16,7 @@ import asyncio
 import logging
 import uuid
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -37,12 +37,19 @@ from tidings.kafka.state.assignments import DOCUMENTS
 from tidings.pacing import slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
 from tidings.protocol.security.acls import ResourceType
-from tidings.protocol.wire.codec import encode_item_paced, field
+from tidings.protocol.wire.codec import encode_item_paced
 from tidings.protocol.wire.paced_encoding import EncodingPace
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import replication_factor
 from tidings.topics.creation import create_topic
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, CollidingName, name_refusal
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        MetadataRequest,
+        MetadataResponse,
+        MetadataResponsePartition,
+        MetadataResponseTopic,
+    )
 
 logger = logging.getLogger(__name__)
 
@@ -50,18 +57,22 @@ OPERATIONS_NOT_REQUESTED = -(2**31)
 """The sentinel value for authorized operations that the client did not request."""
 
 
-TopicRow = dict[str, Any] | bytes
+type TopicRow = MetadataResponseTopic | bytes
 """A topic in the response, possibly already encoded."""
 
 
-async def metadata(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def metadata(broker: Broker, context: Context, request: MetadataRequest) -> MetadataResponse:
     """Describe the requested topics, or all topics. Missing topics are created if allowed."""
-    # A client that has lost a leader sends many of these, ahead of its Produce requests.
+    # A client that has lost a leader sends many Metadata requests ahead of its Produce requests,
+    # so they wait for a slow store only if they name an unknown topic.
     if not broker.is_store_slow or await _names_unknown_topic(broker, request):
         await broker.catch_up()
-    wants_cluster = field(request, "include_cluster_authorized_operations", default=False)
+    wants_cluster = getattr(request, "include_cluster_authorized_operations", False)
     return {
-        "brokers": [node._asdict() for node in broker.brokers.live(context.listener)],
+        "brokers": [
+            {"node_id": node.node_id, "host": node.host, "port": node.port, "rack": node.rack}
+            for node in broker.brokers.live(context.listener)
+        ],
         "cluster_id": broker.cluster_id,
         "controller_id": broker.controller_id,
         "topics": _topics(broker, context, request),
@@ -71,7 +82,7 @@ async def metadata(broker: Broker, context: Context, request: Entity) -> dict[st
     }
 
 
-async def _names_unknown_topic(broker: Broker, request: Entity) -> bool:
+async def _names_unknown_topic(broker: Broker, request: MetadataRequest) -> bool:
     async for chunk in slices(request.topics or ()):
         if any(topic.name not in broker.log.state.topics for topic in chunk):
             return True
@@ -103,21 +114,21 @@ async def _near_brokers(broker: Broker, context: Context) -> tuple[int, ...]:
     return broker.zones.brokers_in(zone, broker.brokers.live(context.listener))
 
 
-async def _topics(broker: Broker, context: Context, request: Entity) -> AsyncIterator[TopicRow]:
+async def _topics(
+    broker: Broker, context: Context, request: MetadataRequest
+) -> AsyncIterator[TopicRow]:
     topics = _Topics(broker, context, request, await _near_brokers(broker, context))
     if request.topics is None or (context.api_version == 0 and not request.topics):
-        for name in sorted(broker.log.state.topics):
-            # It may have been deleted since.
-            stored = broker.log.state.topics.get(name)
-            if stored is not None and context.allows_silently(DESCRIBE_TOPIC, name):
-                yield await topics.row(name, stored)
+        for existing in sorted(broker.log.state.topics):
+            # The topic may have been deleted while an earlier one was encoded.
+            stored = broker.log.state.topics.get(existing)
+            if stored is not None and context.allows_silently(DESCRIBE_TOPIC, existing):
+                yield await topics.row(existing, stored)
         return
     # A topic that is requested twice is returned once.
-    requested: dict[tuple[Any, Any], None] = {}
+    requested: dict[tuple[str | None, uuid.UUID | None], None] = {}
     async for chunk in slices(request.topics):
-        requested.update(
-            {(topic.name, field(topic, "topic_id", default=None)): None for topic in chunk}
-        )
+        requested.update({(topic.name, getattr(topic, "topic_id", None)): None for topic in chunk})
     for name, topic_id in requested:
         # Java consumers with a pattern subscription send an empty name along with the id.
         if name is None or topic_id is not None:
@@ -130,18 +141,16 @@ class _Topics:
     """Builds the topic entries of one Metadata response."""
 
     def __init__(
-        self, broker: Broker, context: Context, request: Entity, near_ids: tuple[int, ...]
+        self, broker: Broker, context: Context, request: MetadataRequest, near_ids: tuple[int, ...]
     ) -> None:
         self._broker = broker
         self._near_ids = near_ids
         self._context = context
         self._leader_epoch = _leader_epoch(broker, context)
-        self._may_create = broker.configs.auto_create_topics and field(
-            request, "allow_auto_topic_creation", default=True
+        self._may_create = broker.configs.auto_create_topics and getattr(
+            request, "allow_auto_topic_creation", True
         )
-        self._wants_operations = field(
-            request, "include_topic_authorized_operations", default=False
-        )
+        self._wants_operations = getattr(request, "include_topic_authorized_operations", False)
         self._pace = EncodingPace()
         self._known = broker.encoded_topics.seen_from(self._view())
 
@@ -149,11 +158,11 @@ class _Topics:
         """Return the response entry for an existing topic that the client may describe."""
         if self._wants_operations:
             operations = topic_operations(self._context, name)
-            return {**self._values(name, topic), **_operations(operations)}
+            return self._values(name, topic, operations)
         cached = self._known.get(name)
         if cached is not None and cached[0] is topic:
             return cached[1]
-        values = {**self._values(name, topic), **_operations(OPERATIONS_NOT_REQUESTED)}
+        values = self._values(name, topic, OPERATIONS_NOT_REQUESTED)
         # The view may have changed since the request began, and may change meanwhile.
         view, version = self._view(), self._context.api_version
         data = await encode_item_paced("metadata", version, "topics", values, self._pace)
@@ -177,17 +186,20 @@ class _Topics:
             state.shared.version_of(DOCUMENTS),
         )
 
-    def _values(self, name: str, topic: Topic) -> dict[str, Any]:
+    def _values(self, name: str, topic: Topic, operations: int) -> MetadataResponseTopic:
         return {
             "error_code": ErrorCode.none,
             "name": name,
             "topic_id": topic.topic_id,
             "is_internal": name in INTERNAL_TOPICS,
+            "topic_authorized_operations": operations,
             "partitions": (
-                partition_row(
-                    self._broker, self._context, name, topic, partition, near_ids=self._near_ids
-                )
-                | {"leader_epoch": self._leader_epoch}
+                {
+                    **partition_row(
+                        self._broker, self._context, name, topic, partition, near_ids=self._near_ids
+                    ),
+                    "leader_epoch": self._leader_epoch,
+                }
                 for partition in range(topic.partition_count)
             ),
         }
@@ -231,18 +243,14 @@ class _Topics:
         return await self.row(name, topic)
 
 
-def _operations(operations: int) -> dict[str, int]:
-    return {"topic_authorized_operations": operations}
-
-
 def _missing(
     code: ErrorCode, name: str | None, topic_id: uuid.UUID | None = None
-) -> dict[str, Any]:
+) -> MetadataResponseTopic:
     return {
         "error_code": code,
         "name": name,
         "topic_id": topic_id,
-        **_operations(OPERATIONS_NOT_REQUESTED),
+        "topic_authorized_operations": OPERATIONS_NOT_REQUESTED,
     }
 
 
@@ -278,7 +286,7 @@ def partition_row(
     partition: int,
     *,
     near_ids: tuple[int, ...] = (),
-) -> dict[str, Any]:
+) -> MetadataResponsePartition:
     """Describe a partition's leader and replicas, for Metadata and DescribeTopicPartitions.
 
     The leader is one of `near_ids`, unless a manual assignment has none of them.

@@ -6,7 +6,7 @@ detect a truncation.
     v3  the replica id of a follower (Tidings has no followers)
 """
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -18,15 +18,22 @@ from tidings.kafka.errors import code_of
 from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import CLUSTER_ACTION, DESCRIBE_TOPIC
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
-from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        OffsetForLeaderEpochRequest,
+        OffsetForLeaderEpochRequestPartition,
+        OffsetForLeaderEpochResponse,
+        OffsetForLeaderEpochResponsePartition,
+    )
 
 _NO_OFFSET = -1
 
 
 async def offset_for_leader_epoch(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: OffsetForLeaderEpochRequest
+) -> OffsetForLeaderEpochResponse:
     """Return the end offset of an epoch for each partition of the request."""
     # As in Kafka, CLUSTER_ACTION suffices, because brokers send each other this request.
     is_broker = context.allows_silently(CLUSTER_ACTION)
@@ -60,7 +67,9 @@ async def _barrier(log: Log) -> ErrorCode:
     return ErrorCode.none
 
 
-def _answer(state: State, topic: str, partition: Entity, failure: ErrorCode) -> dict[str, Any]:
+def _answer(
+    state: State, topic: str, partition: OffsetForLeaderEpochRequestPartition, failure: ErrorCode
+) -> OffsetForLeaderEpochResponsePartition:
     name = TopicPartition(topic, partition.partition)
     error_code = failure or check_leader_epoch(partition.current_leader_epoch)
     if not state.has_partition(name):

@@ -27,7 +27,7 @@ from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from itertools import groupby
 from operator import attrgetter
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -48,9 +48,28 @@ from tidings.kafka.security.rights import (
 )
 from tidings.kafka.state.fast_paths import GROUP_CONFIGS_OF_BURSTS
 from tidings.pacing import Pace, slices
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        OffsetCommitRequest,
+        OffsetCommitRequestPartition,
+        OffsetCommitRequestTopic,
+        OffsetCommitResponse,
+        OffsetCommitResponseTopic,
+        OffsetDeleteRequest,
+        OffsetDeleteResponse,
+        OffsetFetchRequest,
+        OffsetFetchRequestGroup,
+        OffsetFetchRequestGroupTopic,
+        OffsetFetchRequestTopic,
+        OffsetFetchResponse,
+        OffsetFetchResponseGroup,
+        OffsetFetchResponsePartition,
+        TxnOffsetCommitRequest,
+        TxnOffsetCommitRequestPartition,
+        TxnOffsetCommitRequestTopic,
+    )
 
 METADATA_CHARACTERS_MAX = 4096
 """The maximum length of a committed offset's metadata. Despite its name, Kafka's
@@ -60,7 +79,11 @@ offset.metadata.max.bytes counts the UTF-16 code units of a Java string.
 BURST_VERSION_MAX = 10
 """The highest OffsetCommit version whose fields `_shape_of` knows."""
 
-NO_OFFSET = {"committed_offset": -1, "committed_leader_epoch": -1, "metadata": ""}
+NO_OFFSET: OffsetFetchResponsePartition = {
+    "committed_offset": -1,
+    "committed_leader_epoch": -1,
+    "metadata": "",
+}
 """The response fields for a partition without a committed offset."""
 
 _MILLISECOND = timedelta(milliseconds=1)
@@ -71,16 +94,27 @@ _BEFORE_EPOCHS = {
 }
 """Replacement error codes for clients that predate member epochs."""
 
-Codes = dict[TopicPartition, ErrorCode]
+type Codes = dict[TopicPartition, ErrorCode]
+
+type _CommitRequest = OffsetCommitRequest | TxnOffsetCommitRequest
+type _CommittedTopic = OffsetCommitRequestTopic | TxnOffsetCommitRequestTopic
+type _CommittedPartition = OffsetCommitRequestPartition | TxnOffsetCommitRequestPartition
+
+type _FetchedGroup = OffsetFetchRequest | OffsetFetchRequestGroup
+"""Before v8, the fields of the only group are at the top level of the request."""
+type _TopicOffsets = tuple[str, uuid.UUID | bytes | None, Iterator[OffsetFetchResponsePartition]]
+"""The name, the id and the partitions of a topic in an OffsetFetch response."""
+type _GroupOffsets = tuple[ErrorCode, Iterator[_TopicOffsets]]
+type _FetchedTopic = OffsetFetchRequestTopic | OffsetFetchRequestGroupTopic
 
 
 # Topics by name or by id ------------------------------------------------------------------------
 
 
-def _name_of(broker: Broker, topic: Entity) -> str | None:
+def _name_of(broker: Broker, topic: _CommittedTopic | _FetchedTopic) -> str | None:
     """Resolve a topic's name or id to its name. Return None for an unknown id."""
-    topic_id: uuid.UUID | None = getattr(topic, "topic_id", None)
-    name: str | None = getattr(topic, "name", None)
+    topic_id = getattr(topic, "topic_id", None)
+    name = getattr(topic, "name", None)
     if name is None and topic_id is not None:
         name = broker.log.state.topic_ids.get(topic_id.bytes)
     return name
@@ -89,37 +123,39 @@ def _name_of(broker: Broker, topic: Entity) -> str | None:
 # Committing -------------------------------------------------------------------------------------
 
 
-async def offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def offset_commit(
+    broker: Broker, context: Context, request: OffsetCommitRequest
+) -> OffsetCommitResponse:
     """Commit offsets."""
     (response,) = await _commit_for_member(broker, context, [request], Pace())
     return response
 
 
 async def offset_commits(
-    broker: Broker, context: Context, requests: Sequence[Entity]
-) -> list[dict[str, Any]]:
+    broker: Broker, context: Context, requests: Sequence[OffsetCommitRequest]
+) -> list[OffsetCommitResponse]:
     """Handle a burst of OffsetCommit requests, with the same effect as handling them sequentially.
 
     A commit is skipped if a later commit differs only in its offsets. Both then get the same
     response.
     """
     shapes = [_shape_of(request) for request in requests]
-    latest: dict[Hashable, Entity] = {}
+    latest: dict[Hashable, OffsetCommitRequest] = {}
     for shape, request in zip(shapes, requests, strict=True):
-        # Reinsert it, because the order of the last occurrences counts.
+        # The entry is removed first, so that the commits are in the order of their last occurrence.
         latest.pop(shape, None)
         latest[shape] = request
     pace = Pace()
     if not _may_merge(broker, context, latest.values()):
         return [await offset_commit(broker, context, item) async for item in pace.over(requests)]
-    responses: list[dict[str, Any]] = []
+    responses: list[OffsetCommitResponse] = []
     for _, of_member in groupby(latest.values(), _member_of):
         responses += await _commit_for_member(broker, context, list(of_member), pace)
     by_shape = dict(zip(latest, responses, strict=True))
     return [by_shape[shape] for shape in shapes]
 
 
-def _may_merge(broker: Broker, context: Context, requests: Collection[Entity]) -> bool:
+def _may_merge(broker: Broker, context: Context, requests: Collection[OffsetCommitRequest]) -> bool:
     """Whether bursts handle the version and all configs concerned; see `fast_paths`."""
     groups = {request.group_id for request in requests}
     names = {_name_of(broker, topic) for request in requests for topic in request.topics}
@@ -131,7 +167,7 @@ def _may_merge(broker: Broker, context: Context, requests: Collection[Entity]) -
     )
 
 
-def _member_of(request: Entity) -> Hashable:
+def _member_of(request: OffsetCommitRequest) -> Hashable:
     """Return the fields that commits must share to be merged into one operation."""
     return (
         request.group_id,
@@ -142,7 +178,7 @@ def _member_of(request: Entity) -> Hashable:
     )
 
 
-def _shape_of(request: Entity) -> Hashable:
+def _shape_of(request: OffsetCommitRequest) -> Hashable:
     """Return a key made of all the request fields that affect the response."""
     shape = [_member_of(request)]
     for topic in request.topics:
@@ -153,8 +189,8 @@ def _shape_of(request: Entity) -> Hashable:
 
 
 async def _commit_for_member(
-    broker: Broker, context: Context, requests: Sequence[Entity], pace: Pace
-) -> list[dict[str, Any]]:
+    broker: Broker, context: Context, requests: Sequence[OffsetCommitRequest], pace: Pace
+) -> list[OffsetCommitResponse]:
     """Handle commit requests that all have the same group, member and generation."""
     first = requests[0]
     refusal = None if context.allows(READ_GROUP, first.group_id) else READ_GROUP.refusal
@@ -187,7 +223,7 @@ class OffsetsToCommit(msgspec.Struct, frozen=True):
 
 
 async def offsets_to_commit(
-    broker: Broker, context: Context, request: Entity, refusal: ErrorCode | None
+    broker: Broker, context: Context, request: _CommitRequest, refusal: ErrorCode | None
 ) -> OffsetsToCommit:
     """Parse and validate the partitions of an offset commit request.
 
@@ -209,7 +245,9 @@ async def offsets_to_commit(
     return result
 
 
-def _partitions_of(broker: Broker, request: Entity) -> Iterator[tuple[TopicPartition, Entity]]:
+def _partitions_of(
+    broker: Broker, request: _CommitRequest
+) -> Iterator[tuple[TopicPartition, _CommittedPartition]]:
     for topic in request.topics:
         topic_name = _name_of(broker, topic)
         if topic_name is not None:
@@ -217,7 +255,9 @@ def _partitions_of(broker: Broker, request: Entity) -> Iterator[tuple[TopicParti
                 yield TopicPartition(topic_name, partition.partition_index), partition
 
 
-def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> ErrorCode:
+def _check_commit(
+    broker: Broker, name: TopicPartition, partition: _CommittedPartition
+) -> ErrorCode:
     if not broker.log.state.has_partition(name):
         return ErrorCode.unknown_topic_or_partition
     metadata = partition.committed_metadata
@@ -227,7 +267,7 @@ def _check_commit(broker: Broker, name: TopicPartition, partition: Entity) -> Er
 
 
 async def _commit_in_order(
-    broker: Broker, request: Entity, commits: Sequence[OffsetsToCommit]
+    broker: Broker, request: OffsetCommitRequest, commits: Sequence[OffsetsToCommit]
 ) -> list[ErrorCode]:
     """Apply one member's commits in order, merging them into one operation if possible."""
     if len(commits) > 1:
@@ -244,10 +284,12 @@ async def _commit_in_order(
     return [await _commit(broker, request, commit) for commit in commits]
 
 
-async def _commit(broker: Broker, request: Entity, commit: OffsetsToCommit) -> ErrorCode:
+async def _commit(
+    broker: Broker, request: OffsetCommitRequest, commit: OffsetsToCommit
+) -> ErrorCode:
     if not commit.offsets:
         return ErrorCode.none
-    retention: timedelta | None = getattr(request, "retention_time", None)
+    retention = getattr(request, "retention_time", None)
     try:
         refusal = await broker.coordinator.commit(
             request.group_id,
@@ -263,17 +305,19 @@ async def _commit(broker: Broker, request: Entity, commit: OffsetsToCommit) -> E
 
 
 def commit_results(
-    broker: Broker, request: Entity, refused: Codes, code: ErrorCode
-) -> Iterator[dict[str, Any]]:
+    broker: Broker, request: _CommitRequest, refused: Codes, code: ErrorCode
+) -> Iterator[OffsetCommitResponseTopic]:
     """Yield the response for each topic. Partitions that were not refused get `code`."""
     return (_topic_result(broker, topic, refused, code) for topic in request.topics)
 
 
-def _topic_result(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode) -> dict[str, Any]:
+def _topic_result(
+    broker: Broker, topic: _CommittedTopic, refused: Codes, code: ErrorCode
+) -> OffsetCommitResponseTopic:
     topic_name = _name_of(broker, topic)
     return {
-        "name": topic_name,
-        "topic_id": field(topic, "topic_id", None),
+        "name": topic_name or "",
+        "topic_id": getattr(topic, "topic_id", None),
         "partitions": (
             {
                 "partition_index": partition.partition_index,
@@ -289,100 +333,123 @@ def _topic_result(broker: Broker, topic: Entity, refused: Codes, code: ErrorCode
 # Fetching ---------------------------------------------------------------------------------------
 
 
-async def offset_fetch(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def offset_fetch(
+    broker: Broker, context: Context, request: OffsetFetchRequest
+) -> OffsetFetchResponse:
     """Return the committed offsets of one group or several."""
     try:
         await broker.log.barrier()
     except Unavailable as error:
         return _not_fetched(context, request, code_of_failure(error))
+    must_be_stable = getattr(request, "require_stable", False)
     if context.api_version >= 8:
         return {
             "groups": (
-                _fetch(broker, context, group, must_be_stable=request.require_stable)
-                if (code := await _check_member(broker, group)) is ErrorCode.none
-                else _failed(context, group, code)
-                for group in request.groups
+                _group(
+                    group,
+                    _fetch(broker, context, group, must_be_stable=must_be_stable)
+                    if (code := await _check_member(broker, group)) is ErrorCode.none
+                    else _failed(context, group, code),
+                )
+                for group in getattr(request, "groups", ())
             )
         }
-    must_be_stable = field(request, "require_stable", default=False)
-    return _fetch(broker, context, request, must_be_stable=must_be_stable)
+    return _only_group(_fetch(broker, context, request, must_be_stable=must_be_stable))
 
 
-async def _check_member(broker: Broker, group: Entity) -> ErrorCode:
+def _group(requested: OffsetFetchRequestGroup, offsets: _GroupOffsets) -> OffsetFetchResponseGroup:
+    code, topics = offsets
+    return {
+        "group_id": requested.group_id,
+        "error_code": code,
+        "topics": (
+            {"name": name, "topic_id": topic_id, "partitions": partitions}
+            for name, topic_id, partitions in topics
+        ),
+    }
+
+
+def _only_group(offsets: _GroupOffsets) -> OffsetFetchResponse:
+    """Return the response for a version before v8, which has no array of groups."""
+    code, topics = offsets
+    return {
+        "error_code": code,
+        "topics": ({"name": name, "partitions": partitions} for name, _, partitions in topics),
+    }
+
+
+async def _check_member(broker: Broker, group: OffsetFetchRequestGroup) -> ErrorCode:
     """Validate the request's member id and epoch, if it includes them."""
-    member_id: str | None = field(group, "member_id", None)
+    member_id = getattr(group, "member_id", None)
     if member_id is None:
         return ErrorCode.none
     try:
         refusal = await broker.coordinator.check_fetch(
-            group.group_id, member_id, group.member_epoch
+            group.group_id, member_id, getattr(group, "member_epoch", -1)
         )
     except TidingsError as error:
         return code_of_failure(error)
     return code_of_refusal(refusal)
 
 
-def _not_fetched(context: Context, request: Entity, code: ErrorCode) -> dict[str, Any]:
+def _not_fetched(
+    context: Context, request: OffsetFetchRequest, code: ErrorCode
+) -> OffsetFetchResponse:
     if context.api_version >= 8:
-        return {"groups": (_failed(context, group, code) for group in request.groups)}
-    return _failed(context, request, code)
+        groups = getattr(request, "groups", ())
+        return {"groups": (_group(group, _failed(context, group, code)) for group in groups)}
+    return _only_group(_failed(context, request, code))
 
 
-def _failed(context: Context, group: Entity, code: ErrorCode) -> dict[str, Any]:
-    """Build a group's error response. v1 has no group-level error, so each partition gets it."""
-    topics = group.topics if context.api_version < 2 else ()
-    return {
-        "group_id": group.group_id,
-        "error_code": code,
-        "topics": (
-            {
-                "name": field(topic, "name", None),
-                "topic_id": field(topic, "topic_id", None),
-                "partitions": (_offset(index, None, code) for index in topic.partition_indexes),
-            }
-            for topic in topics
-        ),
-    }
+def _failed(context: Context, group: _FetchedGroup, code: ErrorCode) -> _GroupOffsets:
+    """Return a group's error. v1 has no error code for the group, so each partition gets it."""
+    topics = getattr(group, "topics", None) if context.api_version < 2 else None
+    return code, (
+        (
+            getattr(topic, "name", ""),
+            None,
+            (_offset(index, None, code) for index in topic.partition_indexes),
+        )
+        for topic in topics or ()
+    )
 
 
 def _fetch(
-    broker: Broker, context: Context, group: Entity, *, must_be_stable: bool
-) -> dict[str, Any]:
-    if not context.allows(DESCRIBE_GROUP, group.group_id):
+    broker: Broker, context: Context, group: _FetchedGroup, *, must_be_stable: bool
+) -> _GroupOffsets:
+    group_id, requested = getattr(group, "group_id", ""), getattr(group, "topics", None)
+    if not context.allows(DESCRIBE_GROUP, group_id):
         return _failed(context, group, DESCRIBE_GROUP.refusal)
-    stored = broker.log.state.groups.get(group.group_id)
-    # Copy them: a large response is encoded in steps, and the group may commit in between.
+    stored = broker.log.state.groups.get(group_id)
+    # The offsets are copied, because the group may commit while a large response is encoded.
     committed: dict[TopicPartition, Committed | None] = {**stored.committed} if stored else {}
     if stored and must_be_stable:
         # None means that a transaction may still change the offset.
         committed |= {name: None for pending in stored.pending.values() for name in pending}
     topics = (
         _all_topics(broker, context, committed)
-        if group.topics is None
-        else (_topic_to_fetch(broker, context, topic, committed) for topic in group.topics)
+        if requested is None
+        else (_topic_to_fetch(broker, context, topic, committed) for topic in requested)
     )
-    return {"group_id": group.group_id, "error_code": ErrorCode.none, "topics": topics}
+    return ErrorCode.none, topics
 
 
 def _all_topics(
     broker: Broker, context: Context, committed: Mapping[TopicPartition, Committed | None]
-) -> Iterator[dict[str, Any]]:
+) -> Iterator[_TopicOffsets]:
     for topic, names in groupby(sorted(committed), attrgetter("topic")):
         stored = broker.log.state.topics.get(topic)
         if (stored or context.api_version < 10) and context.allows_silently(DESCRIBE_TOPIC, topic):
-            yield {
-                "name": topic,
-                "topic_id": stored.topic_id if stored else None,
-                "partitions": (_offset_of(name, committed) for name in names),
-            }
+            topic_id = stored.topic_id if stored else None
+            yield topic, topic_id, (_offset_of(name, committed) for name in names)
 
 
 def _topic_to_fetch(
     broker: Broker,
     context: Context,
-    topic: Entity,
+    topic: _FetchedTopic,
     committed: Mapping[TopicPartition, Committed | None],
-) -> dict[str, Any]:
+) -> _TopicOffsets:
     name = _name_of(broker, topic)
     if name is None:
         partitions = (
@@ -396,19 +463,21 @@ def _topic_to_fetch(
         partitions = (
             _offset_of(TopicPartition(name, index), committed) for index in topic.partition_indexes
         )
-    return {"name": name, "topic_id": field(topic, "topic_id", None), "partitions": partitions}
+    return name or "", getattr(topic, "topic_id", None), partitions
 
 
 def _offset_of(
     name: TopicPartition, committed: Mapping[TopicPartition, Committed | None]
-) -> dict[str, Any]:
+) -> OffsetFetchResponsePartition:
     commit = committed.get(name)
     is_unstable = commit is None and name in committed
     code = ErrorCode.unstable_offset_commit if is_unstable else ErrorCode.none
     return _offset(name.partition, commit, code)
 
 
-def _offset(partition: int, committed: Committed | None, code: ErrorCode) -> dict[str, Any]:
+def _offset(
+    partition: int, committed: Committed | None, code: ErrorCode
+) -> OffsetFetchResponsePartition:
     fields = NO_OFFSET
     if committed is not None:
         fields = {
@@ -422,7 +491,9 @@ def _offset(partition: int, committed: Committed | None, code: ErrorCode) -> dic
 # Deleting ---------------------------------------------------------------------------------------
 
 
-async def offset_delete(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def offset_delete(
+    broker: Broker, context: Context, request: OffsetDeleteRequest
+) -> OffsetDeleteResponse:
     """Delete committed offsets of topics that no member of the group reads."""
     if not context.allows(DELETE_GROUP, request.group_id):
         return {"error_code": DELETE_GROUP.refusal, "topics": []}
@@ -430,8 +501,12 @@ async def offset_delete(broker: Broker, context: Context, request: Entity) -> di
         return {"error_code": ErrorCode.invalid_group_id, "topics": []}
     codes: Codes = {}
     existing: list[TopicPartition] = []
-    async for chunk in slices(_partitions_of(broker, request)):
-        for name, _ in chunk:
+    async for chunk in slices(
+        TopicPartition(topic.name, partition.partition_index)
+        for topic in request.topics
+        for partition in topic.partitions
+    ):
+        for name in chunk:
             if not context.allows(READ_TOPIC, name.topic):
                 codes[name] = READ_TOPIC.refusal
             elif not broker.log.state.has_partition(name):

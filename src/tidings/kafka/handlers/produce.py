@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -49,7 +49,6 @@ from tidings.protocol.wire.produce_response import (
     ProducedTopic,
     encode,
 )
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.append_rules import (
     COMPRESSED_ON_LOOP_BYTES_MAX,
     Accepted,
@@ -60,6 +59,9 @@ from tidings.topics.append_rules import (
 )
 from tidings.topics.names import INTERNAL_TOPICS, NAME_CHARACTERS_MAX
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ProduceRequest, ProduceRequestPartitionData
 
 ACKS = (-1, 0, 1)
 """The values of `acks`: all, none, leader.
@@ -130,7 +132,7 @@ _SENDER_LEFT = Refusal(
     "the request was still waiting when its connection was closed: send it again",
 )
 
-Bind = Callable[[InTransaction], InTransaction]
+type Bind = Callable[[InTransaction], InTransaction]
 """Binds a batch to its transaction (T8)."""
 
 
@@ -138,7 +140,7 @@ class PartitionRecords(msgspec.Struct, frozen=True):
     """The records for one partition in a request."""
 
     topic: NamedTopic
-    data: Entity
+    data: ProduceRequestPartitionData
     refusal: Refusal | None
     """Why the records are rejected, regardless of their content."""
     rules: AppendRules
@@ -160,7 +162,7 @@ class _Part(NamedTuple):
     size_bytes: int
 
 
-async def produce(broker: Broker, context: Context, request: Entity) -> Encoded | None:
+async def produce(broker: Broker, context: Context, request: ProduceRequest) -> Encoded | None:
     """Append record batches, and return the body of the response. See `begin` for the errors."""
     try:
         pending = begin(broker, context, request, lambda body: body)
@@ -171,7 +173,10 @@ async def produce(broker: Broker, context: Context, request: Entity) -> Encoded 
 
 
 def begin[T](
-    broker: Broker, context: Context, request: Entity, respond: Callable[[Encoded | None], T]
+    broker: Broker,
+    context: Context,
+    request: ProduceRequest,
+    respond: Callable[[Encoded | None], T],
 ) -> PendingAppend[T]:
     """Start appending record batches; `respond` builds the response from the body.
 
@@ -204,7 +209,9 @@ def begin[T](
     return _append(broker, context, request, batches, build_response)
 
 
-async def _produce_in_parts(broker: Broker, context: Context, request: Entity) -> Encoded | None:
+async def _produce_in_parts(
+    broker: Broker, context: Context, request: ProduceRequest
+) -> Encoded | None:
     parts: list[_Part] = []
     topics: list[NamedTopic] = []
     results: list[ProducedPartition] = []
@@ -222,7 +229,7 @@ async def _produce_in_parts(broker: Broker, context: Context, request: Entity) -
 
 
 async def _append_parts(
-    broker: Broker, context: Context, request: Entity, places: Places, parts: list[_Part]
+    broker: Broker, context: Context, request: ProduceRequest, places: Places, parts: list[_Part]
 ) -> None:
     """Hold a place for each batch, then validate the batches and put them into their places.
 
@@ -294,7 +301,9 @@ async def _until_room(parts: deque[_Part]) -> None:
         await parts[0].pending.wait()
 
 
-def _sent_batches(broker: Broker, request: Entity) -> Iterator[tuple[TopicPartition, bytes]]:
+def _sent_batches(
+    broker: Broker, request: ProduceRequest
+) -> Iterator[tuple[TopicPartition, bytes]]:
     """Yield the partition and the unvalidated data of each batch in a request."""
     for topic_data in request.topic_data:
         topic = named_topic(broker.log.state, topic_data, "name")
@@ -313,7 +322,7 @@ def _producer_id_of(data: bytes) -> int | None:
     return header.producer_id if header else None
 
 
-def _binder(broker: Broker, request: Entity) -> Bind:
+def _binder(broker: Broker, request: ProduceRequest) -> Bind:
     """Return the function that binds the batches of a request that has just arrived."""
     name = request.transactional_id
     on_arrival = None if name is None else broker.log.state.transactions.by_id.get(name)
@@ -329,7 +338,7 @@ def _may_lack_partition(broker: Broker, batches: Iterable[tuple[TopicPartition, 
 def _must_catch_up(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     checked: Iterable[tuple[PartitionRecords, Accepted | Refusal]],
 ) -> bool:
     """Whether a batch's transaction may have begun without this broker knowing."""
@@ -343,7 +352,7 @@ def _must_catch_up(
 def _append[T](
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     batches: Sequence[NewBatch],
     build_response: Callable[[Sequence[BatchOutcome]], T],
     *,
@@ -389,13 +398,13 @@ def _accept_by_either_clock(
     return in_real_time if isinstance(in_real_time, Accepted) else outcome
 
 
-def _batches_per_entry(request: Entity) -> int:
+def _batches_per_entry(request: ProduceRequest) -> int:
     """Return how many batches fit one entry, where each repeats the transactional id."""
     id_bytes = len((request.transactional_id or "").encode())
     return max(1, TRANSACTIONAL_ID_BYTES_PER_ENTRY // (id_bytes + 1))
 
 
-def _check_size(request: Entity) -> None:
+def _check_size(request: ProduceRequest) -> None:
     """Raise TooSlowForLoop if the batch headers show that a request is slow to validate."""
     partitions_max = min(PARTITIONS_ON_LOOP_MAX, _batches_per_entry(request))
     partitions = compressed_bytes = 0
@@ -408,7 +417,9 @@ def _check_size(request: Entity) -> None:
                 raise TooSlowForLoop
 
 
-def _wanted(broker: Broker, context: Context, request: Entity) -> Iterator[PartitionRecords]:
+def _wanted(
+    broker: Broker, context: Context, request: ProduceRequest
+) -> Iterator[PartitionRecords]:
     """Yield the records of each partition in a request."""
     refused = _refuse_all(request)
     for topic_data in request.topic_data:
@@ -435,7 +446,9 @@ def refuse_topic(
     return _INTERNAL_TOPIC if exists and name in INTERNAL_TOPICS else None
 
 
-def note_refused(broker: Broker, topic: NamedTopic, data: Entity, turn: Turn) -> None:
+def note_refused(
+    broker: Broker, topic: NamedTopic, data: ProduceRequestPartitionData, turn: Turn
+) -> None:
     """Report a connection's rejected batch to the log, so that no later one overtakes it (R5)."""
     if header := _idempotent_header(data.records or b""):
         # Truncate the name, so that overlong topic names cannot fill memory.
@@ -446,7 +459,7 @@ def note_refused(broker: Broker, topic: NamedTopic, data: Entity, turn: Turn) ->
 def _judge_all(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     checked: Iterable[tuple[PartitionRecords, Accepted | Refusal]],
 ) -> list[Item]:
     """Return the final outcome of each batch, given the result of its topic-level validation."""
@@ -456,7 +469,7 @@ def _judge_all(
 def _judged(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     records: PartitionRecords,
     outcome: Accepted | Refusal,
 ) -> Item:
@@ -472,7 +485,7 @@ def _stamp_of(header: BatchHeader) -> ProducerStamp:
 
 
 def _refuse_batch(
-    broker: Broker, context: Context, request: Entity, header: BatchHeader
+    broker: Broker, context: Context, request: ProduceRequest, header: BatchHeader
 ) -> Refusal | None:
     """Return why a valid batch must not be queued, or None."""
     if header.is_transactional and (refusal := _refuse_transaction(context, request)):
@@ -487,7 +500,7 @@ def _refuse_batch(
     return None
 
 
-def _refuse_transaction(context: Context, request: Entity) -> Refusal | None:
+def _refuse_transaction(context: Context, request: ProduceRequest) -> Refusal | None:
     if request.transactional_id is None:
         return _NO_TRANSACTIONAL_ID
     if not context.allows(WRITE_TRANSACTIONAL_ID, request.transactional_id):
@@ -495,14 +508,16 @@ def _refuse_transaction(context: Context, request: Entity) -> Refusal | None:
     return None
 
 
-def _refuse_all(request: Entity) -> Refusal | None:
+def _refuse_all(request: ProduceRequest) -> Refusal | None:
     if request.acks not in ACKS:
         text = f"acks must be 0, 1 or -1 (all), not {request.acks}"
         return Refusal(ErrorCode.invalid_required_acks, text)
     return None
 
 
-def _claim_of(context: Context, request: Entity, header: BatchHeader) -> InTransaction | None:
+def _claim_of(
+    context: Context, request: ProduceRequest, header: BatchHeader
+) -> InTransaction | None:
     """Return the transaction that a batch names, if any."""
     if not header.is_transactional or request.transactional_id is None:
         return None
@@ -511,7 +526,7 @@ def _claim_of(context: Context, request: Entity, header: BatchHeader) -> InTrans
 
 
 def _new_batches(
-    context: Context, request: Entity, items: Iterable[Item], bind: Bind
+    context: Context, request: ProduceRequest, items: Iterable[Item], bind: Bind
 ) -> list[NewBatch]:
     """Convert the accepted items to batches for the log."""
     batches: list[NewBatch] = []
@@ -537,7 +552,7 @@ def _new_batch(item: Item, accepted: Accepted, transaction: InTransaction | None
 def _produced(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     items: Iterable[Item],
     outcomes: Iterable[BatchOutcome],
 ) -> Iterator[ProducedPartition]:
@@ -616,7 +631,7 @@ def _note_error(broker: Broker, topic: str, refused: ProducedPartition) -> Produ
 
 def _body(
     context: Context,
-    request: Entity,
+    request: ProduceRequest,
     topics: Iterable[NamedTopic],
     results: Sequence[ProducedPartition],
 ) -> Encoded | None:

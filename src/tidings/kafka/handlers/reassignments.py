@@ -13,7 +13,7 @@ ListPartitionReassignments v0 (KIP-455)
 """
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -21,24 +21,40 @@ from tidings.core.topics import Topic
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.metadata import partition_row
-from tidings.kafka.handlers.refusal import REFUSALS, ItemError, check_right, error_fields
+from tidings.kafka.handlers.refusal import (
+    NO_ERROR,
+    REFUSALS,
+    ItemError,
+    check_right,
+    error_fields,
+    refusal_code,
+)
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
 from tidings.pacing import Pace
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 
-Values = dict[str, Any]
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterPartitionReassignmentsRequest,
+        AlterPartitionReassignmentsRequestTopic,
+        AlterPartitionReassignmentsResponse,
+        AlterPartitionReassignmentsResponsePartition,
+        ElectLeadersRequest,
+        ElectLeadersResponse,
+        ErrorFields,
+        ListPartitionReassignmentsRequest,
+        ListPartitionReassignmentsResponse,
+    )
 
-_DONE: Values = {"error_code": ErrorCode.none, "error_message": None}
 
-
-async def elect_leaders(broker: Broker, context: Context, request: Entity) -> Values:
+async def elect_leaders(
+    broker: Broker, context: Context, request: ElectLeadersRequest
+) -> ElectLeadersResponse:
     """Report that no election is needed: a partition's first live broker always leads it."""
     try:
         check_right(context, ALTER_CLUSTER)
         await broker.log.barrier()
     except REFUSALS as refusal:
-        return {**error_fields(refusal), "replica_election_results": []}
+        return {"error_code": refusal_code(refusal), "replica_election_results": []}
     return {
         "error_code": ErrorCode.none,
         # A request for all partitions returns only those whose leader changed.
@@ -78,17 +94,17 @@ def _unknown(name: str, partition: int) -> ItemError:
 
 
 async def alter_partition_reassignments(
-    broker: Broker, context: Context, request: Entity
-) -> Values:
+    broker: Broker, context: Context, request: AlterPartitionReassignmentsRequest
+) -> AlterPartitionReassignmentsResponse:
     """Store new replica assignments, which determine the brokers that clients connect to."""
     try:
         check_right(context, ALTER_CLUSTER)
         await broker.log.barrier()
     except REFUSALS as refusal:
         return {**error_fields(refusal), "responses": []}
-    may_resize = field(request, "allow_replication_factor_change", default=True)
+    may_resize = getattr(request, "allow_replication_factor_change", True)
     return {
-        **_DONE,
+        **NO_ERROR,
         "allow_replication_factor_change": may_resize,
         "responses": (
             {
@@ -101,11 +117,15 @@ async def alter_partition_reassignments(
 
 
 async def _reassign(
-    broker: Broker, context: Context, requested: Entity, *, may_resize: bool
-) -> list[Values]:
+    broker: Broker,
+    context: Context,
+    requested: AlterPartitionReassignmentsRequestTopic,
+    *,
+    may_resize: bool,
+) -> list[AlterPartitionReassignmentsResponsePartition]:
     """Reassign a topic's partitions in one write, and return the result of each."""
     topic = broker.log.state.topics.get(requested.name)
-    outcomes: dict[int, Values] = {}
+    outcomes: dict[int, ErrorFields] = {}
     valid: dict[int, Sequence[int]] = {}
     async for partition in Pace().over(requested.partitions):
         index = partition.partition_index
@@ -113,18 +133,19 @@ async def _reassign(
             if topic is None or not 0 <= index < topic.partition_count:
                 raise _unknown(requested.name, index)
             row = partition_row(broker, context, requested.name, topic, index)
-            _check(broker, partition.replicas, row["replica_nodes"], may_resize=may_resize)
-            valid[index] = partition.replicas
+            valid[index] = _checked(
+                broker, partition.replicas, row["replica_nodes"], may_resize=may_resize
+            )
         except ItemError as refusal:
             outcomes[index] = error_fields(refusal)
     outcomes |= await _assign(broker, topic, valid)
     return [{"partition_index": index, **outcome} for index, outcome in outcomes.items()]
 
 
-def _check(
+def _checked(
     broker: Broker, replicas: Sequence[int] | None, present: Sequence[int], *, may_resize: bool
-) -> None:
-    """Validate the assignment of a partition.
+) -> Sequence[int]:
+    """Validate and return the assignment of a partition.
 
     Raises:
         Refused: The assignment is invalid, or the request cancels a reassignment.
@@ -140,6 +161,7 @@ def _check(
             ErrorCode.invalid_replication_factor,
             f"the partition has {len(present)} replicas, and the request forbids changing that",
         )
+    return replicas
 
 
 def check_brokers(broker: Broker, node_ids: Sequence[int]) -> None:
@@ -159,21 +181,23 @@ def check_brokers(broker: Broker, node_ids: Sequence[int]) -> None:
 
 async def _assign(
     broker: Broker, topic: Topic | None, good: dict[int, Sequence[int]]
-) -> dict[int, Values]:
+) -> dict[int, ErrorFields]:
     if topic is None or not good:
         return {}
     try:
         await broker.assignments.assign(topic, good)
     except TidingsError as error:
         return dict.fromkeys(good, error_fields(error))
-    return dict.fromkeys(good, _DONE)
+    return dict.fromkeys(good, NO_ERROR)
 
 
-async def list_partition_reassignments(broker: Broker, context: Context, request: Entity) -> Values:
+async def list_partition_reassignments(
+    broker: Broker, context: Context, request: ListPartitionReassignmentsRequest
+) -> ListPartitionReassignmentsResponse:
     """Return an empty list, because no reassignment is ever in progress."""
     del broker, request
     try:
         check_right(context, DESCRIBE_CLUSTER)
     except ItemError as refusal:
         return {**error_fields(refusal), "topics": []}
-    return {**_DONE, "topics": []}
+    return {**NO_ERROR, "topics": []}

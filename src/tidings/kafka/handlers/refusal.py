@@ -1,6 +1,7 @@
 """Per-item errors for batch requests."""
 
 from collections.abc import Hashable, Iterable
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -11,6 +12,9 @@ from tidings.kafka.errors import code_of
 from tidings.kafka.security.rights import Right
 from tidings.pacing import slices
 from tidings.protocol.security.acls import CLUSTER_NAME
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ErrorFields
 
 
 class ItemError(Exception):
@@ -36,18 +40,21 @@ def lacking(right: Right, name: str = CLUSTER_NAME) -> ItemError:
     return ItemError(right.refusal, f"you need {right} {name}, which no ACL grants you")
 
 
-Refusal = ItemError | InvalidConfig | TidingsError
+type Refusal = ItemError | InvalidConfig | TidingsError
 """The exceptions that become an error code and message in a response."""
 
 REFUSALS = (ItemError, InvalidConfig, TidingsError)
 
+NO_ERROR: ErrorFields = {"error_code": ErrorCode.none, "error_message": None}
 
-def error_fields(refusal: Refusal) -> dict[str, object]:
+
+def error_fields(refusal: Refusal) -> ErrorFields:
     """Return `error_code` and `error_message` for an admin response."""
-    return {"error_code": _code(refusal), "error_message": str(refusal)}
+    return {"error_code": refusal_code(refusal), "error_message": str(refusal)}
 
 
-def _code(refusal: Refusal) -> ErrorCode:
+def refusal_code(refusal: Refusal) -> ErrorCode:
+    """Return only the error code, for a response that has no field for a message."""
     match refusal:
         case ItemError():
             return refusal.code

@@ -5,21 +5,32 @@ handlers reject SASL requests on a listener without SASL, or in a session that n
 connection stays open.
 """
 
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.kafka.broker import Broker, Context
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        SaslAuthenticateRequest,
+        SaslAuthenticateResponse,
+        SaslHandshakeRequest,
+        SaslHandshakeResponse,
+    )
 
 
-async def sasl_handshake(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def sasl_handshake(
+    broker: Broker, context: Context, request: SaslHandshakeRequest
+) -> SaslHandshakeResponse:
     """Reject an unexpected SaslHandshake."""
     del broker, context, request
     return {"error_code": ErrorCode.illegal_sasl_state, "mechanisms": ()}
 
 
-async def sasl_authenticate(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def sasl_authenticate(
+    broker: Broker, context: Context, request: SaslAuthenticateRequest
+) -> SaslAuthenticateResponse:
     """Reject an unexpected SaslAuthenticate."""
     del broker, context, request
     text = "SaslAuthenticate must follow a SaslHandshake on a SASL listener"

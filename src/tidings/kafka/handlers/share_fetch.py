@@ -8,11 +8,10 @@ fields.
 
 import asyncio
 import sys
-import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -33,8 +32,22 @@ from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
 from tidings.pacing import Pace, slices
 from tidings.protocol.batches.stamping import stamp_batches
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ShareAcknowledgeRequest,
+        ShareAcknowledgeRequestAcknowledgementBatch,
+        ShareAcknowledgeRequestPartition,
+        ShareAcknowledgeResponse,
+        ShareAcknowledgeResponsePartition,
+        ShareFetchRequest,
+        ShareFetchRequestAcknowledgementBatch,
+        ShareFetchRequestForgottenTopicsData,
+        ShareFetchRequestPartition,
+        ShareFetchResponse,
+        ShareFetchResponseCurrentLeader,
+        ShareFetchResponsePartition,
+    )
 
 REFUSAL_DELAY_S_MAX = 5.0
 """How long a fetch that gets no session waits for that answer."""
@@ -42,13 +55,17 @@ REFUSAL_DELAY_S_MAX = 5.0
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
 _NO_RECORDS = FetchedShare()
-_NO_LEADER = {"leader_id": -1, "leader_epoch": -1}
+_NO_LEADER: ShareFetchResponseCurrentLeader = {"leader_id": -1, "leader_epoch": -1}
 
-Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
+type _Request = ShareFetchRequest | ShareAcknowledgeRequest
+
+type Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
 """Acknowledgements by partition; None if a partition's acknowledgements are invalid."""
 
 
-async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def share_fetch(
+    broker: Broker, context: Context, request: ShareFetchRequest
+) -> ShareFetchResponse:
     """Apply acknowledgements, and acquire records for the member."""
     session_key, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
@@ -59,7 +76,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         if session is ErrorCode.share_session_limit_reached:
-            # Clients try again at once.
+            # Clients try again at once, so the response is delayed to limit their rate.
             await asyncio.sleep(min(request.max_wait.total_seconds(), REFUSAL_DELAY_S_MAX))
         return await _answer(broker, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
@@ -67,7 +84,7 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     async for chunk in slices(_each_partition(request)):
         added |= {name: _NO_RECORDS for name, _ in chunk if name not in session.partitions}
         session.partitions |= dict.fromkeys([name for name, _ in chunk])
-    # Remove them last, because a forgotten partition may also carry its final acknowledgements.
+    # Forgotten partitions are removed last, because they may also carry final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
             session.partitions.pop(name, None)
@@ -79,13 +96,13 @@ async def share_fetch(broker: Broker, context: Context, request: Entity) -> dict
     shares: Mapping[TopicIdPartition, FetchedShare] = {}
     if request.share_session_epoch == ENDS:
         broker.sharing.keeper.end(session, is_lost=False)
-    elif not field(request, "is_renew_ack", default=False):
+    elif not getattr(request, "is_renew_ack", False):
         limits = FetchLimits(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
             min_bytes=request.min_bytes,
             wait_ms=0 if acknowledgements else request.max_wait // _MILLISECOND,
-            is_strict=field(request, "share_acquire_mode", 0) == _STRICT,
+            is_strict=getattr(request, "share_acquire_mode", 0) == _STRICT,
             reading_s_max=READING_S_MAX,
         )
         names = [*session.partitions]
@@ -118,7 +135,9 @@ async def _fetch_all(
     return refused | await broker.sharing.delivery.fetch(session, allowed, limits)
 
 
-async def share_acknowledge(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def share_acknowledge(
+    broker: Broker, context: Context, request: ShareAcknowledgeRequest
+) -> ShareAcknowledgeResponse:
     """Apply acknowledgements."""
     session_key, acknowledgements = (
         SessionKey(request.group_id or "", request.member_id or ""),
@@ -126,22 +145,22 @@ async def share_acknowledge(broker: Broker, context: Context, request: Entity) -
     )
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
-        return await _answer(broker, request, error=session)
+        return await _acknowledged(broker, request, {}, session)
     outcomes = await _acknowledge(broker, context, request, session, acknowledgements)
     if request.share_session_epoch == ENDS:
         broker.sharing.keeper.end(session, is_lost=False)
-    return await _answer(broker, request, outcomes=outcomes)
+    return await _acknowledged(broker, request, outcomes, ErrorCode.none)
 
 
-def _renews_and_fetches(request: Entity) -> bool:
+def _renews_and_fetches(request: ShareFetchRequest) -> bool:
     """Whether a request both renews locks and fetches records, which is invalid."""
-    return field(request, "is_renew_ack", default=False) and bool(
+    return getattr(request, "is_renew_ack", False) and bool(
         request.max_records or request.max_bytes or request.min_bytes or request.max_wait
     )
 
 
 async def _session(
-    broker: Broker, context: Context, request: Entity, session_key: SessionKey
+    broker: Broker, context: Context, request: _Request, session_key: SessionKey
 ) -> ShareSession | ErrorCode:
     """Return the session of a request, or the error code."""
     epoch, keeper = request.share_session_epoch, broker.sharing.keeper
@@ -158,12 +177,18 @@ async def _session(
     return await keeper.begin(session_key, context.client, context.client_id or "")
 
 
-def _names(topic: Entity, partitions: Iterable[int]) -> list[TopicIdPartition]:
+def _names(
+    topic: ShareFetchRequestForgottenTopicsData, partitions: Iterable[int]
+) -> list[TopicIdPartition]:
     topic_id = topic.topic_id.bytes if topic.topic_id else bytes(16)
     return [(topic_id, partition) for partition in partitions]
 
 
-def _each_partition(request: Entity) -> Iterator[tuple[TopicIdPartition, Entity]]:
+def _each_partition(
+    request: _Request,
+) -> Iterator[
+    tuple[TopicIdPartition, ShareFetchRequestPartition | ShareAcknowledgeRequestPartition]
+]:
     for topic in request.topics:
         topic_id = topic.topic_id.bytes if topic.topic_id else bytes(16)
         for partition in topic.partitions:
@@ -178,7 +203,7 @@ def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
 # Acknowledgements -------------------------------------------------------------------------------
 
 
-async def _acknowledgements(request: Entity) -> Acknowledgements:
+async def _acknowledgements(request: _Request) -> Acknowledgements:
     """Return the acknowledgements in a request."""
     acknowledgements: Acknowledgements = {}
     async for chunk in slices(_each_partition(request)):
@@ -194,7 +219,9 @@ async def _acknowledgements(request: Entity) -> Acknowledgements:
     return acknowledgements
 
 
-def _acknowledgement(batch: Entity) -> Acknowledgement | None:
+def _acknowledgement(
+    batch: ShareFetchRequestAcknowledgementBatch | ShareAcknowledgeRequestAcknowledgementBatch,
+) -> Acknowledgement | None:
     types = batch.acknowledge_types
     size = batch.last_offset - batch.first_offset + 1
     if size < 1 or len(types) not in (1, size) or any(code not in _VERDICTS for code in types):
@@ -209,11 +236,11 @@ _VERDICTS = frozenset(int(verdict) for verdict in AcknowledgeType)
 async def _acknowledge(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: _Request,
     session: ShareSession,
     acknowledgements: Acknowledgements,
 ) -> dict[TopicIdPartition, ErrorCode]:
-    may_renew = field(request, "is_renew_ack", default=False)
+    may_renew = getattr(request, "is_renew_ack", False)
     outcomes: dict[TopicIdPartition, ErrorCode] = {}
     allowed: dict[TopicIdPartition, list[Acknowledgement]] = {}
     async for name, batches in Pace().over(acknowledgements.items()):
@@ -243,16 +270,15 @@ def _note_moves(
 
 async def _answer(
     broker: Broker,
-    request: Entity,
+    request: ShareFetchRequest,
     *,
     error: ErrorCode = ErrorCode.none,
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
     handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
-) -> dict[str, Any]:
-    """Build a ShareFetch or ShareAcknowledge response. The encoder omits inapplicable fields."""
+) -> ShareFetchResponse:
+    """Build a ShareFetch response."""
     acknowledgements, shares = outcomes or {}, handed or {}
-    topics: dict[bytes, list[dict[str, Any]]] = {}
-    is_fetch = hasattr(request, "max_records")
+    topics: dict[bytes, list[ShareFetchResponsePartition]] = {}
     async for name in Pace().over(dict.fromkeys((*acknowledgements, *shares))):
         outcome, share = (
             acknowledgements.get(name, ErrorCode.none),
@@ -262,8 +288,8 @@ async def _answer(
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
-                "error_code": share.error if is_fetch else outcome,
-                "acknowledge_error_code": int(outcome),
+                "error_code": share.error,
+                "acknowledge_error_code": outcome,
                 "current_leader": _leader_of(broker, name) if has_moved else _NO_LEADER,
                 "records": _records(share),
                 "acquired_records": [
@@ -272,20 +298,53 @@ async def _answer(
                         "last_offset": acquired.last,
                         "delivery_count": acquired.delivery_count,
                     }
-                    for acquired in _merged(share.acquired, field(request, "batch_size", 0))
+                    for acquired in _merged(share.acquired, request.batch_size)
                 ],
             }
         )
-    rules = broker.group_configs.of(request.group_id or "").sharing
     return {
         "error_code": error,
-        "acquisition_lock_timeout": rules.lock_ms if error is ErrorCode.none else 0,
+        "acquisition_lock_timeout": _lock_timeout_ms(broker, request, error),
         "responses": [
-            {"topic_id": uuid.UUID(bytes=topic_id), "partitions": partitions}
+            {"topic_id": topic_id, "partitions": partitions}
             for topic_id, partitions in topics.items()
         ],
         "node_endpoints": [],
     }
+
+
+async def _acknowledged(
+    broker: Broker,
+    request: ShareAcknowledgeRequest,
+    outcomes: Mapping[TopicIdPartition, ErrorCode],
+    error: ErrorCode,
+) -> ShareAcknowledgeResponse:
+    """Build a ShareAcknowledge response."""
+    topics: dict[bytes, list[ShareAcknowledgeResponsePartition]] = {}
+    async for name, outcome in Pace().over(outcomes.items()):
+        has_moved = outcome is ErrorCode.not_leader_or_follower
+        topics.setdefault(name[0], []).append(
+            {
+                "partition_index": name[1],
+                "error_code": outcome,
+                "current_leader": _leader_of(broker, name) if has_moved else _NO_LEADER,
+            }
+        )
+    return {
+        "error_code": error,
+        "acquisition_lock_timeout": _lock_timeout_ms(broker, request, error),
+        "responses": [
+            {"topic_id": topic_id, "partitions": partitions}
+            for topic_id, partitions in topics.items()
+        ],
+        "node_endpoints": [],
+    }
+
+
+def _lock_timeout_ms(broker: Broker, request: _Request, error: ErrorCode) -> int:
+    if error is not ErrorCode.none:
+        return 0
+    return broker.group_configs.of(request.group_id or "").sharing.lock_ms
 
 
 def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
@@ -305,12 +364,15 @@ def _merged(ranges: Sequence[Acquired], batch_size: int) -> list[Acquired]:
     return merged
 
 
-def _leader_of(broker: Broker, name: TopicIdPartition) -> dict[str, int]:
-    """Name no epoch. Java 4.4 would keep the former leader, because the epoch never rises."""
+def _leader_of(broker: Broker, name: TopicIdPartition) -> ShareFetchResponseCurrentLeader:
+    """Return a partition's leader without an epoch.
+
+    The epoch never rises, so with it Java's client 4.4 would keep the former leader.
+    """
     partition = broker.sharing.name_of(name)
     if partition is None:
         return _NO_LEADER
-    return _NO_LEADER | {"leader_id": broker.brokers.preferred(partition_key(*partition))}
+    return {**_NO_LEADER, "leader_id": broker.brokers.preferred(partition_key(*partition))}
 
 
 def _records(share: FetchedShare) -> bytes:

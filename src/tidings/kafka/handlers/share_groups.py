@@ -6,20 +6,20 @@ DeleteShareGroupOffsets v0 are for tools; the last two need a group without memb
 """
 
 import uuid
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.classic_group import GroupState
-from tidings.core.membership.document import ShareGroupDocument
+from tidings.core.membership.document import ConsumerMemberDocument, ShareGroupDocument
 from tidings.core.membership.messages import JOINS, LEAVES, ConsumerHeartbeat, GroupError
 from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.groups.share_sessions import MEMBER_ID_LENGTH_MAX
-from tidings.kafka.handlers.consumer_groups import describe, heartbeat_response
-from tidings.kafka.handlers.group_admin import not_found_text, with_operations
+from tidings.kafka.handlers.consumer_groups import assignment_fields, describe, heartbeat_response
+from tidings.kafka.handlers.group_admin import group_operations, not_found_text
 from tidings.kafka.handlers.refusal import REFUSALS, ItemError, error_fields, lacking
 from tidings.kafka.security.rights import (
     DELETE_GROUP,
@@ -30,7 +30,6 @@ from tidings.kafka.security.rights import (
     Right,
 )
 from tidings.pacing import Pace, slices
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.progress import progress_in
 from tidings.topics.share_documents import (
     STORAGE_FULL,
@@ -42,12 +41,30 @@ from tidings.topics.share_documents import (
 )
 from tidings.types import TopicPartition
 
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterShareGroupOffsetsRequest,
+        AlterShareGroupOffsetsResponse,
+        DeleteShareGroupOffsetsRequest,
+        DeleteShareGroupOffsetsResponse,
+        DescribeShareGroupOffsetsRequest,
+        DescribeShareGroupOffsetsRequestGroup,
+        DescribeShareGroupOffsetsResponse,
+        DescribeShareGroupOffsetsResponseGroup,
+        DescribeShareGroupOffsetsResponsePartition,
+        ShareGroupDescribeRequest,
+        ShareGroupDescribeResponse,
+        ShareGroupDescribeResponseMember,
+        ShareGroupHeartbeatRequest,
+        ShareGroupHeartbeatResponse,
+    )
+
 _NO_OFFSET = -1
 
 
 async def share_group_heartbeat(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: ShareGroupHeartbeatRequest
+) -> ShareGroupHeartbeatResponse:
     """Handle a ShareGroupHeartbeat: join the group, get the current assignment, or leave."""
     try:
         _check_heartbeat(context, request)
@@ -77,7 +94,7 @@ async def share_group_heartbeat(
     return heartbeat_response(result, settings.share_heartbeat_interval_ms)
 
 
-def _check_heartbeat(context: Context, request: Entity) -> None:
+def _check_heartbeat(context: Context, request: ShareGroupHeartbeatRequest) -> None:
     """Raise `ItemError` for an invalid heartbeat or a missing permission."""
     _check_right(context, READ_GROUP, request.group_id)
     for name in request.subscribed_topic_names or ():
@@ -102,21 +119,47 @@ def _check_right(context: Context, right: Right, name: str) -> None:
         raise lacking(right, name)
 
 
-async def share_group_describe(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def share_group_describe(
+    broker: Broker, context: Context, request: ShareGroupDescribeRequest
+) -> ShareGroupDescribeResponse:
     """Describe share groups with their members."""
-    described = [
+    results = (
         await describe(broker, context, group_id, ShareGroupDocument)
         for group_id in request.group_ids
-    ]
-    return {"groups": with_operations(context, request, described)}
+    )
+    return {
+        "groups": (
+            {
+                **group,
+                "members": [_member(broker.log.state.topic_ids, member) for member in members],
+                "authorized_operations": group_operations(context, request, group),
+            }
+            async for group, members in results
+        )
+    }
+
+
+def _member(
+    names: Mapping[bytes, str], member: ConsumerMemberDocument
+) -> ShareGroupDescribeResponseMember:
+    return {
+        "member_id": member.member_id,
+        "rack_id": member.rack_id,
+        "member_epoch": member.epoch,
+        "client_id": member.client_id,
+        "client_host": member.client_host,
+        "subscribed_topic_names": member.topics,
+        # Members of a share group have their whole target at once.
+        "assignment": assignment_fields(names, member.target),
+    }
 
 
 # Offsets ----------------------------------------------------------------------------------------
 
 
 async def describe_share_group_offsets(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: DescribeShareGroupOffsetsRequest
+) -> DescribeShareGroupOffsetsResponse:
     """Return the start offsets of share groups: the first unfinished record of each partition.
 
     An unknown group, topic or partition has offset -1 and no error.
@@ -134,8 +177,11 @@ async def describe_share_group_offsets(
 
 
 def _offsets_of(
-    broker: Broker, context: Context, group: Entity, stored: Sequence[ShareKey]
-) -> dict[str, Any]:
+    broker: Broker,
+    context: Context,
+    group: DescribeShareGroupOffsetsRequestGroup,
+    stored: Sequence[ShareKey],
+) -> DescribeShareGroupOffsetsResponseGroup:
     try:
         _check_right(context, DESCRIBE_GROUP, group.group_id)
     except REFUSALS as refusal:
@@ -174,15 +220,19 @@ def _offset_of(
     context: Context,
     group_id: str,
     name: TopicPartition,
-) -> dict[str, Any]:
-    row = {"partition_index": name.partition, "leader_epoch": 0}
-    row |= {"start_offset": _NO_OFFSET, "lag": _NO_OFFSET}
+) -> DescribeShareGroupOffsetsResponsePartition:
+    row: DescribeShareGroupOffsetsResponsePartition = {
+        "partition_index": name.partition,
+        "leader_epoch": 0,
+        "start_offset": _NO_OFFSET,
+        "lag": _NO_OFFSET,
+    }
     if not context.allows(DESCRIBE_TOPIC, name.topic):
         refusal = lacking(DESCRIBE_TOPIC, name.topic)
         return {**row, **error_fields(refusal)}
     progress = progress_in(broker.log.state, group_id, name)
     if progress is not None and progress.is_share:
-        row |= {"start_offset": progress.offset, "lag": progress.lag}
+        row = {**row, "start_offset": progress.offset, "lag": progress.lag}
     return {**row, "error_code": ErrorCode.none, "error_message": None}
 
 
@@ -208,8 +258,8 @@ async def _check_group(broker: Broker, group_id: str, *, may_be_new: bool = Fals
 
 
 async def alter_share_group_offsets(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: AlterShareGroupOffsetsRequest
+) -> AlterShareGroupOffsetsResponse:
     """Set the start offsets of an empty share group, creating the group if needed."""
     try:
         _check_right(context, READ_GROUP, request.group_id)
@@ -250,7 +300,7 @@ async def _begin_group(broker: Broker, group_id: str) -> None:
 
 
 async def _altered(
-    broker: Broker, context: Context, request: Entity
+    broker: Broker, context: Context, request: AlterShareGroupOffsetsRequest
 ) -> tuple[dict[tuple[str, int], ErrorCode], dict[ShareKey, int]]:
     """Return an error code for each partition, and the start offsets of the valid ones."""
     codes: dict[tuple[str, int], ErrorCode] = {}
@@ -277,8 +327,8 @@ async def _altered(
 
 
 async def delete_share_group_offsets(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: DeleteShareGroupOffsetsRequest
+) -> DeleteShareGroupOffsetsResponse:
     """Delete an empty share group's state for the requested topics."""
     try:
         _check_right(context, DELETE_GROUP, request.group_id)

@@ -12,7 +12,7 @@ broker without a plug-in for them, this one never requests a description, and so
 
 from collections.abc import Iterable
 from datetime import timedelta
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -39,7 +39,7 @@ from tidings.errors import TidingsError
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.group_errors import code_of_failure, code_of_refusal
 from tidings.kafka.handlers.consumer_groups import REASONS, WAITING_INTERVAL_MS
-from tidings.kafka.handlers.group_admin import not_found_text, shows_topics, with_operations
+from tidings.kafka.handlers.group_admin import group_operations, not_found_text, shows_topics
 from tidings.kafka.handlers.refusal import ItemError, check_right, error_fields
 from tidings.kafka.handlers.streams_topology import (
     read_pairs,
@@ -49,9 +49,22 @@ from tidings.kafka.handlers.streams_topology import (
 )
 from tidings.kafka.handlers.topics import create_internal_topics
 from tidings.kafka.security.rights import DESCRIBE_GROUP, DESCRIBE_TOPIC, READ_GROUP
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        StreamsGroupDescribeRequest,
+        StreamsGroupDescribeResponse,
+        StreamsGroupDescribeResponseAssignment,
+        StreamsGroupDescribeResponseGroup,
+        StreamsGroupDescribeResponseMember,
+        StreamsGroupHeartbeatRequest,
+        StreamsGroupHeartbeatResponse,
+        StreamsGroupHeartbeatResponseActivePartition,
+        StreamsGroupHeartbeatResponseActiveTask,
+        StreamsGroupHeartbeatResponsePartitionsByUserEndpoint,
+        StreamsGroupHeartbeatResponseUserEndpoint,
+    )
 
 _MILLISECOND = timedelta(milliseconds=1)
 
@@ -60,10 +73,10 @@ ASSIGNOR_NAME = "sticky"
 
 _DESCRIPTION_NOT_REQUESTED, _DESCRIPTION_NOT_STORED = 0, 1
 
-Values = dict[str, Any]
 
-
-async def streams_group_heartbeat(broker: Broker, context: Context, request: Entity) -> Values:
+async def streams_group_heartbeat(
+    broker: Broker, context: Context, request: StreamsGroupHeartbeatRequest
+) -> StreamsGroupHeartbeatResponse:
     """Handle a StreamsGroupHeartbeat: join the group, get the assigned tasks, or leave."""
     try:
         check_right(context, READ_GROUP, request.group_id)
@@ -126,7 +139,7 @@ async def _provide(
     return later
 
 
-def _check_fields(request: Entity) -> None:
+def _check_fields(request: StreamsGroupHeartbeatRequest) -> None:
     """Check the fields of a heartbeat.
 
     Raises:
@@ -161,7 +174,7 @@ def _check_fields(request: Entity) -> None:
 # Tasks ------------------------------------------------------------------------------------------
 
 
-def _owned(request: Entity) -> tuple[Task, ...] | None:
+def _owned(request: StreamsGroupHeartbeatRequest) -> tuple[Task, ...] | None:
     """Return the tasks that a member reports, or None. Warm-up tasks are not supported."""
     if request.active_tasks is None:
         return None
@@ -169,15 +182,15 @@ def _owned(request: Entity) -> tuple[Task, ...] | None:
     return tuple(
         Task(role, ids.subtopology_id, partition)
         for role, tasks in by_role.items()
-        for ids in tasks
+        for ids in tasks or ()
         for partition in ids.partitions
     )
 
 
-def _task_ids(tasks: Iterable[Task]) -> Values:
+def _task_ids(tasks: Iterable[Task]) -> StreamsGroupDescribeResponseAssignment:
     """Return the task id fields that the heartbeat and describe responses have in common."""
     plan = planned(tasks)
-    by_role = {
+    by_role: dict[Role, list[StreamsGroupHeartbeatResponseActiveTask]] = {
         role: [
             {"subtopology_id": name, "partitions": sorted(partitions)}
             for name, partitions in sorted(plan.get(role, {}).items())
@@ -191,7 +204,7 @@ def _task_ids(tasks: Iterable[Task]) -> Values:
     }
 
 
-def _response(result: StreamsAnswer, interval_ms: int) -> Values:
+def _response(result: StreamsAnswer, interval_ms: int) -> StreamsGroupHeartbeatResponse:
     """Return the response to a heartbeat."""
     return {
         "error_code": code_of_refusal(result.error),
@@ -212,10 +225,14 @@ def _response(result: StreamsAnswer, interval_ms: int) -> Values:
     }
 
 
-_UNCHANGED: Values = {"active_tasks": None, "standby_tasks": None, "warmup_tasks": None}
+_UNCHANGED: StreamsGroupHeartbeatResponse = {
+    "active_tasks": None,
+    "standby_tasks": None,
+    "warmup_tasks": None,
+}
 
 
-def _process(process: ProcessPartitions) -> Values:
+def _process(process: ProcessPartitions) -> StreamsGroupHeartbeatResponsePartitionsByUserEndpoint:
     return {
         "user_endpoint": _endpoint(process.endpoint),
         "active_partitions": _by_topic(process.active),
@@ -223,12 +240,14 @@ def _process(process: ProcessPartitions) -> Values:
     }
 
 
-def _endpoint(endpoint: tuple[str, int]) -> Values:
+def _endpoint(endpoint: tuple[str, int]) -> StreamsGroupHeartbeatResponseUserEndpoint:
     host, port = endpoint
     return {"host": host, "port": port}
 
 
-def _by_topic(names: Iterable[TopicPartition]) -> list[Values]:
+def _by_topic(
+    names: Iterable[TopicPartition],
+) -> list[StreamsGroupHeartbeatResponseActivePartition]:
     by_topic: dict[str, list[int]] = {}
     for topic, partition in names:
         by_topic.setdefault(topic, []).append(partition)
@@ -238,18 +257,28 @@ def _by_topic(names: Iterable[TopicPartition]) -> list[Values]:
 # Describing -------------------------------------------------------------------------------------
 
 
-async def streams_group_describe(broker: Broker, context: Context, request: Entity) -> Values:
+async def streams_group_describe(
+    broker: Broker, context: Context, request: StreamsGroupDescribeRequest
+) -> StreamsGroupDescribeResponse:
     """Describe streams groups with their topologies and members."""
-    is_requested = field(request, "include_topology_description", default=False)
+    is_requested = getattr(request, "include_topology_description", False)
     status = _DESCRIPTION_NOT_STORED if is_requested else _DESCRIPTION_NOT_REQUESTED
-    described = (
-        await _describe(broker, context, group_id) | {"topology_description_status": status}
-        for group_id in request.group_ids
-    )
-    return {"groups": with_operations(context, request, described)}
+    groups = (await _describe(broker, context, group_id) for group_id in request.group_ids)
+    return {
+        "groups": (
+            {
+                **group,
+                "topology_description_status": status,
+                "authorized_operations": group_operations(context, request, group),
+            }
+            async for group in groups
+        )
+    }
 
 
-async def _describe(broker: Broker, context: Context, group_id: str) -> Values:
+async def _describe(
+    broker: Broker, context: Context, group_id: str
+) -> StreamsGroupDescribeResponseGroup:
     try:
         state, document = await _find(broker, context, group_id)
     except ItemError as refusal:
@@ -292,7 +321,7 @@ async def _find(
     return description.state, description.document
 
 
-_NOTHING: Values = {
+_NOTHING: StreamsGroupDescribeResponseGroup = {
     "group_state": "",
     "group_epoch": 0,
     "assignment_epoch": 0,
@@ -301,7 +330,9 @@ _NOTHING: Values = {
 }
 
 
-def _member(topology: Topology, member: StreamsMemberDocument) -> Values:
+def _member(
+    topology: Topology, member: StreamsMemberDocument
+) -> StreamsGroupDescribeResponseMember:
     return {
         "member_id": member.member_id,
         "member_epoch": member.epoch,

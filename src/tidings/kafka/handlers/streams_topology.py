@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -19,13 +19,21 @@ from tidings.core.membership.topology import (
 from tidings.kafka.broker import Context
 from tidings.kafka.handlers.refusal import ItemError, check_right
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, METADATA_TOPIC, name_refusal
 
-Values = dict[str, Any]
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        StreamsGroupDescribeResponseClientTag,
+        StreamsGroupDescribeResponseStateChangelogTopic,
+        StreamsGroupDescribeResponseTopology,
+        StreamsGroupHeartbeatRequestClientTag,
+        StreamsGroupHeartbeatRequestStateChangelogTopic,
+        StreamsGroupHeartbeatRequestSubtopology,
+        StreamsGroupHeartbeatRequestTopology,
+    )
 
 
-def read_topology(context: Context, topology: Entity) -> Topology:
+def read_topology(context: Context, topology: StreamsGroupHeartbeatRequestTopology) -> Topology:
     """Return a request's topology in canonical order, so that equal topologies compare equal.
 
     Raises:
@@ -57,7 +65,7 @@ def _invalid(text: str) -> ItemError:
     return ItemError(ErrorCode.streams_invalid_topology, text)
 
 
-def _subtopology(part: Entity) -> Subtopology:
+def _subtopology(part: StreamsGroupHeartbeatRequestSubtopology) -> Subtopology:
     if part.source_topic_regex:
         text = "streams groups do not support regular-expression sources: list the topics"
         raise ItemError(ErrorCode.invalid_request, text)
@@ -87,7 +95,9 @@ def _subtopology(part: Entity) -> Subtopology:
     )
 
 
-def _internal(topics: Iterable[Entity]) -> list[InternalTopic]:
+def _internal(
+    topics: Iterable[StreamsGroupHeartbeatRequestStateChangelogTopic],
+) -> list[InternalTopic]:
     return sorted(
         (
             InternalTopic(
@@ -102,12 +112,12 @@ def _internal(topics: Iterable[Entity]) -> list[InternalTopic]:
     )
 
 
-def read_pairs(pairs: Iterable[Entity]) -> dict[str, str]:
+def read_pairs(pairs: Iterable[StreamsGroupHeartbeatRequestClientTag]) -> dict[str, str]:
     """Convert a request's key-value pairs, such as topic configs, to a dict."""
     return {pair.key: pair.value for pair in pairs}
 
 
-def _at(items: Sequence[Any], indexes: Iterable[int]) -> Iterator[Any]:
+def _at[T](items: Sequence[T], indexes: Iterable[int]) -> Iterator[T]:
     for index in indexes:
         if not 0 <= index < len(items):
             raise _invalid(
@@ -117,10 +127,12 @@ def _at(items: Sequence[Any], indexes: Iterable[int]) -> Iterator[Any]:
         yield items[index]
 
 
-def topology_response(topology: Topology, fitting: Fitting) -> Values:
+def topology_response(topology: Topology, fitting: Fitting) -> StreamsGroupDescribeResponseTopology:
     """Convert a topology and its resolved partition counts to response fields."""
 
-    def internal(topics: Iterable[InternalTopic]) -> list[Values]:
+    def internal(
+        topics: Iterable[InternalTopic],
+    ) -> list[StreamsGroupDescribeResponseStateChangelogTopic]:
         return [
             {
                 "name": topic.name,
@@ -146,6 +158,6 @@ def topology_response(topology: Topology, fitting: Fitting) -> Values:
     }
 
 
-def write_pairs(pairs: Mapping[str, str]) -> list[Values]:
+def write_pairs(pairs: Mapping[str, str]) -> list[StreamsGroupDescribeResponseClientTag]:
     """Convert a mapping to the key-value pairs of a response."""
     return [{"key": name, "value": value} for name, value in sorted(pairs.items())]

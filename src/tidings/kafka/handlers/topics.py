@@ -23,8 +23,7 @@ import logging
 import uuid
 from collections.abc import Container, Mapping, Sequence
 from functools import partial
-from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -45,6 +44,7 @@ from tidings.kafka.handlers.refusal import (
     check_right,
     error_fields,
     lacking,
+    refusal_code,
     repeated,
 )
 from tidings.kafka.known_brokers import broker_count, partition_key, replicas
@@ -60,8 +60,6 @@ from tidings.kafka.security.rights import (
 from tidings.kafka.settings import PARTITION_COUNT_MAX
 from tidings.kafka.state.assignments import PLACES_MAX
 from tidings.pacing import Pace
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.configs import (
     EARLIER_COUNTS,
     earlier_counts,
@@ -72,13 +70,45 @@ from tidings.topics.creation import create_topic
 from tidings.topics.names import METADATA_TOPIC, CollidingName, check_new_name
 from tidings.topics.share_documents import start_added_partitions
 
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        CreatePartitionsRequest,
+        CreatePartitionsRequestTopic,
+        CreatePartitionsResponse,
+        CreatePartitionsResponseResult,
+        CreateTopicsRequest,
+        CreateTopicsRequestAssignment,
+        CreateTopicsRequestTopic,
+        CreateTopicsResponse,
+        CreateTopicsResponseTopic,
+        DeleteTopicsRequest,
+        DeleteTopicsRequestTopic,
+        DeleteTopicsResponse,
+        DeleteTopicsResponseResponse,
+    )
+
 logger = logging.getLogger(__name__)
 
 _DEFAULT = -1
 _NO_ID = uuid.UUID(int=0)
-_NOTHING: tuple[Entity, ...] = ()
 
-Values = dict[str, Any]
+
+class _InternalConfig(msgspec.Struct, frozen=True):
+    name: str
+    value: str
+
+
+class _InternalRequest(msgspec.Struct, frozen=True):
+    """An application's internal topic, with the fields of a topic in a CreateTopics request."""
+
+    name: str
+    num_partitions: int
+    replication_factor: int
+    configs: Sequence[_InternalConfig]
+    assignments: tuple[CreateTopicsRequestAssignment, ...] = ()
+
+
+type _RequestedTopic = CreateTopicsRequestTopic | _InternalRequest
 
 
 class _NewTopic(msgspec.Struct, frozen=True):
@@ -90,14 +120,16 @@ class _NewTopic(msgspec.Struct, frozen=True):
     """The replica assignment of each partition, if the client specified one."""
 
 
-async def create_topics(broker: Broker, context: Context, request: Entity) -> Values:
+async def create_topics(
+    broker: Broker, context: Context, request: CreateTopicsRequest
+) -> CreateTopicsResponse:
     """Create topics, or only validate the request."""
     await broker.log.barrier()
     refusals, plans = await _create_all(
         broker,
         context,
         request.topics,
-        validate_only=field(request, "validate_only", default=False),
+        validate_only=getattr(request, "validate_only", False),
     )
     return {
         "topics": (
@@ -117,12 +149,11 @@ async def create_internal_topics(
     A topic that already exists is not an error: another client may have created it.
     """
     requested = [
-        SimpleNamespace(
+        _InternalRequest(
             name=topic.name,
             num_partitions=topic.partition_count,
             replication_factor=topic.replication_factor or _DEFAULT,
-            assignments=(),
-            configs=[SimpleNamespace(name=key, value=text) for key, text in topic.configs.items()],
+            configs=[_InternalConfig(key, text) for key, text in topic.configs.items()],
         )
         for topic in topics
     ]
@@ -130,12 +161,12 @@ async def create_internal_topics(
     return {
         name: str(refusal)
         for name, refusal in refusals.items()
-        if error_fields(refusal)["error_code"] is not ErrorCode.topic_already_exists
+        if refusal_code(refusal) is not ErrorCode.topic_already_exists
     }
 
 
 async def _create_all(
-    broker: Broker, context: Context, topics: Sequence[Entity], *, validate_only: bool
+    broker: Broker, context: Context, topics: Sequence[_RequestedTopic], *, validate_only: bool
 ) -> tuple[dict[str, Refusal], dict[str, _NewTopic]]:
     """Create topics, and return the errors and the plans by topic name."""
     duplicates = await repeated(topic.name for topic in topics)
@@ -159,10 +190,6 @@ _NAMED_TWICE = ItemError(
 )
 
 
-def _named_twice(identity: Values) -> Values:
-    return {**identity, **error_fields(_NAMED_TWICE)}
-
-
 class _Plans:
     """The topics that one request is about to create."""
 
@@ -177,7 +204,9 @@ class _Plans:
         self.partition_count += plan.partition_count
 
 
-def _plan_topic(broker: Broker, context: Context, topic: Entity, planned: _Plans) -> _NewTopic:
+def _plan_topic(
+    broker: Broker, context: Context, topic: _RequestedTopic, planned: _Plans
+) -> _NewTopic:
     """Validate a new topic, running the checks in the same order as Kafka.
 
     Raises:
@@ -224,7 +253,7 @@ def _already_exists(name: str) -> ItemError:
     return ItemError(ErrorCode.topic_already_exists, f"Topic '{name}' already exists.")
 
 
-def _partition_count(broker: Broker, topic: Entity) -> int:
+def _partition_count(broker: Broker, topic: _RequestedTopic) -> int:
     if topic.num_partitions == _DEFAULT:
         return broker.configs.num_partitions
     if topic.num_partitions < 1:
@@ -232,13 +261,12 @@ def _partition_count(broker: Broker, topic: Entity) -> int:
             ErrorCode.invalid_partitions,
             f"the partition count must be at least 1 (-1: default), not {topic.num_partitions}",
         )
-    count: int = topic.num_partitions
-    return count
+    return topic.num_partitions
 
 
-def _replication_factor(broker: Broker, topic: Entity) -> int:
+def _replication_factor(broker: Broker, topic: _RequestedTopic) -> int:
     """Validate and return a new topic's replication factor. The error messages match Kafka's."""
-    factor: int = topic.replication_factor
+    factor = topic.replication_factor
     if factor == _DEFAULT:
         factor = broker.configs.replication_factor
     if factor < 1:
@@ -257,7 +285,7 @@ def _replication_factor(broker: Broker, topic: Entity) -> int:
     return factor
 
 
-def _assigned(broker: Broker, topic: Entity) -> tuple[int, int]:
+def _assigned(broker: Broker, topic: _RequestedTopic) -> tuple[int, int]:
     """Return the partition count and replication factor of a manual assignment."""
     if topic.num_partitions != _DEFAULT or topic.replication_factor != _DEFAULT:
         raise ItemError(
@@ -309,9 +337,9 @@ async def _create(
     return None
 
 
-def _created(broker: Broker, context: Context, plan: _NewTopic) -> Values:
+def _created(broker: Broker, context: Context, plan: _NewTopic) -> CreateTopicsResponseTopic:
     topic = broker.log.state.topics.get(plan.name)
-    created: Values = {
+    created: CreateTopicsResponseTopic = {
         "name": plan.name,
         "topic_id": topic.topic_id if topic else None,
         "error_code": ErrorCode.none,
@@ -323,7 +351,16 @@ def _created(broker: Broker, context: Context, plan: _NewTopic) -> Values:
         **created,
         "num_partitions": plan.partition_count,
         "replication_factor": plan.replication_factor,
-        "configs": describe_topic_configs(broker, plan.configs),
+        "configs": (
+            {
+                "name": config["name"],
+                "value": config["value"],
+                "read_only": config["read_only"],
+                "config_source": config["config_source"],
+                "is_sensitive": config["is_sensitive"],
+            }
+            for config in describe_topic_configs(broker, plan.configs)
+        ),
     }
 
 
@@ -357,14 +394,16 @@ async def _assign(broker: Broker, topic: Topic, assigned: Mapping[int, Sequence[
         logger.warning("the assignment of new partitions was not saved: %s", error)
 
 
-async def delete_topics(broker: Broker, context: Context, request: Entity) -> Values:
+async def delete_topics(
+    broker: Broker, context: Context, request: DeleteTopicsRequest
+) -> DeleteTopicsResponse:
     """Delete topics by name or, from v6 on, by id."""
     await broker.log.barrier()
-    requested = [(topic.name, _id(topic)) for topic in field(request, "topics", _NOTHING)]
-    requested += [(name, None) for name in field(request, "topic_names", _NOTHING)]
+    requested = [(topic.name, _id(topic)) for topic in getattr(request, "topics", ())]
+    requested += [(name, None) for name in getattr(request, "topic_names", ())]
     duplicates = await repeated(requested)
     responses = [
-        _named_twice(_answer_key(*reference))
+        _not_deleted(*reference, _NAMED_TWICE)
         for reference in duplicates
         if reference != (None, None)
     ]
@@ -376,17 +415,19 @@ async def delete_topics(broker: Broker, context: Context, request: Entity) -> Va
             name = _resolve(broker, context, *reference, resolved)
             resolved[name] = broker.log.state.topics[name]
         except REFUSALS as refusal:
-            responses.append({**_answer_key(*reference), **error_fields(refusal)})
+            responses.append(_not_deleted(*reference, refusal))
     delete = partial(_delete, broker, context, resolved)
     return {"responses": responses + await together(delete, resolved)}
 
 
-def _id(topic: Entity) -> uuid.UUID | None:
+def _id(topic: DeleteTopicsRequestTopic) -> uuid.UUID | None:
     return None if topic.topic_id in (None, _NO_ID) else topic.topic_id
 
 
-def _answer_key(name: str | None, topic_id: uuid.UUID | None) -> Values:
-    return {"name": name, "topic_id": topic_id}
+def _not_deleted(
+    name: str | None, topic_id: uuid.UUID | None, refusal: Refusal
+) -> DeleteTopicsResponseResponse:
+    return {"name": name, "topic_id": topic_id, **error_fields(refusal)}
 
 
 def _resolve(
@@ -426,12 +467,12 @@ def _resolve(
 
 async def _delete(
     broker: Broker, context: Context, resolved: Mapping[str, Topic], name: str
-) -> Values:
+) -> DeleteTopicsResponseResponse:
     topic = resolved[name]
-    response: Values = {"name": name, "topic_id": topic.topic_id}
+    response: DeleteTopicsResponseResponse = {"name": name, "topic_id": topic.topic_id}
     try:
         _spend_partitions(broker, context, topic.partition_count, strict_from=5)
-        # The topic may have been recreated by now.
+        # The id protects a topic of the same name that has been created since the check.
         await broker.log.delete_topic(name, topic_id=topic.topic_id)
         await broker.assignments.forget(topic)
     except REFUSALS as refusal:
@@ -439,21 +480,23 @@ async def _delete(
     return {**response, "error_code": ErrorCode.none, "error_message": None}
 
 
-async def create_partitions(broker: Broker, context: Context, request: Entity) -> Values:
+async def create_partitions(
+    broker: Broker, context: Context, request: CreatePartitionsRequest
+) -> CreatePartitionsResponse:
     """Add partitions to topics, or only validate the request."""
     await broker.log.barrier()
     duplicates = await repeated(topic.name for topic in request.topics)
     requested = [topic for topic in request.topics if topic.name not in duplicates]
     grow = partial(_create_partitions, broker, context, validate_only=request.validate_only)
-    return {
-        "results": [_named_twice({"name": name}) for name in duplicates]
-        + await together(grow, requested)
-    }
+    refused: list[CreatePartitionsResponseResult] = [
+        {"name": name, **error_fields(_NAMED_TWICE)} for name in duplicates
+    ]
+    return {"results": refused + await together(grow, requested)}
 
 
 async def _create_partitions(
-    broker: Broker, context: Context, topic: Entity, *, validate_only: bool
-) -> Values:
+    broker: Broker, context: Context, topic: CreatePartitionsRequestTopic, *, validate_only: bool
+) -> CreatePartitionsResponseResult:
     try:
         check_right(context, ALTER_TOPIC, topic.name)
         _check_growth(broker, topic)
@@ -484,7 +527,7 @@ def _current_factor(broker: Broker, topic: Topic) -> int:
 
 
 async def _added_replicas(
-    broker: Broker, context: Context, before: Topic, requested: Entity
+    broker: Broker, context: Context, before: Topic, requested: CreatePartitionsRequestTopic
 ) -> Mapping[int, Sequence[int]]:
     """Return the assignments to store for new partitions."""
     if requested.assignments:
@@ -500,7 +543,7 @@ async def _added_replicas(
     return assigned
 
 
-def _check_growth(broker: Broker, requested: Entity) -> None:
+def _check_growth(broker: Broker, requested: CreatePartitionsRequestTopic) -> None:
     topic = broker.log.state.topics.get(requested.name)
     if topic is None:
         raise UnknownTopicOrPartition(f"topic {requested.name} does not exist")

@@ -9,7 +9,7 @@ clients query all brokers. The console queries only its own broker.
 """
 
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -26,10 +26,20 @@ from tidings.kafka.security.rights import (
     READ_TOPIC,
 )
 from tidings.pacing import Pace
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.transactions.transaction_coordinator import STATE_NAMES
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        DescribeProducersRequest,
+        DescribeProducersResponse,
+        DescribeProducersResponsePartition,
+        DescribeTransactionsRequest,
+        DescribeTransactionsResponse,
+        DescribeTransactionsResponseTransactionState,
+        ListTransactionsRequest,
+        ListTransactionsResponse,
+    )
 
 _OTHER_STATES = ("PrepareCommit", "PrepareAbort", "Dead", "PrepareEpochFence")
 """Kafka transaction states that never occur in Tidings."""
@@ -37,19 +47,21 @@ _OTHER_STATES = ("PrepareCommit", "PrepareAbort", "Dead", "PrepareEpochFence")
 _NONE = -1
 
 
-async def list_transactions(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def list_transactions(
+    broker: Broker, context: Context, request: ListTransactionsRequest
+) -> ListTransactionsResponse:
     """List transactional ids."""
     try:
         await broker.log.barrier()
     except TidingsError as error:
         return {"error_code": code_of_failure(error)}
     try:
-        matches = _matcher(field(request, "transactional_id_pattern", None))
+        matches = _matcher(getattr(request, "transactional_id_pattern", None))
     except InvalidPattern:
         return {"error_code": ErrorCode.invalid_regular_expression}
     states = set(request.state_filters)
     producer_ids = set(request.producer_id_filters)
-    duration_ms = field(request, "duration_filter", _NONE)
+    duration_ms = getattr(request, "duration_filter", _NONE)
     before_ms = broker.clock.now_ms() - duration_ms
     return {
         "error_code": ErrorCode.none,
@@ -87,8 +99,8 @@ def _matcher(pattern: str | None) -> Callable[[str], bool]:
 
 
 async def describe_transactions(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: DescribeTransactionsRequest
+) -> DescribeTransactionsResponse:
     """Describe the producer and current transaction of each requested transactional id."""
     try:
         await broker.log.barrier()
@@ -107,7 +119,9 @@ async def describe_transactions(
     }
 
 
-def _described(context: Context, name: str, known: TransactionalProducer | None) -> dict[str, Any]:
+def _described(
+    context: Context, name: str, known: TransactionalProducer | None
+) -> DescribeTransactionsResponseTransactionState:
     if not context.allows(DESCRIBE_TRANSACTIONAL_ID, name):
         return {"transactional_id": name, "error_code": DESCRIBE_TRANSACTIONAL_ID.refusal}
     if not name:
@@ -134,7 +148,9 @@ def _described(context: Context, name: str, known: TransactionalProducer | None)
     }
 
 
-async def describe_producers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def describe_producers(
+    broker: Broker, context: Context, request: DescribeProducersRequest
+) -> DescribeProducersResponse:
     """Describe the active producers of partitions."""
     await broker.catch_up()
     transactional: set[int] = set()
@@ -158,11 +174,13 @@ async def describe_producers(broker: Broker, context: Context, request: Entity) 
     }
 
 
-def _refused_producers(index: int) -> dict[str, Any]:
+def _refused_producers(index: int) -> DescribeProducersResponsePartition:
     return {"partition_index": index, "error_code": READ_TOPIC.refusal}
 
 
-def _producers(state: State, name: TopicPartition, transactional: set[int]) -> dict[str, Any]:
+def _producers(
+    state: State, name: TopicPartition, transactional: set[int]
+) -> DescribeProducersResponsePartition:
     index = name.partition
     if not state.has_partition(name):
         return {"partition_index": index, "error_code": ErrorCode.unknown_topic_or_partition}

@@ -22,7 +22,7 @@ it to abort a transaction.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -50,9 +50,25 @@ from tidings.kafka.security.rights import (
     WRITE_TRANSACTIONAL_ID,
 )
 from tidings.pacing import Pace, slices
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AddOffsetsToTxnRequest,
+        AddOffsetsToTxnResponse,
+        AddPartitionsToTxnRequest,
+        AddPartitionsToTxnResponse,
+        EndTxnRequest,
+        EndTxnResponse,
+        InitProducerIdRequest,
+        InitProducerIdResponse,
+        TxnOffsetCommitRequest,
+        TxnOffsetCommitResponse,
+        WriteTxnMarkersRequest,
+        WriteTxnMarkersRequestMarker,
+        WriteTxnMarkersResponse,
+        WriteTxnMarkersResponseTopic,
+    )
 
 ADDED_TOGETHER_MAX = 1000
 """The maximum number of partitions added to a transaction per journal operation."""
@@ -79,7 +95,9 @@ def _code(error: TidingsError, version: int, fenced_from: int) -> ErrorCode:
 # Registering ------------------------------------------------------------------------------------
 
 
-async def init_producer_id(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def init_producer_id(
+    broker: Broker, context: Context, request: InitProducerIdRequest
+) -> InitProducerIdResponse:
     """Assign a producer its id and epoch.
 
     A producer without a transactional id is only idempotent. If it sends its old id after an error,
@@ -89,7 +107,7 @@ async def init_producer_id(broker: Broker, context: Context, request: Entity) ->
     refusal = _refuse_producer(context, name)
     if refusal is not None:
         return _not_registered(refusal)
-    holder = (field(request, "producer_id", -1), field(request, "producer_epoch", -1))
+    holder = (getattr(request, "producer_id", -1), getattr(request, "producer_epoch", -1))
     if (holder[0] == -1) != (holder[1] == -1):
         return _not_registered(ErrorCode.invalid_request)
     try:
@@ -124,11 +142,11 @@ def _refuse_id(context: Context, transactional_id: str) -> ErrorCode | None:
     return None if transactional_id else ErrorCode.invalid_request
 
 
-def _registered(producer_id: int, epoch: int) -> dict[str, Any]:
+def _registered(producer_id: int, epoch: int) -> InitProducerIdResponse:
     return {"error_code": ErrorCode.none, "producer_id": producer_id, "producer_epoch": epoch}
 
 
-def _not_registered(code: ErrorCode) -> dict[str, Any]:
+def _not_registered(code: ErrorCode) -> InitProducerIdResponse:
     producer_id, epoch = NO_PRODUCER
     return {"error_code": code, "producer_id": producer_id, "producer_epoch": epoch}
 
@@ -137,8 +155,8 @@ def _not_registered(code: ErrorCode) -> dict[str, Any]:
 
 
 async def add_partitions_to_txn(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: AddPartitionsToTxnRequest
+) -> AddPartitionsToTxnResponse:
     """Add partitions to a transaction atomically: if any partition is rejected, none is added."""
     refusal = _refuse_id(context, request.v3_and_below_transactional_id)
     names: list[TopicPartition] = []
@@ -193,7 +211,9 @@ async def add_partitions_to_txn(
     }
 
 
-async def add_offsets_to_txn(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def add_offsets_to_txn(
+    broker: Broker, context: Context, request: AddOffsetsToTxnRequest
+) -> AddOffsetsToTxnResponse:
     """Add a consumer group to a transaction, allowing transactional offset commits."""
     refusal = _refuse_offsets(context, request)
     if refusal is not None:
@@ -225,7 +245,9 @@ def _awaits_offsets(broker: Broker, claim: InTransaction, group_id: str) -> Call
     return lambda: progress() == before
 
 
-def _refuse_offsets(context: Context, request: Entity) -> ErrorCode | None:
+def _refuse_offsets(
+    context: Context, request: AddOffsetsToTxnRequest | TxnOffsetCommitRequest
+) -> ErrorCode | None:
     refusal = _refuse_id(context, request.transactional_id)
     if refusal is None and not context.allows(READ_GROUP, request.group_id):
         return READ_GROUP.refusal
@@ -241,7 +263,8 @@ async def _add(
     partitions: Sequence[TopicPartition] = (),
     groups: Sequence[str] = (),
 ) -> ErrorCode:
-    # Add chunks that fit an entry and fold quickly. Any rejection already hits the first chunk.
+    # Each chunk fits an entry and folds quickly. A rejection applies to the first chunk already,
+    # so a rejected request adds nothing.
     for start in range(0, len(partitions) or 1, ADDED_TOGETHER_MAX):
         chunk = partitions[start : start + ADDED_TOGETHER_MAX]
         try:
@@ -260,7 +283,9 @@ _ABORTABLE_FROM = 4
 """The first TxnOffsetCommit version that supports the TRANSACTION_ABORTABLE error (KIP-890)."""
 
 
-async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def txn_offset_commit(
+    broker: Broker, context: Context, request: TxnOffsetCommitRequest
+) -> TxnOffsetCommitResponse:
     """Commit offsets in a transaction. They take effect when the transaction commits."""
     refusal = _refuse_offsets(context, request)
     if refusal is None and not request.group_id:
@@ -273,7 +298,7 @@ async def txn_offset_commit(broker: Broker, context: Context, request: Entity) -
 
 
 async def _commit_offsets(
-    broker: Broker, context: Context, request: Entity, commit: OffsetsToCommit
+    broker: Broker, context: Context, request: TxnOffsetCommitRequest, commit: OffsetsToCommit
 ) -> ErrorCode:
     joins = context.api_version >= _JOINS_FROM
     transaction = InTransaction(
@@ -286,7 +311,7 @@ async def _commit_offsets(
         refusal = await broker.coordinator.commit(
             request.group_id,
             claim_of(request),
-            field(request, "generation_id_or_member_epoch", -1),
+            getattr(request, "generation_id_or_member_epoch", -1),
             commit.offsets,
             commit.details,
             transaction=named,
@@ -309,7 +334,7 @@ async def _commit_offsets(
 _RAISES_EPOCH_FROM = 5
 
 
-async def end_txn(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def end_txn(broker: Broker, context: Context, request: EndTxnRequest) -> EndTxnResponse:
     """Commit or abort a transaction."""
     producer_id, epoch = NO_PRODUCER
     refusal = _refuse_id(context, request.transactional_id)
@@ -332,7 +357,7 @@ async def end_txn(broker: Broker, context: Context, request: Entity) -> dict[str
     return {"error_code": code, "producer_id": producer_id, "producer_epoch": epoch}
 
 
-def _missed_abort(broker: Broker, request: Entity) -> bool:
+def _missed_abort(broker: Broker, request: EndTxnRequest) -> bool:
     """Whether the request has the epoch from before an abort, such as that after a timeout."""
     producer = broker.log.state.transactions.by_id.get(request.transactional_id)
     return (
@@ -342,7 +367,9 @@ def _missed_abort(broker: Broker, request: Entity) -> bool:
     )
 
 
-async def write_txn_markers(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def write_txn_markers(
+    broker: Broker, context: Context, request: WriteTxnMarkersRequest
+) -> WriteTxnMarkersResponse:
     """Abort the given producers' open transactions, on all of their partitions."""
     is_allowed = context.allows_silently(ALTER_CLUSTER) or context.allows(CLUSTER_ACTION)
     await broker.log.barrier()
@@ -360,8 +387,8 @@ async def write_txn_markers(broker: Broker, context: Context, request: Entity) -
 
 
 async def _mark(
-    broker: Broker, marker: Entity, refusal: ErrorCode | None
-) -> Iterator[dict[str, Any]]:
+    broker: Broker, marker: WriteTxnMarkersRequestMarker, refusal: ErrorCode | None
+) -> Iterator[WriteTxnMarkersResponseTopic]:
     """Abort a marker's transaction, and return the per-topic results.
 
     Nothing is aborted if none of the marker's partitions exists.
@@ -390,7 +417,7 @@ async def _mark(
     )
 
 
-async def _abort_of(broker: Broker, marker: Entity) -> ErrorCode:
+async def _abort_of(broker: Broker, marker: WriteTxnMarkersRequestMarker) -> ErrorCode:
     for name, producer in broker.log.state.transactions.open:
         if producer.producer_id != marker.producer_id:
             continue

@@ -5,29 +5,48 @@ client sends the salted password, from which the broker derives the stored keys.
 succeeds or fails independently.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypeIs
 
 from kio.schema.errors import ErrorCode
 
 from tidings.errors import InvalidRequest
 from tidings.kafka.broker import Broker, Context
-from tidings.kafka.handlers.refusal import REFUSALS, ItemError, error_fields, lacking, repeated
+from tidings.kafka.handlers.refusal import (
+    NO_ERROR,
+    REFUSALS,
+    ItemError,
+    error_fields,
+    lacking,
+    repeated,
+)
 from tidings.kafka.security.rights import ALTER_CLUSTER, DESCRIBE_CLUSTER
 from tidings.pacing import Pace
-from tidings.protocol.wire.schema import Entity
 
 if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        AlterUserScramCredentialsRequest,
+        AlterUserScramCredentialsRequestDeletion,
+        AlterUserScramCredentialsRequestUpsertion,
+        AlterUserScramCredentialsResponse,
+        DescribeUserScramCredentialsRequest,
+        DescribeUserScramCredentialsResponse,
+        DescribeUserScramCredentialsResponseCredentialInfo,
+        DescribeUserScramCredentialsResponseResult,
+        ErrorFields,
+    )
     from tidings.kafka.security.users import Users
     from tidings.protocol.login.scram import Credential, Scram
 
-    _Change = dict[Scram, Credential | None]
 
-_NO_ERROR = {"error_code": ErrorCode.none, "error_message": None}
+type _Alteration = (
+    AlterUserScramCredentialsRequestDeletion | AlterUserScramCredentialsRequestUpsertion
+)
+type _Change = dict[Scram, Credential | None]
 
 
 async def describe_user_scram_credentials(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: DescribeUserScramCredentialsRequest
+) -> DescribeUserScramCredentialsResponse:
     """Return the mechanisms of the requested users, or of all users."""
     if not context.allows(DESCRIBE_CLUSTER):
         return {**error_fields(lacking(DESCRIBE_CLUSTER)), "results": []}
@@ -36,10 +55,15 @@ async def describe_user_scram_credentials(
     requested = [user.name for user in request.users or ()]
     duplicates = await repeated(requested)
     names = list(dict.fromkeys(requested)) or users.names()
-    return {**_NO_ERROR, "results": (_described(users, name, name in duplicates) for name in names)}
+    return {
+        **NO_ERROR,
+        "results": (_described(users, name, is_repeated=name in duplicates) for name in names),
+    }
 
 
-def _described(users: Users, name: str, is_repeated: bool) -> dict[str, Any]:  # noqa: FBT001
+def _described(
+    users: Users, name: str, *, is_repeated: bool
+) -> DescribeUserScramCredentialsResponseResult:
     credentials = users.credentials(name)
     refusal = None
     if is_repeated:
@@ -48,30 +72,29 @@ def _described(users: Users, name: str, is_repeated: bool) -> dict[str, Any]:  #
         refusal = ItemError(
             ErrorCode.resource_not_found, f"the user {name!r} has no SCRAM credentials"
         )
-    infos = [
+    infos: list[DescribeUserScramCredentialsResponseCredentialInfo] = [
         {"mechanism": scram.number, "iterations": credential.iterations}
         for scram, credential in credentials.items()
     ]
     return {
         "user": name,
-        **(_NO_ERROR if refusal is None else error_fields(refusal)),
+        **(NO_ERROR if refusal is None else error_fields(refusal)),
         "credential_infos": infos if refusal is None else [],
     }
 
 
 async def alter_user_scram_credentials(
-    broker: Broker, context: Context, request: Entity
-) -> dict[str, Any]:
+    broker: Broker, context: Context, request: AlterUserScramCredentialsRequest
+) -> AlterUserScramCredentialsResponse:
     """Set and delete credentials."""
+    alterations: tuple[_Alteration, ...] = (*request.deletions, *request.upsertions)
     if not context.allows(ALTER_CLUSTER):
-        names = dict.fromkeys(
-            alteration.name for alteration in (*request.deletions, *request.upsertions)
-        )
+        names = dict.fromkeys(alteration.name for alteration in alterations)
         fields = error_fields(lacking(ALTER_CLUSTER))
         return {"results": ({"user": name, **fields} for name in names)}
     await broker.catch_up()
     changes: dict[str, _Change | ItemError] = {}
-    async for alteration in Pace().over((*request.deletions, *request.upsertions)):
+    async for alteration in Pace().over(alterations):
         previous = changes.get(alteration.name)
         if not isinstance(previous, ItemError):
             changes[alteration.name] = _change(
@@ -85,7 +108,7 @@ async def alter_user_scram_credentials(
     }
 
 
-def _change(users: Users, alteration: Entity, *, is_repeated: bool) -> _Change | ItemError:
+def _change(users: Users, alteration: _Alteration, *, is_repeated: bool) -> _Change | ItemError:
     """Convert a deletion or upsertion to a credential change, or return its error."""
     if is_repeated:
         return ItemError(
@@ -95,7 +118,7 @@ def _change(users: Users, alteration: Entity, *, is_repeated: bool) -> _Change |
     try:
         scram = _scram(alteration.mechanism)
         _check_name(alteration.name)
-        new = _credential(scram, alteration) if hasattr(alteration, "salt") else None
+        new = _credential(scram, alteration) if _is_upsertion(alteration) else None
     except ItemError as refusal:
         return refusal
     if new is None and scram not in users.credentials(alteration.name):
@@ -106,7 +129,11 @@ def _change(users: Users, alteration: Entity, *, is_repeated: bool) -> _Change |
     return {scram: new}
 
 
-async def _carry_out(users: Users, name: str, change: _Change | ItemError) -> dict[str, Any]:
+def _is_upsertion(alteration: _Alteration) -> TypeIs[AlterUserScramCredentialsRequestUpsertion]:
+    return hasattr(alteration, "salt")
+
+
+async def _carry_out(users: Users, name: str, change: _Change | ItemError) -> ErrorFields:
     """Apply a user's change, and return the result fields."""
     try:
         if isinstance(change, ItemError):
@@ -114,7 +141,7 @@ async def _carry_out(users: Users, name: str, change: _Change | ItemError) -> di
         await users.change(name, change)
     except REFUSALS as refusal:
         return error_fields(refusal)
-    return _NO_ERROR
+    return NO_ERROR
 
 
 def _scram(number: int) -> Scram:
@@ -132,7 +159,7 @@ def _scram(number: int) -> Scram:
 
 
 def _check_name(name: str) -> None:
-    # Imported lazily: see above.
+    # Imported lazily, so that a broker without security starts faster.
     from tidings.kafka.security.users import check_name  # noqa: PLC0415
 
     try:
@@ -141,9 +168,9 @@ def _check_name(name: str) -> None:
         raise ItemError(ErrorCode.unacceptable_credential, str(error)) from error
 
 
-def _credential(scram: Scram, upsertion: Entity) -> Credential:
+def _credential(scram: Scram, upsertion: AlterUserScramCredentialsRequestUpsertion) -> Credential:
     """Derive the stored credential from a salted password. As in Kafka, any length is accepted."""
-    # Imported lazily: see above.
+    # Imported lazily, so that a broker without security starts faster.
     from tidings.protocol.login.scram import (  # noqa: PLC0415
         ITERATIONS_MAX,
         ITERATIONS_MIN,

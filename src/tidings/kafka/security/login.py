@@ -5,8 +5,7 @@ whose login expires re-authenticates before the expiry (KIP-368).
 """
 
 import asyncio
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -21,14 +20,16 @@ from tidings.kafka.security.authenticator import (
 from tidings.protocol.login.exchange import Accepted, Exchange, LoginRefused, RefusedWithChallenge
 from tidings.protocol.login.plain import PLAIN
 
-ResponseFields = Mapping[str, Any]
-"""A response body, keyed by kio's field names."""
+if TYPE_CHECKING:
+    from tidings.kafka.messages import SaslAuthenticateResponse, SaslHandshakeResponse
+
+type _Body = SaslHandshakeResponse | SaslAuthenticateResponse
 
 
 class LoginReply(NamedTuple):
     """The response to a request."""
 
-    body: ResponseFields
+    body: _Body
     refusal: str | None = None
     """The reason for a rejection, for the log; None on success."""
 
@@ -136,7 +137,7 @@ def _error_message(mechanism: str, refusal: LoginRefused) -> str:
 
 def _body(
     code: ErrorCode, text: str | None, message: bytes = b"", lifetime_ms: int = 0
-) -> ResponseFields:
+) -> SaslAuthenticateResponse:
     return {
         "error_code": code,
         "error_message": text,

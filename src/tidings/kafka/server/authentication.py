@@ -7,6 +7,7 @@ length.
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -27,6 +28,9 @@ from tidings.kafka.settings import BrokerSettings
 from tidings.protocol.login.exchange import LoginRefused
 from tidings.protocol.wire.codec import API_VERSIONS_KEY, Buffers, decode
 from tidings.protocol.wire.error_responses import refusing
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import SaslAuthenticateRequest, SaslHandshakeRequest
 
 LOGIN_BYTES_MAX = 64 * 1024
 """The buffer limit for an unauthenticated client: four times the size of the largest SASL token."""
@@ -101,13 +105,17 @@ def _refused(pending: Pending) -> Buffers:
 
 
 def _choose(login: Login, pending: Pending) -> LoginReply:
-    request = decode(pending.api.module, pending.prefix.api_version, pending.frame)
-    return login.choose(request.body.mechanism)
+    request: SaslHandshakeRequest = decode(
+        pending.api.module, pending.prefix.api_version, pending.frame
+    ).body
+    return login.choose(request.mechanism)
 
 
 async def _authenticate(login: Login, pending: Pending) -> LoginReply:
-    request = decode(pending.api.module, pending.prefix.api_version, pending.frame)
-    return await login.authenticate(request.body.auth_bytes)
+    request: SaslAuthenticateRequest = decode(
+        pending.api.module, pending.prefix.api_version, pending.frame
+    ).body
+    return await login.authenticate(request.auth_bytes)
 
 
 def _answered(pending: Pending, reply: LoginReply) -> Buffers:

@@ -5,7 +5,7 @@ those of its response; the innermost items carry the error code.
 """
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -14,10 +14,13 @@ from tidings.kafka.broker import Broker
 from tidings.kafka.handlers.produce import note_refused
 from tidings.kafka.partitions import named_topic
 from tidings.kafka.server.request_handler import Peer, Pending, response
-from tidings.protocol.wire.codec import Buffers, decode, field
+from tidings.protocol.wire.codec import Buffers, decode
 from tidings.protocol.wire.schema import Entity
 
-Values = dict[str, Any]
+if TYPE_CHECKING:
+    from tidings.kafka.messages import ProduceRequest
+
+type Values = dict[str, Any]
 
 _ITEM = ""
 """In place of a field name: the request's item itself, which is a string or an integer."""
@@ -105,7 +108,7 @@ _ABSENT: Values = {
     "producer_id": -1,
     "producer_epoch": -1,
     "metadata": "",
-    # Not null: librdkafka cannot parse that.
+    # The records are empty instead of null, because librdkafka cannot parse null records.
     "records": b"",
 }
 """Values that accompany an error code, where they differ from the schema's defaults."""
@@ -124,13 +127,14 @@ def refuse(broker: Broker, peer: Peer, pending: Pending, code: ErrorCode) -> Buf
     """Return the error response to a whole request; nothing if it has acks=0."""
     body = decode(pending.api.module, pending.prefix.api_version, pending.frame).body
     note_rejected_batches(broker, peer, pending, body)
-    return error_response(pending, body, code) if field(body, "acks", -1) else ()
+    return error_response(pending, body, code) if getattr(body, "acks", -1) else ()
 
 
 def note_rejected_batches(broker: Broker, peer: Peer, pending: Pending, body: Entity) -> None:
     """Record a rejected Produce request, so that later idempotent batches cannot overtake it."""
     if pending.api.module == "produce":
-        for topic in body.topic_data:
+        request: ProduceRequest = body
+        for topic in request.topic_data:
             name = named_topic(broker.log.state, topic, "name")
             for partition in topic.partition_data:
                 note_refused(broker, name, partition, peer.turn)

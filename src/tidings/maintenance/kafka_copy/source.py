@@ -8,7 +8,7 @@ import asyncio
 import fnmatch
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
@@ -39,9 +39,11 @@ from tidings.maintenance.kafka_copy.snapshot import (
 )
 from tidings.protocol.batches.fetched import batches_of, end_of
 from tidings.protocol.security.acls import AclFilter, document
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.names import INTERNAL_TOPICS, OFFSETS_TOPIC
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.client.messages import MetadataResponseTopic
 
 FETCH_BYTES_MAX = 4 * 1024 * 1024
 """The size limit of a Fetch response. Its first batch may exceed it."""
@@ -95,7 +97,7 @@ class KafkaSource:
     async def identify(self) -> str:
         """Return the cluster id. Raises `InvalidRequest` if a selected topic is missing."""
         metadata = await self.cluster.metadata(None)
-        names = [topic.name for topic in metadata.topics if not _is_internal(topic)]
+        names = [topic.name for topic in metadata.topics if topic.name and not _is_internal(topic)]
         for pattern in self.selection.included:
             if not any(fnmatch.fnmatchcase(name, pattern) for name in names):
                 raise InvalidRequest(
@@ -221,7 +223,8 @@ class KafkaSource:
     async def _summaries(self, snapshot: Snapshot) -> list[TopicSummary]:
         selected = []
         for topic in (await self.cluster.metadata(None)).topics:
-            is_selected = self.selection.selects(topic.name) and not _is_internal(topic)
+            name = topic.name or ""
+            is_selected = self.selection.selects(name) and not _is_internal(topic)
             # No broker lists the groups of a partition without a leader.
             if is_selected or topic.name == OFFSETS_TOPIC:
                 check(f"topic {topic.name}", topic.error_code)
@@ -230,7 +233,7 @@ class KafkaSource:
             if is_selected:
                 selected.append(summary_of(topic))
             elif not _is_internal(topic):
-                snapshot.excluded_topics.append(topic.name)
+                snapshot.excluded_topics.append(name)
         return sorted(selected)
 
     async def _add_topics(self, snapshot: Snapshot, summaries: Sequence[TopicSummary]) -> None:
@@ -299,5 +302,5 @@ def _most_retaining(configs: TopicConfigs, other: TopicConfigs) -> TopicConfigs:
     return TopicConfigs(configs.stored | merged, unknown, configs.notes)
 
 
-def _is_internal(topic: Entity) -> bool:
-    return bool(topic.is_internal) or topic.name in INTERNAL_TOPICS
+def _is_internal(topic: MetadataResponseTopic) -> bool:
+    return topic.is_internal or topic.name in INTERNAL_TOPICS

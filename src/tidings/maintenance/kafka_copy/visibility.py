@@ -5,6 +5,7 @@ names of all groups. The copy then notices each group whose offsets it may not r
 """
 
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
 
@@ -13,6 +14,9 @@ from tidings.maintenance.kafka_copy.snapshot import Selection, listed
 from tidings.maintenance.kafka_copy.source import ACLS, DESCRIBED_TOPICS_MAX, KafkaSource
 from tidings.protocol.security.acls import ANYTHING, Acl, AclFilter, PatternType, ResourceType
 from tidings.topics.names import INTERNAL_TOPICS
+
+if TYPE_CHECKING:
+    from tidings.client.messages import MetadataRequestTopic
 
 _UNUSED_NAME = "~tidings-permission-check"
 """A topic name, or the end of one, that no ACL is expected to name."""
@@ -44,12 +48,14 @@ async def find_visibility_gap(source: KafkaSource) -> str | None:
         return "the source is too old to show which topics a user may describe"
     names, denied = _sample_names(entries, source.selection), []
     for start in range(0, len(names), DESCRIBED_TOPICS_MAX):
-        topics = [{"name": name} for name in names[start : start + DESCRIBED_TOPICS_MAX]]
+        topics: list[MetadataRequestTopic] = [
+            {"name": name} for name in names[start : start + DESCRIBED_TOPICS_MAX]
+        ]
         answer = await cluster.first.ask("metadata", topics=topics, allow_auto_topic_creation=False)
         denied += [
             topic.name.replace(_UNUSED_NAME, ANYTHING)
             for topic in answer.topics
-            if topic.error_code == ErrorCode.topic_authorization_failed
+            if topic.name and topic.error_code == ErrorCode.topic_authorization_failed
         ]
     if ANYTHING in denied:
         return "this user lacks Describe on all topics"

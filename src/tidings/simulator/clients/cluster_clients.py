@@ -2,6 +2,7 @@
 
 import asyncio
 from random import Random
+from typing import TYPE_CHECKING
 
 from tidings.challenge.workbench.operations import WorkloadOperation
 from tidings.challenge.workbench.settings import CLIENT_TIMEOUT_S
@@ -12,13 +13,16 @@ from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.clients.kafka_process import KafkaProcess
 from tidings.simulator.clients.recording import RecordedClient
 
+if TYPE_CHECKING:
+    from tidings.client.messages import CreateTopicsRequestTopic
+
 
 async def create_topic(world: ClusterWorld) -> None:
     """Create the topic before any faults begin."""
     calls = KafkaCaller(CLIENT_TIMEOUT_S)
     linger_ms = world.plan.zone_linger_ms
     configs = {BLOB_LINGER: str(linger_ms), BLOB_MERGE_AGE: "500"} if linger_ms else {}
-    topic = {
+    topic: CreateTopicsRequestTopic = {
         "name": TOPIC,
         "num_partitions": world.plan.partition_count,
         "replication_factor": 1,

@@ -5,15 +5,21 @@ It reads, commits and fails like a `GroupMember`, but joins and leaves with hear
 
 import uuid
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
-from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.group_member import GroupMember, GroupRequestError
 from tidings.simulator.clients.kafka_caller import NoResponse
 from tidings.simulator.judges.group_judge import GroupJudge
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        ConsumerGroupHeartbeatRequestTopicPartition,
+        ConsumerGroupHeartbeatResponse,
+        StreamsGroupHeartbeatResponse,
+    )
 
 _JOINS: Final = 0
 
@@ -24,6 +30,9 @@ SLOW_SHARE: Final = 0.2
 def joins(epoch: int) -> bool:
     """Whether a heartbeat with this member epoch is a join request."""
     return epoch == _JOINS
+
+
+type HeartbeatResult = ConsumerGroupHeartbeatResponse | StreamsGroupHeartbeatResponse
 
 
 class ConsumerMember(GroupMember):
@@ -55,9 +64,11 @@ class ConsumerMember(GroupMember):
             return
         await self._take(response)
 
-    async def _heartbeat(self) -> Entity:
+    async def _heartbeat(self) -> HeartbeatResult:
         sends_owned = self._sends_owned_now()
-        owned = [{"topic_id": self._topic_id, "partitions": list(self._positions)}]
+        owned: list[ConsumerGroupHeartbeatRequestTopicPartition] = [
+            {"topic_id": self._topic_id, "partitions": list(self._positions)}
+        ]
         response = await self._ask(
             "consumer_group_heartbeat",
             member_epoch=self._generation,
@@ -77,17 +88,17 @@ class ConsumerMember(GroupMember):
         is_slow = not joins(self._generation) and self._delays.random() < SLOW_SHARE
         return self._sends_owned and not is_slow
 
-    def _assigned(self, response: Entity) -> list[int] | None:
+    def _assigned(self, response: HeartbeatResult) -> list[int] | None:
         """Return the member's new assignment, or None if it is unchanged."""
-        if response.assignment is None:
+        if (assignment := getattr(response, "assignment", None)) is None:
             return None
         assigned: list[int] = []
-        for topic in response.assignment.topic_partitions:
+        for topic in assignment.topic_partitions:
             self._topic_id = topic.topic_id
             assigned += topic.partitions
         return assigned
 
-    async def _take(self, response: Entity) -> None:
+    async def _take(self, response: HeartbeatResult) -> None:
         """Stop reading revoked partitions, and begin to read new ones."""
         self._generation = response.member_epoch
         assigned = self._assigned(response)

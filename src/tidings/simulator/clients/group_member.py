@@ -7,7 +7,7 @@ arrive, and only a new generation is guaranteed to fence it.
 import asyncio
 import contextlib
 from random import Random
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
@@ -22,6 +22,17 @@ from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.clients.kafka_process import fetch
 from tidings.simulator.judges.group_judge import GroupJudge
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        JoinGroupResponse,
+        OffsetCommitRequest,
+        OffsetCommitRequestPartition,
+        OffsetCommitRequestTopic,
+        OffsetCommitResponse,
+        OffsetFetchRequestGroupTopic,
+        SyncGroupRequestAssignment,
+    )
 
 GROUP: Final = "readers"
 
@@ -118,7 +129,7 @@ class GroupMember:
         if self._coordinator is None:
             any_broker = self._rng.choice(self._world.node_ids)
             response = await self._calls.ask(any_broker, "find_coordinator", key=GROUP, key_type=0)
-            self._coordinator = str(response.host)
+            self._coordinator = response.host
         return self._coordinator
 
     # Joining ------------------------------------------------------------------------------------
@@ -155,7 +166,7 @@ class GroupMember:
         self._positions = await self._committed_offsets(owned)
         self._committed = dict(self._positions)
 
-    def _assign(self, place: Entity) -> list[dict[str, object]]:
+    def _assign(self, place: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
         """Assign the partitions at random, differently each time."""
         assigned: dict[str, list[int]] = {member.member_id: [] for member in place.members}
         for partition in range(self._world.plan.partition_count):
@@ -268,7 +279,9 @@ class GroupMember:
         unknown = ErrorCode.coordinator_not_available
         return unknown if unknown in codes else codes[-1]
 
-    async def _commit_in_burst(self, coordinator: str, offsets: dict[int, int]) -> list[Entity]:
+    async def _commit_in_burst(
+        self, coordinator: str, offsets: dict[int, int]
+    ) -> list[OffsetCommitResponse]:
         """Commit earlier offsets first, as a client does that commits asynchronously."""
         self._world.trace.count("commit burst")
         halfway = {
@@ -276,20 +289,22 @@ class GroupMember:
             for partition, offset in offsets.items()
         }
         steps = [halfway, *({partition: offset} for partition, offset in halfway.items()), offsets]
-        sender = {"group_id": GROUP, "member_id": self._member_id}
-        requests = [sender | self._commit_fields(step) for step in steps]
+        requests: list[OffsetCommitRequest] = [
+            {**self._commit_fields(step), "group_id": GROUP, "member_id": self._member_id}
+            for step in steps
+        ]
         return await self._calls.ask_at_once(coordinator, "offset_commit", requests)
 
-    def _commit_fields(self, offsets: dict[int, int]) -> dict[str, Any]:
-        partitions = [
+    def _commit_fields(self, offsets: dict[int, int]) -> OffsetCommitRequest:
+        partitions: list[OffsetCommitRequestPartition] = [
             {"partition_index": partition, "committed_offset": offset, "committed_metadata": ""}
             for partition, offset in offsets.items()
         ]
-        topics = [{"name": TOPIC, "partitions": partitions}]
+        topics: list[OffsetCommitRequestTopic] = [{"name": TOPIC, "partitions": partitions}]
         return {"generation_id_or_member_epoch": self._generation, "topics": topics}
 
 
-def _code_of_commit(response: Entity) -> ErrorCode:
+def _code_of_commit(response: OffsetCommitResponse) -> ErrorCode:
     codes = [result.error_code for topic in response.topics for result in topic.partitions]
     assert codes.count(codes[0]) == len(codes), f"a commit had several outcomes: {codes}"
     return ErrorCode(codes[0])
@@ -315,9 +330,9 @@ async def _committed_offsets(
         NoResponse, GroupRequestError: The broker did not respond, or returned an error.
     """
     floor = dict(judge.known)
-    topics = [{"name": TOPIC, "partition_indexes": partitions}]
+    topics: list[OffsetFetchRequestGroupTopic] = [{"name": TOPIC, "partition_indexes": partitions}]
     response = await calls.ask(host, "offset_fetch", groups=[{"group_id": GROUP, "topics": topics}])
-    [group] = response.groups
+    [group] = getattr(response, "groups", ())
     _check(ErrorCode(group.error_code))
     [topic] = group.topics
     for result in topic.partitions:

@@ -6,7 +6,7 @@ batch to any broker until it is acknowledged. The others try once.
 
 import asyncio
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
@@ -17,6 +17,9 @@ from tidings.protocol.batches.records import NO_PRODUCER, RecordFields, encode_b
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.types import Json
+
+if TYPE_CHECKING:
+    from tidings.client.messages import FetchRequestPartition
 
 RETRY_S: Final = 0.1
 
@@ -150,7 +153,7 @@ class KafkaProcess:
                     self._some_broker(),
                     "init_producer_id",
                     transactional_id=None,
-                    transaction_timeout_ms=0,
+                    transaction_timeout=0,
                 )
             except NoResponse as error:
                 if asyncio.get_running_loop().time() > until_s:
@@ -183,8 +186,7 @@ class KafkaProcess:
         if code is not ErrorCode.none:
             assert code in RETRIABLE, f"{host} refused message {message} of {key}: {code.name}"
             raise _Failed(code.name, definite=code in NOT_DONE)
-        offset: int = produced.base_offset
-        return offset
+        return produced.base_offset
 
     # Fetching -----------------------------------------------------------------------------------
 
@@ -214,7 +216,7 @@ async def fetch(
     Raises:
         NoResponse: There was no response, or a retriable error.
     """
-    partitions = [
+    partitions: list[FetchRequestPartition] = [
         {
             "partition": int(key),
             "current_leader_epoch": -1,

@@ -8,15 +8,23 @@ import math
 import uuid
 from collections.abc import Mapping
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
 from tidings.core.sharing import Acquired
-from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld
 from tidings.simulator.clients.kafka_caller import KafkaCaller, NoResponse
 from tidings.simulator.judges.queue_judge import QueueJudge
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        IncrementalAlterConfigsRequestConfig,
+        IncrementalAlterConfigsRequestResource,
+        ShareFetchRequestAcknowledgementBatch,
+        ShareFetchRequestPartition,
+        ShareFetchResponse,
+    )
 
 GROUP: Final = "queue"
 
@@ -117,6 +125,7 @@ class ShareMember:
             self._member_epoch = response.member_epoch
             if response.assignment:
                 for topic in response.assignment.topic_partitions:
+                    assert topic.topic_id is not None, "an assigned topic has an id"
                     self._topic_id, self._assigned = topic.topic_id, list(topic.partitions)
         else:
             assert code in (ErrorCode.not_coordinator, ErrorCode.coordinator_not_available), code
@@ -188,12 +197,15 @@ class ShareMember:
 
     async def _fetch(
         self, leader: str, epoch: int, partition: int, offsets: list[int], kind: int
-    ) -> Entity:
-        batches = [
+    ) -> ShareFetchResponse:
+        batches: list[ShareFetchRequestAcknowledgementBatch] = [
             {"first_offset": offset, "last_offset": offset, "acknowledge_types": [kind]}
             for offset in offsets
         ]
-        entry = {"partition_index": partition, "acknowledgement_batches": batches}
+        entry: ShareFetchRequestPartition = {
+            "partition_index": partition,
+            "acknowledgement_batches": batches,
+        }
         return await self._calls.ask(
             leader,
             "share_fetch",
@@ -216,7 +228,7 @@ class ShareMember:
         for topic in metadata.topics:
             for item in topic.partitions:
                 if item.partition_index == partition and item.leader_id in hosts:
-                    return str(hosts[item.leader_id])
+                    return hosts[item.leader_id]
         raise NoResponse("there is no leader", was_sent=False)
 
 
@@ -227,10 +239,14 @@ async def configure_queue(world: ClusterWorld) -> None:
         "share.record.lock.duration.ms": str(world.plan.session_ms),
         "share.delivery.count.limit": str(DELIVERIES_MAX),
     }
-    changes = [
+    changes: list[IncrementalAlterConfigsRequestConfig] = [
         {"name": name, "config_operation": 0, "value": value} for name, value in configs.items()
     ]
-    resource = {"resource_type": _GROUP_RESOURCE, "resource_name": GROUP, "configs": changes}
+    resource: IncrementalAlterConfigsRequestResource = {
+        "resource_type": _GROUP_RESOURCE,
+        "resource_name": GROUP,
+        "configs": changes,
+    }
     calls = KafkaCaller(world.plan.client_timeout_s)
     while True:
         try:

@@ -4,18 +4,24 @@ It reads, commits and fails like a `ConsumerMember`. Its topology has a changelo
 must create that topic before it assigns any task.
 """
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from kio.schema.errors import ErrorCode
 
-from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC
-from tidings.simulator.clients.consumer_member import ConsumerMember, joins
+from tidings.simulator.clients.consumer_member import ConsumerMember, HeartbeatResult, joins
 from tidings.simulator.clients.group_member import GroupRequestError
+
+if TYPE_CHECKING:
+    from tidings.client.messages import (
+        StreamsGroupHeartbeatRequestActiveTask,
+        StreamsGroupHeartbeatRequestTopology,
+        StreamsGroupHeartbeatResponse,
+    )
 
 _PART: Final = "0"
 
-_TOPOLOGY: Final = {
+_TOPOLOGY: Final[StreamsGroupHeartbeatRequestTopology] = {
     "epoch": 0,
     "subtopologies": [
         {
@@ -39,10 +45,12 @@ _TOPOLOGY: Final = {
 class StreamsMember(ConsumerMember):
     """A stream thread that rejoins whenever it loses its membership."""
 
-    async def _heartbeat(self) -> Entity:
+    async def _heartbeat(self) -> StreamsGroupHeartbeatResponse:
         is_new = joins(self._generation)
         sends_owned = is_new or self._sends_owned_now()
-        owned = [{"subtopology_id": _PART, "partitions": list(self._positions)}]
+        owned: list[StreamsGroupHeartbeatRequestActiveTask] = [
+            {"subtopology_id": _PART, "partitions": list(self._positions)}
+        ]
         response = await self._ask(
             "streams_group_heartbeat",
             member_epoch=self._generation,
@@ -60,7 +68,7 @@ class StreamsMember(ConsumerMember):
         self._sends_owned = self._sends_owned and not sends_owned
         return response
 
-    def _assigned(self, response: Entity) -> list[int] | None:
-        if response.active_tasks is None:
+    def _assigned(self, response: HeartbeatResult) -> list[int] | None:
+        if (tasks := getattr(response, "active_tasks", None)) is None:
             return None
-        return [partition for task in response.active_tasks for partition in task.partitions]
+        return [partition for task in tasks for partition in task.partitions]

@@ -3,18 +3,20 @@
 import asyncio
 from collections.abc import Iterable
 from random import Random
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kio.schema.errors import ErrorCode
 
 from tidings.client.consumer import aborted_batches, records_of
 from tidings.engine.calls.base import cursors_of
 from tidings.protocol.batches.fetched import end_of
-from tidings.protocol.wire.schema import Entity
 from tidings.simulator.brokers.cluster_world import TOPIC, ClusterWorld, SimBroker
 from tidings.simulator.clients.pipeline import Disconnected, Pipeline
 from tidings.simulator.judges.delivery_judge import RecordId
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.client.messages import FetchResponsePartition
 
 MAX_WAIT_S: Final = 10.0
 
@@ -156,8 +158,8 @@ class WaitingConsumer:
             topics=[{"topic": TOPIC, "partitions": changed}] if changed else [],
         )
 
-    def _consume(self, result: Entity) -> None:
-        partition, data = result.partition_index, bytes(result.records or b"")
+    def _consume(self, result: FetchResponsePartition) -> None:
+        partition, data = result.partition_index, result.records or b""
         transactions = [
             (aborted.first_offset, aborted.producer_id)
             for aborted in result.aborted_transactions or ()
