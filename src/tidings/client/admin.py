@@ -106,10 +106,10 @@ async def describe_topic(cluster: Cluster, topic: str) -> list[PartitionInfo]:
     ]
 
 
-async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
+async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str | None] | None:
     """Return a topic's config overrides, or None if the user may not see them.
 
-    Sensitive configs are left out, because brokers do not send their values.
+    The value of a sensitive config is None, because brokers do not send it.
     """
     resource: DescribeConfigsRequestResource = {
         "resource_type": _TOPIC,
@@ -123,7 +123,7 @@ async def topic_configs(cluster: Cluster, topic: str) -> dict[str, str] | None:
     return {
         config.name: config.value
         for config in result.configs
-        if config.config_source == _TOPIC_OVERRIDE and config.value is not None
+        if config.config_source == _TOPIC_OVERRIDE
     }
 
 

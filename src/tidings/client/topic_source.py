@@ -66,7 +66,7 @@ class ClusterSource:
             configs = await admin.topic_configs(self._cluster, topic) or {}
         except BrokerRefused, InvalidRequest:
             configs = {}  # Some services that speak Kafka's protocol do not describe configs.
-        return ColumnConfigs(configs.get(TYPES_CONFIG, ""), configs.get(FORMATS_CONFIG, ""))
+        return ColumnConfigs(configs.get(TYPES_CONFIG) or "", configs.get(FORMATS_CONFIG) or "")
 
     async def spans(self, topic: str) -> Mapping[int, tuple[int, int]]:
         """See `Source`."""

@@ -13,12 +13,14 @@ from confluent_kafka.admin import AdminClient
 
 from tests.support.servers import brokers
 from tidings.client.cluster import join
+from tidings.client.connection import VERSIONS
 from tidings.client.consumer import fetch
 from tidings.client.security import ClientLogin
 from tidings.image.tools import load_tool
 from tidings.image.tools.client_properties import client_security
 from tidings.image.tools.connection import read_bootstrap_servers
 from tidings.inputs.addresses import read_address
+from tidings.kafka.handlers import configs
 from tidings.protocol.batches.record_batch import Compression, read_header
 
 
@@ -134,6 +136,22 @@ def test_console_consumer_prints_records_and_resumes(tool, kafka):
         "CreateTime:5\tPartition:0\tOffset:0\ta:1,b:null\tk\tone",
         "CreateTime:6\tPartition:0\tOffset:1\tNO_HEADERS\tnull\tnull",
     ]
+
+
+def test_kafka_topics_describes_a_sensitive_config_as_null(tool, monkeypatch):
+    tool("kafka-topics --create --topic orders --config retention.ms=5000")
+    describe = configs.describe_topic_configs
+
+    def as_sensitive(*arguments):
+        return ({**config, "value": None, "is_sensitive": True} for config in describe(*arguments))
+
+    monkeypatch.setattr(configs, "describe_topic_configs", as_sensitive)
+    assert tool("kafka-topics --describe").splitlines()[0].endswith("Configs: retention.ms=null")
+
+
+def test_kafka_cluster_accepts_metadata_without_a_cluster_id(tool, monkeypatch):
+    monkeypatch.setitem(VERSIONS, "metadata", (1, 1))
+    assert tool("kafka-cluster cluster-id").startswith("No cluster ID found.")
 
 
 def test_health_checks_report_the_cluster(tool, kafka):

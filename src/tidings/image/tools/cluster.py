@@ -31,7 +31,11 @@ def kafka_cluster(*, client: ToolClient) -> None:
 
     async def run(cluster: Cluster) -> None:
         cluster_id = getattr(await cluster.metadata([]), "cluster_id", None)
-        say(f"Cluster ID: {cluster_id}")
+        say(
+            "No cluster ID found. The Kafka version is probably too old."
+            if cluster_id is None
+            else f"Cluster ID: {cluster_id}"
+        )
 
     client.run(run, waits=False)
 

@@ -143,11 +143,15 @@ async def _describe(cluster: Cluster, topic: str, options: Collection[str]) -> N
     else:
         configs = await admin.topic_configs(cluster, topic) or {}
         if configs or _OVERRIDES not in options:
+            # Kafka's tool prints null for the value of a sensitive config.
+            pairs = (
+                f"{name}={'null' if value is None else value}" for name, value in configs.items()
+            )
             say_fields(
                 f"Topic: {topic}",
                 f"PartitionCount: {len(partitions)}",
                 f"ReplicationFactor: {len(partitions[0].replica_nodes)}",
-                f"Configs: {','.join(map('='.join, configs.items()))}",
+                f"Configs: {','.join(pairs)}",
             )
     if _OVERRIDES not in options:
         for partition in partitions:
