@@ -18,7 +18,7 @@ from tidings.kafka.server.request_handler import (
     RequestHandler,
     answer,
 )
-from tidings.protocol.wire.codec import Buffers, decode, field
+from tidings.protocol.wire.codec import Buffers, decode
 
 FORMER_MEMBERS_MAX = 10_000
 """The most member ids that are remembered across resets. The oldest are dropped first."""
@@ -109,8 +109,8 @@ class Quarantine:
         if not self._former_members or pending.api.module not in _MEMBER_APIS:
             return False
         request = decode(pending.api.module, pending.prefix.api_version, pending.frame).body
-        claims = field(request, "members", (request,))
-        if not any(field(claim, "member_id", "") in self._former_members for claim in claims):
+        claims = getattr(request, "members", (request,))
+        if not any(getattr(claim, "member_id", "") in self._former_members for claim in claims):
             return False
         self._strays.append(peer)
         return True

@@ -14,6 +14,7 @@ from tidings.testing.loop import run
 from tidings.trouble.wire import fetches
 
 FETCH_REQUEST = SimpleNamespace(
+    isolation_level=0,
     topics=[
         SimpleNamespace(topic="orders", partitions=[SimpleNamespace(partition=0, fetch_offset=1)])
     ],

@@ -4,7 +4,6 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tidings.protocol.wire.codec import field
 from tidings.trouble.history.commit_checks import COMMIT_APIS
 from tidings.trouble.wire.messages import ClientRequest
 
@@ -27,7 +26,7 @@ class CommitActivity:
     def tracking(self, request: ClientRequest) -> Iterator[None]:
         """Count a request if it is a commit. The `with` block must handle the request."""
         is_counted = request.module in COMMIT_APIS
-        offsets: object = field(request.body, "topics", None) if is_counted else None
+        offsets: object = getattr(request.body, "topics", None) if is_counted else None
         if offsets is not None:
             is_counted = offsets not in self._recent
             if is_counted:

@@ -12,7 +12,6 @@ from kio.schema.errors import ErrorCode
 from tidings.core.state import State
 from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.protocol.batches.fetched import batches_of
-from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 from tidings.trouble.wire.messages import (
     RESPONSE_LAYOUTS,
@@ -51,7 +50,7 @@ class LeaderEpochs:
 
     def check(self, state: State, partition: TopicPartition, entry: Entity) -> ErrorCode | None:
         """Return the error for a wrong `current_leader_epoch` in a request; otherwise None."""
-        epoch = field(entry, "current_leader_epoch", NO_LEADER_EPOCH)
+        epoch = getattr(entry, "current_leader_epoch", NO_LEADER_EPOCH)
         current = len(self._starts_of(state, partition))
         if epoch in (NO_LEADER_EPOCH, current) or not state.has_partition(partition):
             return None

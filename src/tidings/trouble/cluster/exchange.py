@@ -13,7 +13,7 @@ from tidings.kafka.partitions import NO_LEADER_EPOCH
 from tidings.kafka.server.error_responses import error_response, note_rejected_batches
 from tidings.kafka.server.request_handler import Peer, Pending, RequestHandler
 from tidings.kafka.server.request_handler import response as response_of
-from tidings.protocol.wire.codec import Buffers, field
+from tidings.protocol.wire.codec import Buffers
 from tidings.protocol.wire.schema import Entity
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import group_of
@@ -137,7 +137,7 @@ class Exchange:
             return False
         body = messages.read_response(self._pending, response)
         must_rejoin = body.error_code == ErrorCode.rebalance_in_progress
-        return must_rejoin or field(body, "assignment", None) is not None
+        return must_rejoin or getattr(body, "assignment", None) is not None
 
     def acquired_topics(self, response: Buffers) -> list[str]:
         """Return the topics whose records a response hands to a share consumer."""
@@ -155,7 +155,7 @@ class Exchange:
     def is_in_evicted_session(self) -> bool:
         """Whether the request is an incremental fetch in a session that `open_session` created."""
         body = self.request.body
-        is_incremental = self.request.module == "fetch" and field(body, "session_epoch", 0) > 0
+        is_incremental = self.request.module == "fetch" and getattr(body, "session_epoch", 0) > 0
         return is_incremental and body.session_id == _SESSION_ID
 
     def reject_session(self) -> Buffers:
@@ -204,7 +204,7 @@ class Exchange:
         if getattr(remaining, REQUEST_LAYOUTS[module].topics):
             self.may_wait = False
             parts.append(await self._forward(remaining))
-        if field(self.request.body, "acks", -1) == 0:
+        if getattr(self.request.body, "acks", -1) == 0:
             self.disconnect()  # as Kafka does, since it cannot send the error
         response, *others = [messages.read_response(self._pending, part) for part in parts]
         for other in others:

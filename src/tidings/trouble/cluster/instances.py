@@ -7,7 +7,6 @@ from weakref import WeakSet
 
 from tidings.core.state import State
 from tidings.kafka.broker import Turn
-from tidings.protocol.wire.codec import field
 from tidings.trouble.wire import fetches
 from tidings.trouble.wire.messages import ClientRequest, requested
 from tidings.types import TopicPartition
@@ -52,7 +51,7 @@ class Instances:
         for partition in fetches.partitions_read(state, request):
             self._readers.setdefault(partition, set()).add(instance)
         for name in ("member_id", "transactional_id"):
-            if (id_ := field(request.body, name, "")) and len(self._owners) < OWNERS_MAX:
+            if (id_ := getattr(request.body, name, "")) and len(self._owners) < OWNERS_MAX:
                 self._owners[id_] = instance
 
     def note_connection(self, turn: Turn, request: ClientRequest, state: State) -> None:

@@ -18,7 +18,6 @@ from tidings.core.membership.subscription import PROTOCOL_TYPE, read_subscriptio
 from tidings.kafka.broker import Broker
 from tidings.kafka.groups.live_groups import document_of
 from tidings.kafka.handlers.classic_groups import claim_of
-from tidings.protocol.wire.codec import field
 from tidings.trouble.wire.messages import ClientRequest
 
 GROUPS_MAX = 1000
@@ -65,7 +64,7 @@ class Members:
 
     def note_disturbed(self, request: ClientRequest) -> None:
         """Remember that a fault was injected into a group member's request."""
-        if field(request.body, "member_id", "") and len(self._disturbed) < GROUPS_MAX:
+        if getattr(request.body, "member_id", "") and len(self._disturbed) < GROUPS_MAX:
             self._disturbed[request.body.group_id, request.client_id] = claim_of(request.body)
 
     async def expire_abandoned(self, broker: Broker, request: ClientRequest) -> None:
@@ -94,7 +93,7 @@ def _subscriber(request: ClientRequest) -> Subscriber | None:
     body = request.body
     if request.module == "consumer_group_heartbeat":
         topics = tuple(sorted(body.subscribed_topic_names or ()))
-        pattern = field(body, "subscribed_topic_regex", None) or None
+        pattern = getattr(body, "subscribed_topic_regex", None) or None
         return Subscriber(topics, pattern=pattern) if topics or pattern else None
     if request.module != "join_group" or body.protocol_type != PROTOCOL_TYPE or not body.protocols:
         return None

@@ -8,17 +8,22 @@ same record however the client batches, and a retried write, fetch or commit is 
 from collections.abc import Callable, Iterator
 from enum import Enum
 from itertools import cycle, groupby
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from tidings.core.membership.messages import JOINS
 from tidings.core.sharing import AcknowledgeType
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
 from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.trouble.wire import fetches
 from tidings.trouble.wire.messages import ClientRequest, Layout, partitions_of, requested
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ShareAcknowledgeRequestAcknowledgementBatch,
+        ShareFetchRequestAcknowledgementBatch,
+    )
 
 SUBJECTS_MAX = 10_000
 """The most topics, groups and transactional ids that are tracked. Beyond that, trouble stops."""
@@ -215,7 +220,7 @@ class Moments:
                 at = At.OFFSET_FETCH
             case "join_group" if (
                 body.member_id
-                or field(body, "group_instance_id", None)
+                or getattr(body, "group_instance_id", None)
                 or request.version < _MEMBER_ID_REQUIRED_VERSION
             ):
                 at = At.JOIN
@@ -324,7 +329,9 @@ class Moments:
             yield Moment(At.ACKNOWLEDGE, group_id, *positions, request, partition, first, end)
 
 
-def _finished_offsets(batch: Entity) -> Iterator[int]:
+def _finished_offsets(
+    batch: ShareFetchRequestAcknowledgementBatch | ShareAcknowledgeRequestAcknowledgementBatch,
+) -> Iterator[int]:
     """Yield the offsets that a batch of acknowledgements accepts or rejects."""
     offsets = range(batch.first_offset, batch.last_offset + 1)[:STEP_MAX]
     for offset, verdict in zip(offsets, cycle(batch.acknowledge_types)):
@@ -350,6 +357,6 @@ def group_of(request: ClientRequest) -> str:
     """Return the consumer group of a request; empty unless it has exactly one group."""
     body = request.body
     if request.module == "find_coordinator":
-        return "" if field(body, "key_type", 0) else coordinator_key(request)
-    groups = field(body, "groups", (body,))
+        return "" if getattr(body, "key_type", 0) else coordinator_key(request)
+    groups = getattr(body, "groups", (body,))
     return field(groups[0], "group_id", "") if len(groups) == 1 else ""

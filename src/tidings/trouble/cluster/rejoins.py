@@ -7,7 +7,6 @@ repeats no commits.
 
 from dataclasses import dataclass
 
-from tidings.protocol.wire.codec import field
 from tidings.trouble.cluster.members import GROUPS_MAX
 from tidings.trouble.wire.messages import ClientRequest
 
@@ -47,12 +46,14 @@ class Rejoins:
     def note_request(self, request: ClientRequest) -> None:
         """Update the state of an awaited member that joins, leaves or commits."""
         body = request.body
-        member = self._by_group.get(field(body, "group_id", ""))
+        member = self._by_group.get(getattr(body, "group_id", ""))
         if member is None:
             return
         if request.module in ("join_group", "leave_group"):
             del self._by_group[body.group_id]
-        elif request.module == "offset_commit" and field(body, "member_id", "") == member.member_id:
+        elif (
+            request.module == "offset_commit" and getattr(body, "member_id", "") == member.member_id
+        ):
             member.repeats = member.repeats + 1 if body.topics == member.offsets else 0
             member.offsets = body.topics
         self.is_overdue = any(

@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 from tidings.errors import InvalidRequest
-from tidings.protocol.wire.codec import field
 from tidings.trouble.history.events import Event, What
 from tidings.trouble.history.listings import Listing
 from tidings.trouble.wire.messages import ClientRequest
@@ -63,7 +62,7 @@ class CommitChecks:
         self._note(*(Event(at=self._now(), what=What.CHECKED, topic=s.name) for s in self.sinks))
 
     def _is_due(self, request: ClientRequest) -> bool:
-        offsets: object = field(request.body, "topics", None)
+        offsets: object = getattr(request.body, "topics", None)
         if offsets is not None and offsets == self._last_offsets:
             return False  # Automatic commits repeat themselves.
         self._last_offsets = offsets

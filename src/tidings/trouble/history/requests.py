@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -12,11 +12,28 @@ from tidings.core.state import State
 from tidings.kafka.partitions import named_topic
 from tidings.protocol.batches.record_batch import HEADER_BYTES, BatchHeader, read_header
 from tidings.protocol.batches.records import decode_batch
-from tidings.protocol.wire.codec import field
 from tidings.protocol.wire.schema import Entity
 from tidings.trouble.history.events import NO_OFFSET, Content, Event, What, content_of
 from tidings.trouble.wire import fetches
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ConsumerGroupHeartbeatRequest,
+        EndTxnRequest,
+        FetchRequest,
+        HeartbeatRequest,
+        InitProducerIdRequest,
+        JoinGroupRequest,
+        LeaveGroupRequest,
+        OffsetCommitRequest,
+        ProduceRequest,
+        ShareAcknowledgeRequest,
+        ShareFetchRequest,
+        ShareGroupHeartbeatRequest,
+        SyncGroupRequest,
+        TxnOffsetCommitRequest,
+    )
 
 _LENGTH_PREFIX_BYTES = 12
 _JOINING_EPOCH = 0
@@ -24,14 +41,16 @@ _JOINING_EPOCH = 0
 UNACKNOWLEDGED = "with acks=0, so the producer did not wait for it"
 """Explains why a write may arrive after the application's next request."""
 
+type _MembershipHeartbeat = ConsumerGroupHeartbeatRequest | ShareGroupHeartbeatRequest
 
-class RoundTrip(NamedTuple):
+
+class RoundTrip[Request = Entity](NamedTuple):
     """A request and its response."""
 
     at: float
     state: State
     client: str
-    request: Entity
+    request: Request
     response: Entity
     connection: int = 0
 
@@ -46,7 +65,7 @@ def is_recorded(module: str) -> bool:
     return module in _READERS
 
 
-def empty_fetches(at: float, state: State, client: str, request: Entity) -> Iterator[Event]:
+def empty_fetches(at: float, state: State, client: str, request: FetchRequest) -> Iterator[Event]:
     """Yield an event for each partition of a Fetch request that has nothing to read yet."""
     for name, position in fetches.fetch_offsets(state, request):
         if position >= fetches.readable_end(state, request, name):
@@ -103,7 +122,7 @@ def _parts(
                 yield _Part(name, entry, event)
 
 
-def _produce(call: RoundTrip) -> Iterator[Event]:
+def _produce(call: RoundTrip[ProduceRequest]) -> Iterator[Event]:
     sent = {
         (named_topic(call.state, topic, "name").name, data.index): data.records
         for topic in call.request.topic_data
@@ -120,7 +139,7 @@ def _produce(call: RoundTrip) -> Iterator[Event]:
         if isinstance(part, Event):
             yield part
         elif part.entry.base_offset >= 0:
-            batch = bytes(sent[part.name])
+            batch = sent[part.name] or b""
             header = read_header(batch)
             yield part.event(
                 what=What.PRODUCED,
@@ -141,7 +160,7 @@ def contents_of(batch: bytes) -> tuple[Content, ...]:
     )
 
 
-def _fetch(call: RoundTrip) -> Iterator[Event]:
+def _fetch(call: RoundTrip[FetchRequest]) -> Iterator[Event]:
     # A batch is returned whole, even if the fetch offset is in its middle.
     positions = dict(fetches.fetch_offsets(call.state, call.request))
     for part in _parts(call, "Fetch", call.response.responses, name_field="topic"):
@@ -158,7 +177,7 @@ def _fetch(call: RoundTrip) -> Iterator[Event]:
             )
 
 
-def _headers(records: Any) -> Iterator[BatchHeader]:  # noqa: ANN401 -- as kio has it
+def _headers(records: bytes | None) -> Iterator[BatchHeader]:
     data = memoryview(records or b"")
     while len(data) >= HEADER_BYTES:
         header = read_header(bytes(data[:HEADER_BYTES]))
@@ -166,7 +185,9 @@ def _headers(records: Any) -> Iterator[BatchHeader]:  # noqa: ANN401 -- as kio h
         data = data[_LENGTH_PREFIX_BYTES + header.length_bytes :]
 
 
-def _commit(call: RoundTrip, api: str) -> Iterator[Event]:
+def _commit(
+    call: RoundTrip[OffsetCommitRequest | TxnOffsetCommitRequest], api: str
+) -> Iterator[Event]:
     request = call.request
     offsets = {
         (named_topic(call.state, topic, "name").name, item.partition_index): item.committed_offset
@@ -178,8 +199,8 @@ def _commit(call: RoundTrip, api: str) -> Iterator[Event]:
         api,
         call.response.topics,
         group=request.group_id,
-        member=field(request, "member_id", ""),
-        transaction=field(request, "transactional_id", ""),
+        member=getattr(request, "member_id", ""),
+        transaction=getattr(request, "transactional_id", ""),
     ):
         if isinstance(part, Event):
             offset = offsets.get((part.topic, part.partition), NO_OFFSET)
@@ -189,7 +210,9 @@ def _commit(call: RoundTrip, api: str) -> Iterator[Event]:
             yield part.event(what=What.COMMITTED, first=offset, last=offset)
 
 
-def _share(call: RoundTrip, api: str) -> Iterator[Event]:
+def _share(
+    call: RoundTrip[ShareFetchRequest | ShareAcknowledgeRequest], api: str
+) -> Iterator[Event]:
     """Yield the records that a share consumer acknowledges, and those that it acquires."""
     request = call.request
     group, member = request.group_id or "", request.member_id or ""
@@ -202,7 +225,7 @@ def _share(call: RoundTrip, api: str) -> Iterator[Event]:
         if isinstance(part, Event):
             yield part
             continue
-        code = field(part.entry, "acknowledge_error_code", 0)
+        code = getattr(part.entry, "acknowledge_error_code", 0)
         if code:
             yield part.event(what=What.REFUSED, words=_refusal("ShareAcknowledge", code))
         elif part.name in batches:
@@ -213,7 +236,7 @@ def _share(call: RoundTrip, api: str) -> Iterator[Event]:
                     last=batch.last_offset,
                     words=", ".join(dict.fromkeys(map(_verdict, batch.acknowledge_types))),
                 )
-        acquired: Iterable[Entity] = field(part.entry, "acquired_records", ())
+        acquired: Iterable[Entity] = getattr(part.entry, "acquired_records", ())
         for span in acquired:
             yield part.event(what=What.FETCHED, first=span.first_offset, last=span.last_offset)
 
@@ -222,7 +245,7 @@ def _verdict(code: int) -> str:
     return AcknowledgeType(code).name.lower()
 
 
-def _join(call: RoundTrip) -> Iterator[Event]:
+def _join(call: RoundTrip[JoinGroupRequest]) -> Iterator[Event]:
     response = call.response
     event = partial(Event, at=call.at, client=call.client, group=call.request.group_id)
     if not response.error_code:
@@ -233,21 +256,23 @@ def _join(call: RoundTrip) -> Iterator[Event]:
         yield event(what=What.REFUSED, member=call.request.member_id, words=words)
 
 
-def _leave(call: RoundTrip) -> Iterator[Event]:
+def _leave(call: RoundTrip[LeaveGroupRequest]) -> Iterator[Event]:
     request = call.request
     if call.response.error_code:
         return
-    for member in field(request, "members", (request,)):
+    for member in getattr(request, "members", (request,)):
         yield Event(
             at=call.at,
             what=What.LEFT,
             client=call.client,
             group=request.group_id,
-            member=member.member_id,
+            member=getattr(member, "member_id", ""),
         )
 
 
-def _heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
+def _heartbeat[Request: HeartbeatRequest | SyncGroupRequest | _MembershipHeartbeat](
+    call: RoundTrip[Request], api: str
+) -> Iterator[Event]:
     """Yield an event only if the request failed."""
     request, code = call.request, call.response.error_code
     if code:
@@ -261,7 +286,7 @@ def _heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
         )
 
 
-def _membership_heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
+def _membership_heartbeat(call: RoundTrip[_MembershipHeartbeat], api: str) -> Iterator[Event]:
     """Yield the events of a heartbeat in the newer group protocols.
 
     In those protocols, a member also joins and leaves with a heartbeat.
@@ -279,7 +304,7 @@ def _membership_heartbeat(call: RoundTrip, api: str) -> Iterator[Event]:
     )
 
 
-def _end_transaction(call: RoundTrip) -> Iterator[Event]:
+def _end_transaction(call: RoundTrip[EndTxnRequest]) -> Iterator[Event]:
     request, code = call.request, call.response.error_code
     event = partial(
         Event,
@@ -294,7 +319,7 @@ def _end_transaction(call: RoundTrip) -> Iterator[Event]:
         yield event(what=What.REFUSED, words=_refusal("EndTxn", code))
 
 
-def _init_producer(call: RoundTrip) -> Iterator[Event]:
+def _init_producer(call: RoundTrip[InitProducerIdRequest]) -> Iterator[Event]:
     """Yield an abort, because InitProducerId aborts the previous producer's open transaction."""
     request, response = call.request, call.response
     if request.transactional_id and not response.error_code:

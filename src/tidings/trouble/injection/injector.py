@@ -22,7 +22,7 @@ from tidings.kafka.server.request_handler import (
     Pending,
     RequestHandler,
 )
-from tidings.protocol.wire.codec import Buffers, field
+from tidings.protocol.wire.codec import Buffers
 from tidings.topics.creation import create_topic
 from tidings.topics.names import InvalidTopicName
 from tidings.topics.share_documents import ShareKey, start_at_first_record
@@ -303,7 +303,7 @@ class _Run:
     async def _create_topics(self, request: ClientRequest) -> None:
         broker = self.cluster.broker
         # With group.protocol=consumer, librdkafka names its topics only in heartbeats.
-        names: Sequence[str] = field(request.body, "subscribed_topic_names", ()) or ()
+        names: Sequence[str] = getattr(request.body, "subscribed_topic_names", ()) or ()
         if request.module == "metadata":
             names = [topic.name for topic in request.body.topics or ()]
         for name in names:
@@ -318,7 +318,7 @@ class _Run:
         if not group_id or self.is_positioned is None:
             return
         group = log.state.groups.get(group_id)
-        (asked,) = field(request.body, "groups", (request.body,))
+        (asked,) = getattr(request.body, "groups", (request.body,))
         names = [named_topic(log.state, topic, "name").name for topic in asked.topics or ()]
         offsets = {
             partition: Offset(0)

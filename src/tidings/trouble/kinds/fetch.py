@@ -4,7 +4,7 @@
 
 import asyncio
 
-from tidings.protocol.wire.codec import Buffers, field
+from tidings.protocol.wire.codec import Buffers
 from tidings.trouble.cluster.exchange import Exchange
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import At, Moment
@@ -89,7 +89,7 @@ class EvictedSession(RequestKind):
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""
-        return field(moment.request.body, "session_epoch", -1) == _NEW_SESSION_EPOCH
+        return getattr(moment.request.body, "session_epoch", -1) == _NEW_SESSION_EPOCH
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""

@@ -5,7 +5,7 @@
 from kio.schema.errors import ErrorCode
 
 from tidings.kafka.partitions import NO_LEADER_EPOCH
-from tidings.protocol.wire.codec import Buffers, field
+from tidings.protocol.wire.codec import Buffers
 from tidings.trouble.cluster.exchange import Exchange
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import At, Moment
@@ -57,7 +57,7 @@ class _Election(ErrorKind):
 
 def _client_epoch(cluster: Cluster, moment: Moment) -> int:
     entry = dict(requested(cluster.broker.log.state, moment.request))[moment.partition]
-    return field(entry, "current_leader_epoch", NO_LEADER_EPOCH)
+    return getattr(entry, "current_leader_epoch", NO_LEADER_EPOCH)
 
 
 class NewLeaderForProducer(_Election):

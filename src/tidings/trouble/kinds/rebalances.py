@@ -7,7 +7,7 @@ from kio.schema.errors import ErrorCode
 from tidings.core.membership.document import ConsumerGroupDocument, GroupDocument
 from tidings.core.membership.messages import Claim
 from tidings.kafka.handlers.classic_groups import claim_of
-from tidings.protocol.wire.codec import Buffers, field
+from tidings.protocol.wire.codec import Buffers
 from tidings.trouble.cluster.exchange import Exchange
 from tidings.trouble.cluster.model import Cluster
 from tidings.trouble.cluster.moments import At, Moment
@@ -179,7 +179,7 @@ class EmptyRebalanceAtCommit(RequestKind):
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`. Only members of the classic protocol get this error."""
         request, group_id = moment.request, _group_to_join(cluster, moment)
-        is_member = request.module == "offset_commit" and field(request.body, "member_id", "")
+        is_member = request.module == "offset_commit" and request.body.member_id
         return bool(is_member and group_id and cluster.members.subscribers[group_id].protocols)
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
@@ -234,7 +234,7 @@ class Eviction(RequestKind):
 
     def fits(self, cluster: Cluster, moment: Moment) -> bool:
         """See `Kind`."""
-        return bool(field(moment.request.body, "member_id", ""))
+        return bool(getattr(moment.request.body, "member_id", ""))
 
     def describe(self, cluster: Cluster, moment: Moment) -> str:
         """See `Kind`."""

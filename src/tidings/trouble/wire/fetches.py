@@ -8,11 +8,10 @@ sooner, which keeps runs short.
 import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from tidings.core.state import State
 from tidings.engine.log import Log
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.trouble.wire.messages import (
     REQUEST_LAYOUTS,
     ClientRequest,
@@ -21,13 +20,16 @@ from tidings.trouble.wire.messages import (
 )
 from tidings.types import Offset, TopicPartition
 
+if TYPE_CHECKING:
+    from tidings.kafka.messages import FetchRequest
+
 WAIT_MAX_S = 0.05
 """The maximum time that a fetch waits for records."""
 
 _READ_COMMITTED = 1
 
 
-def fetch_offsets(state: State, body: Entity) -> Iterator[tuple[TopicPartition, Offset]]:
+def fetch_offsets(state: State, body: FetchRequest) -> Iterator[tuple[TopicPartition, Offset]]:
     """Yield the existing partitions of a request, each with its fetch offset."""
     for partition, entry in partitions_of(state, body, REQUEST_LAYOUTS["fetch"]):
         if state.has_partition(partition):
@@ -44,19 +46,19 @@ def partitions_read(state: State, request: ClientRequest) -> list[TopicPartition
     return [partition for partition, _ in entries if state.has_partition(partition)]
 
 
-def is_read_committed(body: Entity) -> bool:
+def is_read_committed(body: FetchRequest) -> bool:
     """Whether the client has `isolation.level=read_committed`."""
-    return field(body, "isolation_level", 0) == _READ_COMMITTED
+    return body.isolation_level == _READ_COMMITTED
 
 
-def readable_end(state: State, body: Entity, partition: TopicPartition) -> Offset:
+def readable_end(state: State, body: FetchRequest, partition: TopicPartition) -> Offset:
     """Return the last stable offset or the end offset, depending on the isolation level."""
     if is_read_committed(body):
         return state.stable_offset(partition)
     return state.end_offset(partition)
 
 
-def offsets_with_records(state: State, body: Entity) -> list[tuple[TopicPartition, Offset]]:
+def offsets_with_records(state: State, body: FetchRequest) -> list[tuple[TopicPartition, Offset]]:
     """Return the partitions of a request that have records to read, each with its fetch offset."""
     return [
         (partition, offset)
@@ -65,7 +67,7 @@ def offsets_with_records(state: State, body: Entity) -> list[tuple[TopicPartitio
     ]
 
 
-async def wait_for_records(log: Log, body: Entity) -> bool:
+async def wait_for_records(log: Log, body: FetchRequest) -> bool:
     """Wait up to `WAIT_MAX_S` for records to read; return whether there are any."""
     offsets = dict(fetch_offsets(log.state, body))
     wait_s = min(WAIT_MAX_S, body.max_wait.total_seconds())
