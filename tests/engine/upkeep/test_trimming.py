@@ -142,6 +142,9 @@ async def test_superseded_checkpoint_is_deleted_by_its_writer() -> None:
         await fill(log, 10)
         assert order.calls.count("put checkpoint") == 1
         assert [name for name in blobs.names() if "checkpoint" in name] == []
+        # A put of a checkpoint that is known to be superseded could overtake its deletion.
+        await fill(log, 10)
+        assert order.calls.count("put checkpoint") == 1
 
 
 @on_virtual_time

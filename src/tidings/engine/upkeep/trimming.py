@@ -307,7 +307,8 @@ class Upkeep:
             return
         name, checkpoint = self._checkpoint
         slot = name.slot
-        if slot != self._put_slot:
+        # The put of a superseded checkpoint could overtake its deletion, and leave it behind.
+        if slot != self._put_slot and slot >= self._named_slot:
             if name not in self._stored:
                 self._stored = [*self._stored[1 - STORED_CHECKPOINTS_MAX :], name]
             await with_pauses(checkpoint.steps, self._builder.end_step)
@@ -361,7 +362,7 @@ class Upkeep:
             if named != name.cell and await self._blobs.get_range(name.blob, 0, 1) is None:
                 # A replica without this blob has taken over. No node could start without a
                 # checkpoint.
-                self._put_slot = None
+                self._put_slot, self._named_slot = None, checkpoint_slot(named)
                 raise Unavailable(f"the blob store has lost checkpoint {slot}")
             # J3 again: reading the blob can take longer than a restore or a failover of the store.
             await self._journal.barrier()
