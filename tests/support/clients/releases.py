@@ -188,6 +188,6 @@ RELEASES = {
         Release("kafka-tools", "4.4.0", _kafka_tools, list(EXPECTED)),
         Release("kcat", "1.7.1", _kcat, list(EXPECTED)),
         *map(_streams, ("3.0.2", "3.3.2", "3.6.2", "3.9.2", "4.4.0")),
-        *map(_spring_boot, ("2.7.18", "3.0.13", "3.3.13", "3.5.16", "4.2.0")),
+        *map(_spring_boot, ("2.7.18", "3.0.13", "3.3.13", "3.5.16", "4.2.1")),
     )
 }

@@ -1,6 +1,5 @@
 package shop;
 
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.URI;
@@ -13,6 +12,7 @@ import org.apache.avro.generic.GenericRecord;
 import org.apache.avro.io.DecoderFactory;
 import org.apache.kafka.common.errors.SerializationException;
 import org.apache.kafka.common.serialization.Deserializer;
+import tools.jackson.databind.ObjectMapper;
 
 /** Reads Confluent's wire format. Confluent's own deserializer is not on Maven Central. */
 public class AvroDeserializer implements Deserializer<GenericRecord> {
@@ -40,7 +40,7 @@ public class AvroDeserializer implements Deserializer<GenericRecord> {
 
   private Schema download(int id) {
     try (InputStream body = URI.create(registryUrl + "/schemas/ids/" + id).toURL().openStream()) {
-      return new Schema.Parser().parse(new ObjectMapper().readTree(body).get("schema").asText());
+      return new Schema.Parser().parse(new ObjectMapper().readTree(body).get("schema").asString());
     } catch (IOException error) {
       throw new SerializationException(error);
     }

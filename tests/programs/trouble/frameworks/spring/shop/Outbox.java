@@ -1,7 +1,5 @@
 package shop;
 
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import jakarta.persistence.Entity;
 import jakarta.persistence.GeneratedValue;
 import jakarta.persistence.GenerationType;
@@ -15,6 +13,7 @@ import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
 import org.springframework.transaction.support.TransactionTemplate;
+import tools.jackson.databind.ObjectMapper;
 
 /** Bills orders, and announces each invoice in the topic invoices through an outbox table. */
 @Component
@@ -43,7 +42,7 @@ class Outbox {
   }
 
   @KafkaListener(topics = "orders")
-  public void listen(String order) throws JsonProcessingException {
+  public void listen(String order) {
     long id = json.readTree(order).get("order_id").asLong();
     Runnable work =
         () -> {

@@ -1,14 +1,13 @@
 package shop;
 
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.springframework.context.annotation.Profile;
 import org.springframework.core.env.Environment;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.annotation.RetryableTopic;
 import org.springframework.stereotype.Component;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /** Bills orders. Those that fail go through a retry topic, and at last to orders-dlt. */
 @Component
@@ -26,7 +25,7 @@ class RetryingListener {
 
   @RetryableTopic
   @KafkaListener(topics = "orders")
-  public void listen(ConsumerRecord<String, String> record) throws JsonProcessingException {
+  public void listen(ConsumerRecord<String, String> record) {
     JsonNode order = json.readTree(record.value());
     long id = order.get("order_id").asLong();
     if (id == 7 || (id % 5 == 4 && record.topic().equals("orders"))) {
