@@ -248,7 +248,8 @@ class CheckpointInSteps:
             checksum = documents.checksum(block, checksum)
             blocks.append(block)
         blocks.appendleft(documents.header(documents.DocumentKind.CHECKPOINT, level, checksum))
-        # A `join` in steps. A `BytesIO` copies neither the buffer that it gets nor its result.
+        # The blocks are joined in steps, so that the event loop is not held. A `BytesIO` copies
+        # neither the buffer that it gets nor its result.
         out = io.BytesIO(bytes(sum(map(len, blocks))))
         while blocks:
             if out.write(blocks.popleft()) >= STEP_BYTES:
@@ -274,7 +275,8 @@ def checkpoint_of(state: State) -> CheckpointInSteps:
         partition.encoded or _encode_partition(name, partition)
         for name, partition in state.partitions.items()
     ]
-    # With its own queue of sections, the checkpoint frees a page gradually if it outlives it.
+    # The checkpoint may outlive a page. It has its own queue of the page's sections, so that it
+    # then frees them gradually.
     pages = [
         (replace(page, sections=[]), deque(page.sections)) for page in state.unwritten.values()
     ]

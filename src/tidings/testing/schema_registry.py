@@ -50,7 +50,7 @@ class SchemaRegistry:
         self._names = address.names
         self._is_rejected = is_rejected
         self._current_broker = current_broker
-        # The current broker and its registry service.
+        # The service is kept with its broker, because a reset replaces the broker.
         self._service: tuple[Broker, RegistryService] | None = None
         self._socket = listen_or_explain(address.host, address.port, "--schema-registry-port")
         self.port: int = self._socket.getsockname()[1]

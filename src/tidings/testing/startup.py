@@ -72,7 +72,7 @@ def started[ThreadT: BrokerThread](
     with ExitStack() as stack:
         secure = None
         if options.security is not None:
-            # Imported late: most tests do not need it.
+            # This module is imported late, because most tests do not need it.
             from tidings.testing.security import SecureBroker  # noqa: PLC0415
 
             secure = SecureBroker(options.security, reachable)

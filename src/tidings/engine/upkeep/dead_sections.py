@@ -66,7 +66,8 @@ class Walk:
         """With `measures_prefix`, the approximate size of the first section below the start."""
         self.is_damaged = False
         """Whether an unreadable page has ended the walk."""
-        # In the order of their offsets: sections, and trees whose root is not read yet.
+        # This list has the sections, and the trees whose root is not read yet. It is ordered by
+        # offset, so that a tree can be replaced by its parts.
         self._parts: list[SectionLocation | SectionRef] = [
             tree for tree in reversed(spine) if tree.last_offset >= start
         ]
@@ -107,7 +108,10 @@ class Walk:
         self.is_damaged = is_damaged
 
     def finish(self, count_max: int) -> None:
-        """Set `found`. No tree may be unread."""
+        """Store the first `count_max` sections in `found`.
+
+        Call this only once `unread` is empty, because an unread tree would leave a gap in them.
+        """
         self.found = [part for part in self._wanted(count_max) if isinstance(part, SectionLocation)]
 
 
@@ -125,10 +129,11 @@ class DeadSections:
     def __init__(self, journal: Journal, reader: Reader) -> None:
         self._journal = journal
         self._reader = reader
-        # For partitions with a damaged page: where the search resumes. The key is the partition
-        # name and the page that was open when the topic was created.
+        # The search past a damaged page may take several rounds, and resumes here. The key includes
+        # the page that was open when the topic was created, to tell recreated topics apart.
         self._progress: dict[tuple[TopicPartition, int], _Progress] = {}
-        # The versions of live pages that could not be read, so that not every partition tries them.
+        # These versions of live pages could not be read. They are remembered, so that not every
+        # partition tries them again.
         self._unreadable: dict[int, Document] = {}
         journal.jump_observers.append(self._observe_jump)
 

@@ -133,10 +133,12 @@ class Eraser:
         """Whether this node should begin a pass."""
         self.is_hurried = False
         """Whether somebody waits for the pass, so that it does not yield to other work."""
-        # Stands for the last pass while none is stored. None if the journal's age is unknown.
+        # While no pass is stored, the beginning of the journal counts as the last one, because
+        # nothing was deleted earlier. This is None if the journal's age is unknown.
         self._beginning: LastPass | None = None
         self._has_read_beginning = False
-        # The loop time since which a pass has been due, and the documents' versions at that time.
+        # A pass has been due since this loop time. The wait begins again when the documents'
+        # versions change, because another node is then making progress.
         self._due_since_s = math.inf
         self._due_versions = (ABSENT, ABSENT, ABSENT)
         self._retry_s, self._failed_request = -math.inf, ABSENT
@@ -275,13 +277,14 @@ class Eraser:
         """Return the loop time of the next plan, unless a job makes progress."""
         now_s, interval_s = self._loop.time(), self._settings.collect_interval_s
         if self.current:
-            # Waits are often short, but may take the whole delete delay.
+            # The pause grows with the wait, which is often short, but may take the whole delete
+            # delay.
             pause_s = max((now_s - self.current.advanced_s) / 2, self._settings.retry_min_s)
             is_early = now_s < self.current.purge_from_s < math.inf
             wait_s = self.current.purge_from_s - now_s if is_early else math.inf
             return now_s + min(pause_s, interval_s, max(wait_s, self._settings.retry_min_s))
         if self._lag_ms_max < 0:
-            # Another node may store a request.
+            # Regular passes are off, but another node may store a request for one.
             return now_s + interval_s
         return now_s + min(interval_s, max(self._share_s(LEISURE_SHARE), interval_s / 10))
 
@@ -305,7 +308,7 @@ class Eraser:
             return True
         self._due_since_s = math.inf
         if last is self._beginning and self._journal.state.open_page:
-            # The first slot will soon be trimmed.
+            # The time of the beginning is stored now, because the first slot will soon be trimmed.
             await self._save({LAST_PASS: last})
         return False
 

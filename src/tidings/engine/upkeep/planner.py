@@ -293,7 +293,7 @@ def _reclaiming(state: State, situation: Situation) -> Steps[Plan]:
         return Plan([packs], is_final=True)
     shares, starts = yield from _dead_extents(state, is_urgent=is_urgent)
     starts += findings.purgeable_offsets.items()
-    # Starts may move all the time, so two plans in a row never only locate them.
+    # The starts may move all the time, so a plan that follows a search uses what it found.
     has_just_located = any(isinstance(job, jobs.LocateStarts) for job in situation.previous_jobs)
     if not (has_just_located or all(start in findings.prefixes for start in starts)):
         return Plan([packs, jobs.LocateStarts(tuple(starts))])
@@ -561,7 +561,7 @@ def sparse_tree(state: State, partition: Partition, settings: Settings) -> Secti
     if sum(tree.weight for tree in partition.spine) < settings.gather_pages_min:
         return None
     if partition.collected_offset < partition.dead_offset:
-        # The pages of the last round are not released yet.
+        # The pages that the last gathering has emptied must be released first.
         return None
     trees = list(takewhile(is_sparse, reversed(partition.spine)))
     if sum(tree.weight for tree in trees) < settings.gather_pages_min:

@@ -212,7 +212,7 @@ class Workers:
     async def _run_for_pass(self, job: Job) -> Report:
         erasure = self.eraser.current
         if erasure is None or job not in erasure.pending:
-            # The pass was given up since the plan.
+            # The pass was given up after this job was planned.
             return Report(Outcome.WAITING)
         match job:
             case jobs.CompactFully():

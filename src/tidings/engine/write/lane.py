@@ -119,21 +119,22 @@ class Lane:
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._number = 0
-        # The number of the latest blob. Each attempt to store one takes a new number.
+        # This is the number of the latest blob. Each attempt to store a blob takes a new number.
         self._blob_number = 0
-        # The first number that this lane has not tried to reserve.
+        # The lane has tried to reserve all blob numbers below this one.
         self._reserved_end = 1
         self._last_slot = Slot(0)
-        # The in-flight submission and its outcome: the results, an empty list if it was published
-        # without its operations, or None if it expired.
+        # One submission is in flight at a time. Its outcome is the list of its results, an empty
+        # list if it was published without its operations, or None if it expired.
         self._outstanding: Submission | None = None
         self._outcome: asyncio.Future[list[Result] | None] | None = None
-        # Receives the results as soon as they are known, one event loop iteration before the
-        # outcome is set.
+        # This callback gets the results as soon as they are known, one event loop iteration before
+        # the outcome is set.
         self._hand_over: HandOver | None = None
-        # Begins to forward the in-flight submission to all peers, unless that is forbidden or done.
+        # This callback begins to forward the in-flight submission to all peers. It is None if that
+        # is forbidden, or has been done.
         self._spread: Callable[[], None] | None = None
-        # The loop times at which the latest submission began, and at which it was folded.
+        # These are the loop times at which the latest submission began, and at which it was folded.
         self._begun_s = self.folded_s = 0.0
         journal.observers.append(self._observe)
         journal.jump_observers.append(self._observe_jump)
@@ -205,7 +206,7 @@ class Lane:
         moved, data = _move_to_blob(operations, name, inline_bytes_max)
         await self._writer.put(name, data, is_urgent)
         if any(isinstance(operation, Append) for operation in operations):
-            # Consumers may be waiting for these records.
+            # The peers get the blob at once, because their consumers may be waiting for it.
             self._gossip.spread_blob(name, data, stays_in_zone=stays_in_zone)
         return StoredBlob(name, number if self._reserves else 0, moved)
 
@@ -281,7 +282,7 @@ class Lane:
             self._blob_number += 1
             return self._blob_number
         while True:
-            # Read it from the folded state, because another node may have doomed the reservation.
+            # The reservation is read from the state, because another node may have doomed it.
             held = self._journal.state.blob_numbers.reserved.get(self._origin)
             number = max(self._blob_number + 1, held.next_number if held else 0)
             if held is not None and number < held.end_number:

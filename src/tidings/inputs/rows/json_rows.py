@@ -94,7 +94,8 @@ class _Documents:
     def __init__(self, file: BinaryIO, encoding: str | None) -> None:
         file.seek(0)
         self._stream = as_utf8(file, encoding)
-        # One character for each byte, since one emoji would quadruple the size of decoded text.
+        # The text has one character for each byte, because one emoji would quadruple its size if it
+        # were decoded.
         self._text = ""
         self._position = 0
         self._line = 1

@@ -168,7 +168,7 @@ def _encryption(settings: BrokerSettings) -> Callable[[], Encryption] | None:
     tls = settings.own_tls
     if tls is None:
         return None
-    # Imported late: a broker without security starts faster without it.
+    # This module is imported late, so that a broker without security starts faster.
     from tidings.protocol.security.certificates import Certificates  # noqa: PLC0415
 
     certificates = Certificates(tls)

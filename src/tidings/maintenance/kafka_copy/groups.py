@@ -41,7 +41,8 @@ class SourceGroups:
         """Whether it is a share group, for each group that has been listed."""
         self.running: set[str] = set()
         """The groups that the latest listing did not show as empty."""
-        # Node ids, until a read fails.
+        # The node id of each group's coordinator is kept for the next read, which saves looking it
+        # up. A failed read forgets them all, because a coordinator may have moved.
         self._coordinators: dict[str, int] = {}
 
     async def add_to(self, snapshot: Snapshot, read_ends: Callable[[], Awaitable[Ends]]) -> None:
@@ -93,7 +94,8 @@ class SourceGroups:
                     if state:
                         active[group.group_id] = None
 
-        # Twice, because a group that moves between two brokers may be listed by neither.
+        # The brokers are asked twice, because a group that is moving may be listed by neither of
+        # its two coordinators.
         for _ in range(2):
             await for_each(node_ids, list_at, CONCURRENT_REQUESTS_MAX)
         return coordinators, active

@@ -87,17 +87,20 @@ class Writer:
         self._is_preferred = is_preferred
         self._cleaner = Cleaner(log, blobs, clock, format_)
         self._tables: dict[str, Table] = {}
-        # The number of files of each table after the last attempt to merge.
+        # Each table had this many files after the last attempt to merge, so only later files count
+        # towards the next attempt.
         self._looked_at: dict[str, int] = {}
-        # When each failed table may be retried, and when the format was last used, in loop time.
+        # These are the loop times at which each failed table may be retried, and at which the
+        # format was last used.
         self._paused_until_s: dict[str, float] = {}
         self._used_s = 0.0
         self._next_drop_s = 0.0
         self._drops = 0
-        # Since when each topic has been waiting for its first commit, in loop time.
+        # Each topic has been waiting for its first commit since this loop time.
         self._without_since_s: dict[str, float] = {}
         self._rebuild_since_s: dict[str, float] = {}
-        # Topics whose last commit reached the size limit.
+        # The last commit of these topics reached the size limit, so they have more records to
+        # write.
         self._unfinished: dict[str, None] = {}
         self.failures = 0
         """The number of failed attempts to write a table."""
@@ -271,7 +274,7 @@ class Writer:
 
     async def _write(self, topic: str, topic_state: Topic) -> None:
         table = self._table(topic, topic_state)
-        # One commit at a time, so that a large backlog does not hold up the others.
+        # A table gets one commit in each round, so that its backlog does not hold up the others.
         if await table.append():
             self._unfinished[topic] = None
         else:
@@ -280,7 +283,7 @@ class Writer:
             return
         document = known_table(self._log, topic, topic_state.topic_id).document
         files_now = document.files if document else 0
-        # Old files may have been dropped.
+        # The count is lowered if old files have been dropped since the last attempt to merge.
         before = min(self._looked_at.get(topic, 0), files_now)
         self._looked_at[topic] = before
         if files_now - before >= MERGE_FILES:

@@ -59,7 +59,8 @@ class Downloads:
         self._timeout_s = timeout_s
         self._waiting: deque[_Share] = deque()
         self._flying_bytes = 0
-        # The bytes received, which decay with a time constant of one second.
+        # This rate is the sum of the received bytes, which decays with a time constant of one
+        # second.
         self._bytes_per_s = 0.0
         self._measured_s = 0.0
         self._hedge_s = HEDGE_S_MIN

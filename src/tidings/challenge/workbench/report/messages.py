@@ -88,7 +88,7 @@ def _by_importance(
         for index, part in enumerate(parts):
             if part.begin_us <= end_s * 1e6 and part.end_us >= begin_s * 1e6:
                 chosen[index] = None
-    # Every 16th, then every 8th, and so on, until all are included.
+    # Every 16th part follows, then every 8th, and so on, so that any prefix covers the whole run.
     for stride in (16, 8, 4, 2, 1):
         chosen.update(dict.fromkeys(range(0, len(parts), stride)))
     return list(chosen)

@@ -40,7 +40,7 @@ def catalog_part(
     """
 
     def application(broker: Broker) -> ASGIApp:
-        # Imported when the first reader connects.
+        # The catalog is imported when the first reader connects, so that the broker starts faster.
         from tidings.services.iceberg.catalog.application import catalog_application  # noqa: PLC0415
 
         return catalog_application(broker, *around, direct=direct)
@@ -62,7 +62,7 @@ async def _write(url_affixes: tuple[str, str], broker: Broker, address: WebAddre
     host = f"[{address.host}]" if ":" in address.host else address.host
     broker.catalog = f"http{'s' if address.is_encrypted else ''}://{host}:{address.port}"
     await _first_table(broker)
-    # Imported for the first table.
+    # The writer is imported only for the first table, so that the broker starts faster.
     from tidings.services.iceberg.files import read_file  # noqa: PLC0415
     from tidings.services.iceberg.metrics import families  # noqa: PLC0415
     from tidings.services.iceberg.worker.client import WorkerProcess  # noqa: PLC0415
