@@ -14,6 +14,7 @@ the encoding.
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from functools import partial
+from itertools import starmap
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
 
 import msgspec
@@ -82,6 +83,7 @@ if TYPE_CHECKING:
         AlterConfigsRequestResource,
         AlterConfigsResponse,
         AlterConfigsResponseResponse,
+        CreateTopicsResponseConfig,
         DescribeConfigsRequest,
         DescribeConfigsRequestResource,
         DescribeConfigsResponse,
@@ -390,10 +392,32 @@ def _unknown_resource(resource_type: int) -> ItemError:
 def describe_topic_configs(
     broker: Broker, configs: Mapping[str, str], names: Collection[str] = ()
 ) -> Iterator[DescribeConfigsResponseConfig]:
-    """Yield a topic's configs for DescribeConfigs, filtered by `names` if given.
+    """Return a topic's configs for DescribeConfigs, filtered by `names` if given.
 
     `configs` holds the topic's overrides.
     """
+    return starmap(_described, _topic_values(broker, configs, names))
+
+
+def new_topic_configs(
+    broker: Broker, configs: Mapping[str, str]
+) -> Iterator[CreateTopicsResponseConfig]:
+    """Yield all configs of a topic for CreateTopics. `configs` holds the topic's overrides."""
+    for config, values in _topic_values(broker, configs, ()):
+        effective = next(value for value in values if value.value is not None)
+        yield {
+            "name": config.name,
+            "value": effective.value,
+            "read_only": False,
+            "config_source": effective.source,
+            "is_sensitive": False,
+        }
+
+
+def _topic_values(
+    broker: Broker, configs: Mapping[str, str], names: Collection[str]
+) -> Iterator[tuple[Config, list[_Value]]]:
+    """Yield each topic config with its values from all sources, in the order of precedence."""
     at_start = topic_defaults(broker.configs.settings)
     for config in TOPIC_CONFIGS.values():
         if names and config.name not in names:
@@ -407,7 +431,7 @@ def describe_topic_configs(
             _Value(config.broker_name, at_start.get(config.name), _Source.BROKER_START),
             _Value(config.broker_name, config.default, _Source.DEFAULT),
         ]
-        yield _described(config, values)
+        yield config, values
 
 
 def _described(config: Config, values: Sequence[_Value]) -> DescribeConfigsResponseConfig:

@@ -35,7 +35,7 @@ from tidings.inputs.config_type import check_release
 from tidings.inputs.topic_configs import TOPIC_CONFIGS
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.handlers.concurrency import together
-from tidings.kafka.handlers.configs import describe_topic_configs
+from tidings.kafka.handlers.configs import new_topic_configs
 from tidings.kafka.handlers.reassignments import check_brokers
 from tidings.kafka.handlers.refusal import (
     REFUSALS,
@@ -351,16 +351,7 @@ def _created(broker: Broker, context: Context, plan: _NewTopic) -> CreateTopicsR
         **created,
         "num_partitions": plan.partition_count,
         "replication_factor": plan.replication_factor,
-        "configs": (
-            {
-                "name": config["name"],
-                "value": config["value"],
-                "read_only": config["read_only"],
-                "config_source": config["config_source"],
-                "is_sensitive": config["is_sensitive"],
-            }
-            for config in describe_topic_configs(broker, plan.configs)
-        ),
+        "configs": new_topic_configs(broker, plan.configs),
     }
 
 
