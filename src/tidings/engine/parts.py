@@ -86,7 +86,7 @@ class Parts:
         self._is_read_only = settings.is_read_only
         self.background_reads, ahead_bytes = None, settings.read_ahead_bytes
         if isinstance(reader, RemoteReader) and ahead_bytes and not settings.is_read_only:
-            self.background_reads = BackgroundReads(reader, self.watchers.stir, ahead_bytes)
+            self.background_reads = BackgroundReads(reader, self.watchers.stir_at, ahead_bytes)
         self.cursors = Cursors(reader, self.background_reads)
         journal.observers += [self.gossip.observe, self.watchers.observe]
         journal.jump_observers.append(self.watchers.wake_all)

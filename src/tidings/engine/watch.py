@@ -1,14 +1,14 @@
 """Lets requests wait for new records in a set of partitions."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Protocol
 
 from tidings.core.entry import Append, DeleteTopic, Entry
 from tidings.core.results import TransactionEnded
 from tidings.core.state import Applied
-from tidings.types import Slot, TopicPartition
+from tidings.types import Offset, Slot, TopicPartition
 
 
 class Waiter(Protocol):
@@ -21,6 +21,10 @@ class Waiter(Protocol):
         """
 
 
+def _nowhere(_name: TopicPartition) -> None:
+    return None
+
+
 class Watch:
     """A context manager that watches partitions for new records while it is open."""
 
@@ -31,6 +35,8 @@ class Watch:
         # any.
         self._woken_by: dict[TopicPartition, None] = {}
         self._wakeup = asyncio.Event()
+        self.offset_of: Callable[[TopicPartition], Offset | None] = _nowhere
+        """Returns the offset from which the watcher waits for a partition's background read."""
 
     def __enter__(self) -> Watch:
         self._watchers.add(self, self._partitions)
@@ -129,6 +135,12 @@ class Watchers:
         """Wake the watches of a partition."""
         for watch in self._open.get(name, ()):
             watch.stir(name)
+
+    def stir_at(self, name: TopicPartition, offset: Offset) -> None:
+        """Wake the watches that are at an offset, because the records there can now be read."""
+        for watch in self._open.get(name, ()):
+            if isinstance(watch, Watch) and watch.offset_of(name) == offset:
+                watch.stir(name)
 
     def wake_all(self) -> None:
         """Wake all watches, for use when the affected partitions are unknown."""

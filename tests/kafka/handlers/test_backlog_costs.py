@@ -4,9 +4,11 @@ import asyncio
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from tests.support.batch_builders import SampleRecord, batch_of
-from tests.support.engine.small_backlogs import STORES, written
+from tests.support.engine.compacted_topic import EAGER_COMPACTION
+from tests.support.engine.small_backlogs import PAGES, STORES, written
 from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import TOPIC, Shape, connection_to, longest_wait
 from tests.support.virtual_time import on_virtual_time
@@ -99,6 +101,37 @@ async def test_groups_at_different_positions_do_not_walk_for_evicted_runs(store,
                     positions = {n: min(start, end) for n, end in backlog.ends.items()}
                     tasks.create_task(consumer(broker, backlog, start=positions, max_bytes=8 * KIB))
         assert walks.runs.wasted_count < added.call_count / 2
+
+
+@pytest.mark.extended
+@on_virtual_time
+async def test_eight_groups_load_at_most_eight_times_the_pages_of_one():
+    # This is an eighth of 5,000 partitions with the usual pages, caches and limits.
+    shape, pages = Shape(625, 37_500, 20, "random"), replace(PAGES, batches_max=1024)
+    async with written("local", shape, pages, page_cache_bytes=2 * MIB) as (broker, backlog, blobs):
+        await consumer(broker, backlog, max_bytes=MIB)
+        alone = blobs.counts.copy()
+        blobs.counts.clear()
+        async with asyncio.TaskGroup() as tasks:
+            for group in range(8):
+                positions = {n: end * group // 8 for n, end in backlog.ends.items()}
+                tasks.create_task(consumer(broker, backlog, start=positions, max_bytes=MIB))
+        assert blobs.counts["pages"] <= 8 * alone["pages"]
+
+
+@on_both_stores
+@on_virtual_time
+async def test_compacted_partitions_share_the_pages_that_they_load(store):
+    shape = Shape(300, 12_000, 20, "random")
+    async with written(store, shape, collect_interval_s=10**6) as (broker, _, blobs):
+        log = broker.log
+        section_count = sum(
+            tree.weight for one in log.state.partitions.values() for tree in one.spine
+        )
+        await log.alter_topic(TOPIC, configs=EAGER_COMPACTION)
+        await asyncio.sleep(60)
+        assert all(one.extents for one in log.state.partitions.values())
+        assert blobs.counts["pages"] < section_count / 10
 
 
 @on_both_stores

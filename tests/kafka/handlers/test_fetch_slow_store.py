@@ -123,6 +123,16 @@ async def test_end_of_a_read_wakes_the_fetch(has_session):
 
 
 @on_virtual_time
+async def test_end_of_a_read_does_not_wake_a_watch_at_another_offset():
+    async with cold_broker(1) as (broker, _):
+        name = TopicPartition("t", 0)
+        with broker.log.watch([name]) as same, broker.log.watch([name]) as other:
+            same.offset_of, other.offset_of = {name: 0}.get, {name: 1}.get
+            assert await Consumer(broker).fetch(max_wait=30_000) != ([], {})
+            assert (same.take(), other.take()) == ({name: None}, {})
+
+
+@on_virtual_time
 async def test_results_respect_the_size_limit_and_expire():
     async with cold_broker(0.1) as (broker, _):
         served, _ = await Consumer(broker).fetch(max_bytes=25 * KIB)

@@ -17,6 +17,7 @@ from tidings.deployment.standalone import FOLDER_ENGINE
 from tidings.engine import log as log_module
 from tidings.engine.settings import KIB
 from tidings.stores.memory import MemoryBlobStore, MemoryOrderStore
+from tidings.topics.compaction_keys import KeyedBatches
 
 PAGES = msgspec.structs.replace(IN_SEGMENTS, batches_max=256)
 SMALL = {"page_cache_bytes": 512 * KIB, "entry_cache_bytes": 1, "fresh_blob_bytes": 0}
@@ -54,16 +55,16 @@ class Counted(ScriptedBlobs):
 
 
 @asynccontextmanager
-async def written(store, shape, **settings):
+async def written(store, shape, pages=PAGES, **settings):
     """Yield a broker with empty caches, what it holds, and its blob store."""
     blobs = Counted(Disk() if store == "local" else MemoryBlobStore())
     log_settings = replace(STORES[store], **settings)
     stores = {"order": MemoryOrderStore(), "blobs": blobs, "log_settings": log_settings}
-    with mock.patch.object(log_module, "IN_SEGMENTS", PAGES):
+    with mock.patch.object(log_module, "IN_SEGMENTS", pages):
         async with single_broker(**stores) as broker:
             backlog = await backlogs.write(await backlogs.connection_to(broker), shape)
             await asyncio.sleep(1)
-        async with single_broker(**stores, seed="reader") as broker:
+        async with single_broker(**stores, seed="reader", batch_format=KeyedBatches()) as broker:
             await broker.log.wait_until_recovered()
             # Upkeep drops the recovered index entries from memory.
             await asyncio.sleep(1)

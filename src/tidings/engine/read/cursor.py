@@ -58,6 +58,8 @@ class ReadPlan(msgspec.Struct, frozen=True):
     """Whether the caller accepts joined batches; see `Reader.fetch`."""
     waits: bool = True
     """Otherwise a slow read continues in the background; see `Cursor.loading`. Requires `joins`."""
+    is_depth_first: bool = False
+    """Whether the caller reads each partition to its end before it begins the next one."""
 
 
 class Cursor:
@@ -297,4 +299,4 @@ def _share_walk(
         following = map(plan.position_at, range(place + 1, plan.count))
         earlier = map(plan.position_at, range(place))
         members = islice(chain([position], following, plan.later(), earlier), count_max)
-        reader.form_party(members, joins=plan.joins)
+        reader.form_party(members, joins=plan.joins, is_depth_first=plan.is_depth_first)

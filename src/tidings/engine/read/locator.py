@@ -118,8 +118,10 @@ class Locator:
                 break
             if run and not chosen:
                 entries = self._entries_in(run, offset, count_left, size_bytes_max, joins=joins)
-            elif run and offset < partition.start_offset:
-                # The partition continues with its next party.
+            elif offset < partition.start_offset and (
+                run or (chosen and self.walks.runs.find(name, partition, offset))
+            ):
+                # The partition continues with its next run.
                 break
             else:
                 entries = await self.find(
@@ -147,8 +149,8 @@ class Locator:
             # Joined batches count by their size, because the response copies them in one step.
             count_left -= max(len(joined), min(len(fitting), size_bytes // JOINED_BYTES_MAX))
             offset = Offset(chosen[-1].last_offset + 1)
-        if run and chosen and chosen[-1].last_offset + 1 >= run.end:
-            self.walks.runs.note_used_up(run)
+        if run and chosen:
+            self.walks.runs.note_read(name, fetch.offset, Offset(chosen[-1].last_offset + 1))
         return chosen
 
     @staticmethod

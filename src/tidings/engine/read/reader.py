@@ -81,7 +81,8 @@ class Reader(Locator, ABC):
         """Announce the fetch of a consumer's next request, and free the batches before it."""
 
     def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
-        """Free the prefetched batches that a response from `offset` to `next_offset` has taken."""
+        """Free what was kept for a response that has taken the batches between two offsets."""
+        self.walks.runs.note_read(name, offset, next_offset)
 
     def needs_party(self, name: TopicPartition, offset: Offset, *, joins: bool = False) -> bool:
         """Whether a reader of many partitions should call `form_party` before this fetch."""
@@ -89,12 +90,20 @@ class Reader(Locator, ABC):
             joins and self._is_located(name, offset)
         )
 
-    def form_party(self, fetches: Iterable[Position | None], *, joins: bool = False) -> None:
+    def form_party(
+        self,
+        fetches: Iterable[Position | None],
+        *,
+        joins: bool = False,
+        is_depth_first: bool = False,
+    ) -> None:
         """Let a reader's next fetches share a walk through the index; see `shared_walks`.
 
         The fetches are in their order, and only the first ones are taken from the iterable.
         """
-        self.walks.expect(fetches, self._is_located if joins else None)
+        self.walks.expect(
+            fetches, self._is_located if joins else None, is_depth_first=is_depth_first
+        )
 
     @abstractmethod
     def _is_located(self, name: TopicPartition, offset: Offset) -> bool:

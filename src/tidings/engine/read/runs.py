@@ -10,10 +10,14 @@ from tidings.core.pages import covers, end_within, first_reaching
 from tidings.core.partition import Partition
 from tidings.engine.read.footprint import RUN_BYTES
 from tidings.engine.read.sections import FoundSection
+from tidings.engine.read.streams import now_s
 from tidings.types import Offset, TopicPartition
 
 PARTITION_RUNS_MAX: Final = 16
 """The number of runs of one partition, for consumers at different offsets."""
+
+AWAITED_S: Final = 30.0
+"""After this time, the reader of a run that is not used up may have gone."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -32,6 +36,7 @@ class Run:
         "end",
         "name",
         "partition",
+        "read_end",
         "room_bytes",
         "start",
     )
@@ -43,6 +48,8 @@ class Run:
         self.partition = partition
         """The run is valid only while the state has this object."""
         self.start = self.end = start
+        self.read_end = start
+        """The offset up to which the reader that has asked for the run has come."""
         self.room_bytes = size_bytes_max
         """The size of the batches that may still be added. It is 0 once the run is complete."""
         # The later entries are in memory.
@@ -84,6 +91,12 @@ class Run:
         self._count += count
         return count
 
+    def abandon(self) -> int:
+        """Drop all entries, take no further ones, and return how many there were."""
+        count, self._count, self._data = self._count, 0, bytearray()
+        self.end, self.room_bytes = self.start, 0
+        return count
+
     def as_section(self) -> msgspec.Raw:
         """Return the entries as an encoded section without subtrees."""
         entries = msgspec.Raw(array_header(self._count) + self._data)
@@ -91,16 +104,28 @@ class Run:
 
 
 class Runs:
-    """The runs of all readers, within a memory limit."""
+    """The runs of all readers, within a memory limit.
+
+    A run is *awaited* until the reader that has asked for it has used it up. Then it is spare: it
+    may still serve another reader, but is evicted first.
+    """
 
     def __init__(self, size_bytes_max: int) -> None:
         self.size_bytes_max = size_bytes_max
-        self.size_bytes = 0
+        self.size_bytes = self._awaited_bytes = 0
         self._by_partition: dict[TopicPartition, list[Run]] = {}
-        # In the order of their eviction: those that were used up, and then the oldest.
-        self._order: OrderedDict[Run, bool] = OrderedDict()
+        # Both are in the order of their eviction. An awaited run has the time of its walk.
+        self._spare: OrderedDict[Run, None] = OrderedDict()
+        self._awaited: OrderedDict[Run, float] = OrderedDict()
         self.wasted_count = 0
         """The number of runs that were evicted before they were used up."""
+
+    def free_bytes(self) -> int:
+        """Return the memory that new runs can take without evicting an awaited one."""
+        expired_s = now_s() - AWAITED_S
+        while self._awaited and self._awaited[oldest := next(iter(self._awaited))] < expired_s:
+            self._make_spare(oldest)
+        return self.size_bytes_max - self._awaited_bytes
 
     def find(self, name: TopicPartition, partition: Partition, offset: Offset) -> Run | None:
         """Return the run that reaches furthest among those with the batch at an offset."""
@@ -111,31 +136,47 @@ class Runs:
                 found = run
         return found
 
+    def awaited_at(self, name: TopicPartition, offset: Offset) -> list[Run]:
+        """Return the runs that are kept for a reader at an offset."""
+        return [
+            run
+            for run in self._by_partition.get(name, ())
+            if run.start <= offset <= run.read_end and run in self._awaited
+        ]
+
     def add(self, run: Run) -> None:
         """Keep a run, and evict others if necessary."""
         if len(others := self._by_partition.get(run.name, [])) >= PARTITION_RUNS_MAX:
-            self._remove(others[0])
-        self._by_partition.setdefault(run.name, []).append(run)
+            self._remove(min(others, key=self._awaited.__contains__))
         self.size_bytes += run.size_bytes
-        while self.size_bytes > self.size_bytes_max and self._order:
-            oldest, is_used_up = next(iter(self._order.items()))
-            self.wasted_count += not is_used_up
-            self._remove(oldest)
-        self._order[run] = False
+        while self.size_bytes > self.size_bytes_max and (pool := self._spare or self._awaited):
+            self.wasted_count += not self._spare
+            self._remove(next(iter(pool)))
+        self._by_partition.setdefault(run.name, []).append(run)
+        self._awaited[run] = now_s()
+        self._awaited_bytes += run.size_bytes
 
-    def note_used_up(self, run: Run) -> None:
-        """Evict a run before all others, because a lookup has reached its end."""
-        if run in self._order:
-            self._order[run] = True
-            self._order.move_to_end(run, last=False)
+    def note_read(self, name: TopicPartition, start: Offset, end: Offset) -> None:
+        """Record that a reader has looked up the batches between two offsets."""
+        for run in self.awaited_at(name, start):
+            run.read_end = max(run.read_end, end)
+            if end >= run.end:
+                self._make_spare(run)
 
     def forget(self, name: TopicPartition) -> None:
         """Drop the runs of a partition whose batches may have moved."""
         for run in [*self._by_partition.get(name, ())]:
             self._remove(run)
 
+    def _make_spare(self, run: Run) -> None:
+        del self._awaited[run]
+        self._awaited_bytes -= run.size_bytes
+        self._spare[run] = None
+
     def _remove(self, run: Run) -> None:
-        del self._order[run]
+        if run in self._awaited:
+            self._make_spare(run)
+        del self._spare[run]
         self.size_bytes -= run.size_bytes
         self._by_partition[run.name].remove(run)
         if not self._by_partition[run.name]:

@@ -12,8 +12,12 @@ walks for the whole party, and leaves a *run* of index entries for each partitio
 2. The pages from the oldest of those sections on are scanned, until the runs have used their
    memory. The partitions that lag get the most, and so the party stays together.
 
-One walk runs at a time. Meanwhile, an *open party* gathers the fetches whose runs were evicted. On
-a remote store it also gathers the announced fetches of all readers.
+A *depth-first* party finishes each partition before it begins the next one, as compaction does. Its
+runs go to the end of their partitions, and it gives up its last members if the memory is too small.
+Its walk may take long, so it runs beside those of the other parties.
+
+Of those, one walks at a time. Meanwhile, an *open party* gathers the fetches whose runs were
+evicted. On a remote store it also gathers the announced fetches of all readers.
 
 A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
 meets the error then.
@@ -72,16 +76,15 @@ EXPECTED_MAX: Final = 8 * PARTY_MAX
 FETCH_BYTES_MIN: Final = 64 * KIB
 """A run may describe this many bytes of records even if its fetch is smaller."""
 
-WALK_SHARE_MIN: Final = 1 / 32
-WALK_SHARE_MAX: Final = 1 / 2
-WALK_SHARE_GROWTH: Final = 1.1
-WALK_SHARE_DECLINE: Final = 0.75
-"""The share of the memory for runs that the entries of one walk may take.
+WALK_SHARE: Final = 1 / 2
+"""The share of the free memory for runs that the entries of one walk may take.
 
-The share declines when a walk evicts runs that are still needed, because many readers would
-otherwise keep walking for each other's evicted runs. It grows after a walk that has filled half of
-it without that.
+So walks get smaller while many readers wait for their runs. Otherwise the readers would keep
+walking for each other's evicted runs.
 """
+
+WALK_SHARE_MIN: Final = 1 / 32
+"""A walk may always take this share of all memory for runs."""
 
 SCANNED_PAGES_MIN: Final = 16
 MEMBERS_PER_PAGE: Final = 4
@@ -112,9 +115,12 @@ _Start = tuple[TopicPartition, Offset]
 
 
 class _Party:
-    def __init__(self, fetches: dict[_Start, Position]) -> None:
-        self.fetches = fetches
+    def __init__(self, *, is_depth_first: bool = False) -> None:
+        self.is_depth_first = is_depth_first
+        self.fetches: dict[_Start, Position] = {}
         """The members that wait for the walk."""
+        self.begun: set[_Start] = set()
+        """Those of them whose fetches have begun."""
         self.turns = asyncio.Semaphore(MEMBERS_PER_TURN)
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
@@ -134,14 +140,14 @@ class SharedWalks:
         self._is_remote = is_remote
         self.runs = Runs(size_bytes_max)
         self._parties: Cache[_Start, _Party] = Cache(EXPECTED_MAX)
-        self._share = WALK_SHARE_MAX
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
         self._walking = asyncio.Lock()
 
     @property
     def _walk_bytes(self) -> int:
-        return int(self._share * self.runs.size_bytes_max)
+        runs = self.runs
+        return int(max(WALK_SHARE * runs.free_bytes(), WALK_SHARE_MIN * runs.size_bytes_max))
 
     @property
     def _members_max(self) -> int:
@@ -171,32 +177,43 @@ class SharedWalks:
 
     def needs_party(self, name: TopicPartition, offset: Offset) -> bool:
         """Whether a fetch would walk alone, although it should share the walk with others."""
-        return bool(self._small_section_bytes(name, offset)) and not self._has_walk(name, offset)
+        if not self._small_section_bytes(name, offset) or self._parties.get((name, offset)):
+            return False
+        return self.runs.find(name, self._journal.state.partitions[name], offset) is None
 
     def _has_walk(self, name: TopicPartition, offset: Offset) -> bool:
+        """Whether a later fetch can count on a run. That of another reader may be gone by then."""
         partition = self._journal.state.partitions[name]
-        return bool(self.runs.find(name, partition, offset) or self._parties.get((name, offset)))
+        has_run = any(run.partition is partition for run in self.runs.awaited_at(name, offset))
+        return has_run or bool(self._parties.get((name, offset)))
 
     def expect(
         self,
         fetches: Iterable[Position | None],
         is_located: Callable[[TopicPartition, Offset], bool] | None,
+        *,
+        is_depth_first: bool,
     ) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
         members: dict[_Start, Position] = {}
         count = all_bytes = size_bytes = 0
-        for fetch in filter(None, islice(fetches, self._members_max)):
+        members_max = self._members_max
+        # A walk loads as many pages for a few members as for many, so the party is filled up.
+        for fetch in filter(None, islice(fetches, PARTY_MAX)):
             name, offset, _ = fetch
             if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
                 if not (self._has_walk(name, offset) or (is_located and is_located(name, offset))):
                     members[name, offset] = fetch
                     size_bytes += section_bytes
-                if size_bytes >= PARTY_BYTES_MAX:
+                if size_bytes >= PARTY_BYTES_MAX or len(members) == members_max:
                     break
         if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
             # Background reads compete for their places, so each reader announces only a few.
-            party = self._open_for(len(members)) if self._is_remote else _Party({})
+            is_open = self._is_remote and not is_depth_first
+            party = (
+                self._open_for(len(members)) if is_open else _Party(is_depth_first=is_depth_first)
+            )
             party.fetches.update(members)
             for start in members:
                 self._parties.put(start, party, 1)
@@ -215,6 +232,7 @@ class SharedWalks:
             party = self._open_for(1)
             party.fetches[name, offset] = fetch
         if party:
+            party.begun.add((name, offset))
             async with party.turns, party.lock if party.fetches else nullcontext():
                 if party.fetches:
                     await self._walk_for(party)
@@ -231,7 +249,7 @@ class SharedWalks:
     def _open_for(self, count: int) -> _Party:
         """Return the open party. Open another one if it has no room for further members."""
         if self._open is None or len(self._open.fetches) + count > self._members_max:
-            self._open = _Party({})
+            self._open = _Party()
         return self._open
 
     async def _walk_for(self, party: _Party) -> None:
@@ -239,15 +257,25 @@ class SharedWalks:
         while party is self._open and count < len(party.fetches):
             count = len(party.fetches)
             await yield_to_requests()
-        async with self._walking:
+        async with nullcontext() if party.is_depth_first else self._walking:
             if party is self._open:
                 self._open = None
+            if not self._is_remote:
+                self._shrink(party)
             # If the store is down, each member reports that for itself.
             with suppress(Unavailable):
-                party.runs = await self._walk([*party.fetches.values()])
+                fetches = [*party.fetches.values()]
+                party.runs = await self._walk(fetches, is_depth_first=party.is_depth_first)
         for start in party.fetches:
             self._parties.drop(start)
         party.fetches = {}
+
+    def _shrink(self, party: _Party) -> None:
+        """Leave members to a later party, if other walks have taken the memory since it formed."""
+        for start in [*islice(party.fetches, self._members_max, None)]:
+            if start not in party.begun:
+                del party.fetches[start]
+                self._parties.drop(start)
 
     def had_party(self, topic: str) -> bool:
         """Whether many partitions of a topic were read together in the last `PARTY_S`."""
@@ -259,13 +287,17 @@ class SharedWalks:
         section_bytes = self.had_party(name.topic) and self._small_section_bytes(name, offset)
         return not section_bytes or size_bytes <= LONE_PAGES_MAX * section_bytes
 
-    async def _walk(self, fetches: Sequence[Position]) -> dict[_Start, Run]:
+    async def _walk(
+        self, fetches: Sequence[Position], *, is_depth_first: bool
+    ) -> dict[_Start, Run]:
         runs: dict[_Start, Run] = {}
         async for chunk in slices(fetches):
             for name, offset, size_bytes in chunk:
                 if self._small_section_bytes(name, offset):
                     partition = self._journal.state.partitions[name]
-                    size_bytes_max = max(size_bytes, FETCH_BYTES_MIN)
+                    size_bytes_max = (
+                        sys.maxsize if is_depth_first else max(size_bytes, FETCH_BYTES_MIN)
+                    )
                     runs[name, offset] = Run(name, partition, offset, size_bytes_max)
         room = max(1, self._walk_bytes // ENTRY_BYTES)
         share = max(1, room // max(1, 2 * len(runs)))
@@ -282,26 +314,36 @@ class SharedWalks:
             (run.partition, Search(run.name, covers(run.start), partial(begin, run)))
             for run in runs.values()
         )
-        await self._scan(by_first_page, room, now_s() + max(SCAN_S, now_s() - begun_s))
-        wasted_count = self.runs.wasted_count
+        scan_s = max(SCAN_S, now_s() - begun_s)
+        page_count = SCANNED_PAGES_MIN + sum(map(len, by_first_page.values())) // MEMBERS_PER_PAGE
+        if is_depth_first:
+            await self._scan(by_first_page, room, expendable=[*runs.values()][1:])
+        else:
+            await self._scan(by_first_page, room, page_count, now_s() + scan_s, expendable=[])
         # The first partitions are needed first, so they must be the last to be evicted.
         async for built in slices(reversed(runs.values())):
             for run in built:
                 if run.end > run.start:
                     self.runs.add(run)
-        if self.runs.wasted_count > wasted_count:
-            self._share = max(WALK_SHARE_MIN, WALK_SHARE_DECLINE * self._share)
-        elif 2 * sum(run.size_bytes for run in runs.values()) >= self._walk_bytes:
-            self._share = min(WALK_SHARE_MAX, WALK_SHARE_GROWTH * self._share)
         return runs
 
-    async def _scan(self, by_first_page: dict[int, list[Run]], room: int, end_s: float) -> None:
-        """Extend runs with the sections of consecutive pages, by about `room` entries in all."""
+    async def _scan(
+        self,
+        by_first_page: dict[int, list[Run]],
+        room: int,
+        pages_left: float = math.inf,
+        end_s: float = math.inf,
+        *,
+        expendable: list[Run],
+    ) -> None:
+        """Extend runs with the sections of consecutive pages, by about `room` entries in all.
+
+        The last of the `expendable` runs give their room to the others.
+        """
         starts = sorted(by_first_page, reverse=True)
         growing: list[Run] = []
         number = empty_count = 0
         width = 1
-        pages_left = SCANNED_PAGES_MIN + sum(map(len, by_first_page.values())) // MEMBERS_PER_PAGE
         while room > 0 and pages_left > 0 and (growing or starts) and now_s() < end_s:
             if not growing or empty_count >= EMPTY_PAGES_MAX:
                 if not starts:
@@ -313,11 +355,13 @@ class SharedWalks:
             pages = await self._searches.load(range(number, end))
             for each in range(number, end):
                 if starts and starts[-1] == each:
-                    growing += by_first_page[starts.pop()]
+                    growing += [run for run in by_first_page[starts.pop()] if run.room_bytes]
                     empty_count = -1
                 added = await self._extend(growing, pages[each]) if each in pages else 0
-                growing = [run for run in growing if run.room_bytes]
                 room, empty_count = room - added, 0 if added else empty_count + 1
+                while room <= 0 and expendable:
+                    room += expendable.pop().abandon()
+                growing = [run for run in growing if run.room_bytes]
                 if room <= 0:
                     return
             pages_left -= end - number

@@ -33,7 +33,7 @@ from tidings.core.isolation import AbortedTransaction
 from tidings.core.pages import OWN_BLOB, IndexEntry
 from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.engine.journal import Journal
-from tidings.engine.read.batches import RecordBatch
+from tidings.engine.read.cursor import Cursor, Position, RecordBatch
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.batch_format import BatchFormat, Expiry, Left
@@ -203,6 +203,7 @@ class Compaction:
         plan: CompactionPlan,
         journal: Journal,
         reader: Reader,
+        cursor: Cursor,
         copier: Copier,
         horizons: dict[str, Horizons],
         *,
@@ -213,6 +214,7 @@ class Compaction:
         self._plan = plan
         self._journal = journal
         self._reader = reader
+        self._cursor = cursor
         self._copier = copier
         self._horizons = horizons
         self._extent_bytes_max = settings.extent_bytes_max
@@ -427,7 +429,7 @@ class Compaction:
         """
         while offset < end:
             await asyncio.sleep(0)
-            batches = await self._reader.fetch(self._plan.name, offset, READ_BYTES)
+            batches = await self._cursor.read(0, Position(self._plan.name, offset, READ_BYTES))
             if not batches:
                 # The topic was deleted and recreated, and the new topic ends here.
                 raise _Superseded

@@ -13,7 +13,7 @@ batches become gaps. Gathered extents are identified by the lane that wrote them
 (`core.extents.GATHERED`), so that if compaction is enabled later, it starts at the beginning.
 """
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import reduce
 from typing import NamedTuple
 
@@ -22,15 +22,16 @@ from tidings.core.pages import IndexEnd, IndexEntry, covers
 from tidings.core.partition import START, Partition
 from tidings.core.topics import Topic
 from tidings.engine.journal import Journal
+from tidings.engine.read.cursor import Cursors, Position, ReadPlan
 from tidings.engine.read.reader import Reader
 from tidings.engine.settings import Settings
 from tidings.engine.upkeep.batch_format import BatchFormat, Expiry
-from tidings.engine.upkeep.compaction import Compaction, CompactionPlan, NoRoom
+from tidings.engine.upkeep.compaction import READ_BYTES, Compaction, CompactionPlan, NoRoom
 from tidings.engine.upkeep.copier import Copier
 from tidings.engine.upkeep.due import FOREVER_MS, CompactionDue, compaction_due, dirty_share
 from tidings.engine.upkeep.erasure_pass import Kept
 from tidings.engine.upkeep.findings import Findings, Horizons
-from tidings.engine.upkeep.jobs import CompactFully, Outcome, Report
+from tidings.engine.upkeep.jobs import CompactFully, CompactPartition, Job, Outcome, Report
 from tidings.engine.upkeep.planner import joined_extents, sparse_tree
 from tidings.errors import Unavailable
 from tidings.inputs.topic_configs import TopicConfig, TopicDefaults
@@ -86,6 +87,9 @@ class Compactor:
         self._refused: dict[TopicPartition, tuple[Hashable, NoRoom]] = {}
         # See `Log.hold_records`.
         self.hold: Callable[[TopicPartition], Offset | None] = lambda _: None
+        # The partitions of the queued jobs share their walk through the index with the current one.
+        self.queued_jobs: Callable[[], Iterable[Job]] = tuple
+        self._cursors = Cursors(reader)
 
     def forget_deleted_partitions(self) -> None:
         """Bound what the compactor remembers."""
@@ -211,15 +215,32 @@ class Compactor:
     def _compaction(
         self, plan: CompactionPlan, batch_format: BatchFormat, horizons: dict[str, Horizons]
     ) -> Compaction:
+        reads = ReadPlan(
+            1,
+            lambda _: None,
+            later=lambda: map(self._first_new_position, self.queued_jobs()),
+            is_depth_first=True,
+        )
         return Compaction(
             plan,
             self._journal,
             self._reader,
+            self._cursors.open(reads),
             self._copier,
             horizons,
             batch_format=batch_format,
             settings=self._settings,
         )
+
+    def _first_new_position(self, job: Job) -> Position | None:
+        """Return where a job will begin to read the index pages, if it compacts a partition."""
+        if not isinstance(job, CompactPartition | CompactFully):
+            return None
+        partition = self._journal.state.partitions.get(job.partition)
+        if partition is None:
+            return None
+        offset = max(partition.log_start_offset, partition.compacted_offset)
+        return Position(job.partition, offset, READ_BYTES)
 
     async def _compact(self, plan: CompactionPlan, findings: Findings) -> Report:
         assert self._format is not None, "compaction is only planned if a batch format is set"

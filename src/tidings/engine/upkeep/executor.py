@@ -187,6 +187,7 @@ class Executor:
         )
         self._wakeups = {track: Wakeup() for track in Track}
         self._agendas = _Agendas(self._wakeups)
+        self.workers.compactor.queued_jobs = lambda: self._agendas[Purpose.COMPACTION].backlog.jobs
         intervals_s = {
             Event.RETENTION_TIMER: settings.retention_interval_s,
             Event.COLLECTION_TIMER: settings.collect_interval_s,

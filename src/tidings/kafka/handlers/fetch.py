@@ -347,9 +347,12 @@ async def _watching(log: Log, items: Sequence[SessionPartition]) -> AsyncIterato
     """Watch partitions for new records. Like the functions below, this must scale to 100,000."""
     few, others = items[:PARTITIONS_PER_TURN], items[PARTITIONS_PER_TURN:]
     with log.watch([item.name for item in few]) as watch:
+        offsets = {item.name: item.offset for item in few}
+        watch.offset_of = offsets.get
         try:
             async for chunk in slices(others):
                 for item in chunk:
+                    offsets[item.name] = item.offset
                     watch.add(item.name)
             yield watch
         finally:

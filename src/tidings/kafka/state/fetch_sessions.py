@@ -103,6 +103,7 @@ class FetchSession:
         self._looked_s = _now_s()
         self._closing = ExitStack()
         self.watch = self._closing.enter_context(log.watch([]))
+        self.watch.offset_of = lambda name: self.wanted[name].offset
 
     def close(self) -> None:
         """Stop watching the partitions."""

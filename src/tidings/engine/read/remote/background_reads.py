@@ -1,8 +1,8 @@
 """Reads records in the background, so that a slow read outlives the request that began it.
 
 A request polls each of its partitions, and never waits for a single partition. When a read ends, it
-wakes the partition's watchers, as a new record would. A stream keeps the result of the read for the
-same request or for the next request.
+wakes the watchers at its offset, as a new record would. A stream keeps the result of the read for
+the same request or for the next request.
 
 Reads are not queued. A read asks for memory once it has found its batches. If no memory is free,
 the read continues only if it is *urgent*, which means that its request has nothing else to return.
@@ -36,7 +36,10 @@ class BackgroundReads:
     """The reads of a node that continue between requests."""
 
     def __init__(
-        self, reader: RemoteReader, wake: Callable[[TopicPartition], None], size_bytes_max: int
+        self,
+        reader: RemoteReader,
+        wake: Callable[[TopicPartition, Offset], None],
+        size_bytes_max: int,
     ) -> None:
         self._reader = reader
         self._wake = wake
@@ -48,8 +51,8 @@ class BackgroundReads:
         self._overtaken: set[tuple[TopicPartition, Offset]] = set()
         # Those of them that are overdue, and for which no other partition should wait.
         self._overdue: set[tuple[TopicPartition, Offset]] = set()
-        # The partitions whose watchers are not woken yet.
-        self._ended: dict[TopicPartition, None] = {}
+        # The reads whose watchers are not woken yet.
+        self._ended: dict[tuple[TopicPartition, Offset], None] = {}
         # The size of the reads that are not overdue.
         self._promised_bytes = 0
 
@@ -180,16 +183,16 @@ class BackgroundReads:
         if outcome and not is_overtaken:
             self._deliver(name, offset, outcome)
         if is_admitted:
-            await self._wake_soon(name)
+            await self._wake_soon(name, offset)
 
-    async def _wake_soon(self, name: TopicPartition) -> None:
-        self._ended[name] = None
+    async def _wake_soon(self, name: TopicPartition, offset: Offset) -> None:
+        self._ended[name, offset] = None
         if self._running:
             await asyncio.sleep(GATHER_S)
-        if name in self._ended:
+        if (name, offset) in self._ended:
             ended, self._ended = self._ended, {}
-            for partition in ended:
-                self._wake(partition)
+            for start in ended:
+                self._wake(*start)
 
     def _deliver(
         self, name: TopicPartition, offset: Offset, outcome: list[RecordBatch] | TidingsError
