@@ -257,6 +257,8 @@ class SharedWalks:
         while party is self._open and count < len(party.fetches):
             count = len(party.fetches)
             await yield_to_requests()
+        # Concurrent fetches of other members begin meanwhile, and so keep their places.
+        await asyncio.sleep(0)
         async with nullcontext() if party.is_depth_first else self._walking:
             if party is self._open:
                 self._open = None
