@@ -186,7 +186,7 @@ APIS: tuple[Api, ...] = (
         carries_records=True,
     ),
     Api(FETCH_KEY, "fetch", 4, 18, fetch.fetch, only_reads=True),
-    Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),  # type: ignore[arg-type]
+    Api(2, "list_offsets", 0, 11, list_offsets.list_offsets, only_reads=True),
     Api(METADATA_KEY, "metadata", 0, 13, metadata.metadata),
     Api(8, "offset_commit", 1, 10, offsets.offset_commit, burst_handler=offsets.offset_commits),
     Api(9, "offset_fetch", 1, 10, offsets.offset_fetch),

@@ -295,10 +295,10 @@ def test_encode_omits_fields_absent_from_version() -> None:
     assert codec.encode_response("metadata", 0, {"cluster_id": "c"}) == bytes(8)
 
 
-def test_field_returns_default_only_if_absent_from_version() -> None:
+def test_decoded_request_has_only_the_fields_of_its_version() -> None:
     request = codec.decode("metadata", 1, request_frame("metadata", 1, {"topics": None})).body
-    assert codec.field(request, "allow_auto_topic_creation", default=True) is True
-    assert codec.field(request, "topics", default=()) is None
+    assert not hasattr(request, "allow_auto_topic_creation")
+    assert request.topics is None
 
 
 def test_loading_a_message_leaves_kio_classes_intact():

@@ -32,6 +32,7 @@ from collections.abc import (
 from contextlib import asynccontextmanager
 from functools import partial
 from operator import attrgetter
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -70,7 +71,7 @@ from tidings.kafka.state.fetch_sessions import (
 )
 from tidings.kafka.state.large_responses import HeldMemory
 from tidings.pacing import slices
-from tidings.protocol.wire.codec import Encoded, field
+from tidings.protocol.wire.codec import Encoded
 from tidings.protocol.wire.fetch_response import (
     NO_SESSION,
     TOPIC_IDS_FROM,
@@ -79,8 +80,10 @@ from tidings.protocol.wire.fetch_response import (
     encode,
     encode_paced,
 )
-from tidings.protocol.wire.schema import Entity
 from tidings.types import Offset, TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import FetchRequest
 
 _READ_COMMITTED = 1
 
@@ -125,16 +128,18 @@ class _Turn(msgspec.Struct, frozen=True):
         return [*self.order, *range(len(self.order), len(self.wanted))]
 
 
-async def fetch(broker: Broker, context: Context, request: Entity) -> Encoded:
+async def fetch(broker: Broker, context: Context, request: FetchRequest) -> Encoded:
     """Handle a Fetch request: return record batches, or a top-level error."""
     with HeldMemory(broker.large_answers.memory) as held:
         return await _fetch(broker, context, request, held)
 
 
-async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMemory) -> Encoded:
+async def _fetch(
+    broker: Broker, context: Context, request: FetchRequest, held: HeldMemory
+) -> Encoded:
     sessions = broker.fetch_sessions
-    session_id = field(request, "session_id", NO_SESSION)
-    epoch = field(request, "session_epoch", NO_EPOCH)
+    session_id = getattr(request, "session_id", NO_SESSION)
+    epoch = getattr(request, "session_epoch", NO_EPOCH)
     has_ids = context.api_version >= TOPIC_IDS_FROM
     if epoch not in (OPENS_SESSION, NO_EPOCH):
         session = sessions.resume(session_id, epoch, has_ids=has_ids)
@@ -161,11 +166,11 @@ async def _fetch(broker: Broker, context: Context, request: Entity, held: HeldMe
 
 
 async def _fetch_changes(
-    broker: Broker, context: Context, request: Entity, session: FetchSession, held: HeldMemory
+    broker: Broker, context: Context, request: FetchRequest, session: FetchSession, held: HeldMemory
 ) -> Encoded:
     """Apply the request's changes to its session, and fetch from the changed partitions."""
     requested = await _wanted(broker.log, request)
-    for topic_data in request.forgotten_topics_data:
+    for topic_data in getattr(request, "forgotten_topics_data", ()):
         topic = named_topic(broker.log.state, topic_data, "topic")
         forgotten = [name_in_session(topic, partition) for partition in topic_data.partitions]
         await session.change((), forgotten)
@@ -195,9 +200,9 @@ async def _fetch_changes(
 
 
 async def _redirects(
-    broker: Broker, context: Context, request: Entity, wanted: Sequence[SessionPartition]
+    broker: Broker, context: Context, request: FetchRequest, wanted: Sequence[SessionPartition]
 ) -> list[FetchedPartition] | None:
-    rack = field(request, "rack_id", "")
+    rack = getattr(request, "rack_id", "")
     if not is_from_other_rack(broker, rack):
         return None
     return await redirected(broker, context, rack, wanted)
@@ -206,7 +211,7 @@ async def _redirects(
 def _turn(
     broker: Broker,
     context: Context,
-    request: Entity,
+    request: FetchRequest,
     requested: list[SessionPartition],
     order: Sequence[int],
     held: HeldMemory,
@@ -217,7 +222,7 @@ def _turn(
 
 
 async def _plan_next(
-    log: Log, request: Entity, turn: _Turn, fetched: Sequence[FetchedPartition]
+    log: Log, request: FetchRequest, turn: _Turn, fetched: Sequence[FetchedPartition]
 ) -> Plan:
     results = ((turn.wanted[place], fetched[place]) for place in turn.places())
     return await plan_next_fetch(
@@ -253,12 +258,12 @@ async def _response(
     return Encoded(body)
 
 
-def _size_bytes_max(broker: Broker, context: Context, request: Entity) -> int:
+def _size_bytes_max(broker: Broker, context: Context, request: FetchRequest) -> int:
     allowed = broker.quotas.fetched_bytes_max(context.client, context.client_id)
     return int(min(request.max_bytes, context.answer_bytes_max, allowed))
 
 
-async def _wanted(log: Log, request: Entity) -> list[SessionPartition]:
+async def _wanted(log: Log, request: FetchRequest) -> list[SessionPartition]:
     requested: list[SessionPartition] = []
     for topic_data in request.topics:
         topic = named_topic(log.state, topic_data, "topic")
@@ -269,7 +274,7 @@ async def _wanted(log: Log, request: Entity) -> list[SessionPartition]:
                     name_in_session(topic, data.partition),
                     Offset(data.fetch_offset),
                     data.partition_max_bytes,
-                    field(data, "current_leader_epoch", NO_LEADER_EPOCH),
+                    getattr(data, "current_leader_epoch", NO_LEADER_EPOCH),
                 )
             )
             if not len(requested) % PARTITIONS_PER_TURN:
@@ -277,7 +282,7 @@ async def _wanted(log: Log, request: Entity) -> list[SessionPartition]:
     return requested
 
 
-async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[FetchedPartition]:
+async def _fetch_with_wait(log: Log, request: FetchRequest, turn: _Turn) -> list[FetchedPartition]:
     """Fetch until `min_bytes` are available, a partition has an error, or the wait times out."""
     next_slot = log.state.next_slot
     fetched = await _fetch_all(log, turn)
@@ -292,7 +297,7 @@ async def _fetch_with_wait(log: Log, request: Entity, turn: _Turn) -> list[Fetch
         return await _wait_for_minimum(log, turn, fetched, minimum, watch=watch, wait=watch.wait)
 
 
-def _minimum_of(log: Log, request: Entity, turn: _Turn) -> MinBytes:
+def _minimum_of(log: Log, request: FetchRequest, turn: _Turn) -> MinBytes:
     """Return how long a request waits after its first look, and for how many bytes."""
     wait_s = 0.0 if turn.context.has_waited else request.max_wait.total_seconds()
     min_bytes = min(request.min_bytes, max(turn.size_bytes_max, 1)) if wait_s > 0 else 0
@@ -362,7 +367,7 @@ async def _watching(log: Log, items: Sequence[SessionPartition]) -> AsyncIterato
 
 
 async def _fetch_in_session(
-    log: Log, request: Entity, turn: _Turn, session: FetchSession
+    log: Log, request: FetchRequest, turn: _Turn, session: FetchSession
 ) -> list[FetchedPartition]:
     """Like `_fetch_with_wait`, but for a fetch session.
 
@@ -402,7 +407,7 @@ async def _fetch_again(
     async for chunk in slices(turn.places()):
         places += [place for place in chunk if turn.wanted[place].name in woken_by]
         if any(fetched[place].records for place in chunk if place < len(fetched)):
-            # Their share of the request's size limit may have changed.
+            # The partitions' shares of the request's size limit may have changed.
             return await _fetch_all(log, turn)
     results = dict(enumerate(fetched)) | await _fetch_from(log, turn, places)
     return [results[place] for place in range(len(turn.wanted))]
@@ -465,7 +470,7 @@ async def _read(
     log: Log, turn: _Turn, cursor: Cursor, number: int, item: SessionPartition
 ) -> FetchedPartition:
     """Read the partition that has this number in the cursor's order."""
-    # Others may have used up the memory since this request began.
+    # Other requests may have used up the memory since this request began.
     room_bytes, may_exceed = min(cursor.left_bytes, turn.held.room_bytes), not cursor.has_batch
     try:
         batches = await cursor.read(

@@ -14,7 +14,7 @@ offset.
 
 import asyncio
 from collections.abc import AsyncIterator, Container, Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -28,10 +28,17 @@ from tidings.kafka.partitions import NO_LEADER_EPOCH, check_leader_epoch
 from tidings.kafka.security.rights import DESCRIBE_TOPIC
 from tidings.pacing import slices
 from tidings.protocol.batches.record_batch import LEADER_EPOCH
-from tidings.protocol.wire.codec import field
-from tidings.protocol.wire.schema import Entity
 from tidings.topics.offsets_by_time import NOTHING, TimeLookup, first_at, newest
 from tidings.types import TopicPartition
+
+if TYPE_CHECKING:
+    from tidings.kafka.messages import (
+        ListOffsetsRequest,
+        ListOffsetsRequestPartition,
+        ListOffsetsRequestTopic,
+        ListOffsetsResponse,
+        ListOffsetsResponsePartition,
+    )
 
 LATEST = -1
 EARLIEST = -2
@@ -55,10 +62,12 @@ _VERSION_MIN = {
 """The first version that supports each special timestamp."""
 
 
-async def list_offsets(broker: Broker, context: Context, request: Entity) -> dict[str, Any]:
+async def list_offsets(
+    broker: Broker, context: Context, request: ListOffsetsRequest
+) -> ListOffsetsResponse:
     """Return an offset for each requested partition. Duplicate partitions are rejected."""
     outage = await _barrier_error(broker.log)
-    is_committed = field(request, "isolation_level", 0) == _READ_COMMITTED
+    is_committed = getattr(request, "isolation_level", 0) == _READ_COMMITTED
     twice = await _named_twice(request.topics)
     query = _Query(broker, context, twice, outage, is_committed, searched={})
     await _search_by_time(query, request.topics)
@@ -73,7 +82,7 @@ async def list_offsets(broker: Broker, context: Context, request: Entity) -> dic
     }
 
 
-async def _named_twice(topics: Iterable[Entity]) -> set[tuple[str, int]]:
+async def _named_twice(topics: Iterable[ListOffsetsRequestTopic]) -> set[tuple[str, int]]:
     seen: dict[str, set[int]] = {}
     duplicates: set[tuple[str, int]] = set()
     partitions = (
@@ -98,27 +107,27 @@ class _Query(msgspec.Struct, frozen=True):
     twice: Container[tuple[str, int]]
     outage: TidingsError | None
     is_committed: bool
-    searched: dict[tuple[str, int], dict[str, Any]]
+    searched: dict[tuple[str, int], ListOffsetsResponsePartition]
     """The results of `_search_by_time`."""
 
 
-async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
+async def _search_by_time(query: _Query, topics: Iterable[ListOffsetsRequestTopic]) -> None:
     """Search by time in advance, so that partitions share the index pages that they need."""
     log, allows = query.broker.log, query.context.allows_silently
 
-    async def search(item: tuple[str, Entity]) -> None:
+    async def search(item: tuple[str, ListOffsetsRequestPartition]) -> None:
         topic, partition = item
         query.searched[topic, partition.partition_index] = await _answer(query, topic, partition)
         # A search that finds nothing may not have suspended.
         await asyncio.sleep(0)
 
-    def time_of(item: tuple[str, Entity]) -> tuple[TopicPartition, int] | None:
+    def time_of(item: tuple[str, ListOffsetsRequestPartition]) -> tuple[TopicPartition, int] | None:
         topic, partition = item
         if query.outage is None and partition.timestamp >= 0 and allows(DESCRIBE_TOPIC, topic):
             return TopicPartition(topic, partition.partition_index), partition.timestamp
         return None
 
-    by_time: list[tuple[str, Entity]] = []
+    by_time: list[tuple[str, ListOffsetsRequestPartition]] = []
     async for chunk in slices((topic.name, each) for topic in topics for each in topic.partitions):
         by_time += [
             (topic, partition)
@@ -128,7 +137,9 @@ async def _search_by_time(query: _Query, topics: Iterable[Entity]) -> None:
     await cursors_of(log).search_by_time(by_time, time_of, search)
 
 
-async def _answers(query: _Query, topic: Entity) -> AsyncIterator[dict[str, Any]]:
+async def _answers(
+    query: _Query, topic: ListOffsetsRequestTopic
+) -> AsyncIterator[ListOffsetsResponsePartition]:
     for partition in topic.partitions:
         result = query.searched.pop((topic.name, partition.partition_index), None)
         yield result or await _answer(query, topic.name, partition)
@@ -143,7 +154,9 @@ async def _barrier_error(log: Log) -> TidingsError | None:
     return None
 
 
-async def _answer(query: _Query, topic: str, partition: Entity) -> dict[str, Any]:
+async def _answer(
+    query: _Query, topic: str, partition: ListOffsetsRequestPartition
+) -> ListOffsetsResponsePartition:
     try:
         error_code, result = await _find(query, topic, partition)
         stable = query.broker.log.state.stable_offset(
@@ -158,7 +171,7 @@ async def _answer(query: _Query, topic: str, partition: Entity) -> dict[str, Any
             result = TimeLookup(stable) if partition.timestamp == LATEST else NOTHING
     except TidingsError as error:
         error_code, result = code_of(error), NOTHING
-    wants_list = field(partition, "max_num_offsets", 0) > 0
+    wants_list = getattr(partition, "max_num_offsets", 0) > 0
     return {
         "partition_index": partition.partition_index,
         "error_code": error_code,
@@ -169,7 +182,9 @@ async def _answer(query: _Query, topic: str, partition: Entity) -> dict[str, Any
     }
 
 
-async def _find(query: _Query, topic: str, partition: Entity) -> tuple[ErrorCode, TimeLookup]:
+async def _find(
+    query: _Query, topic: str, partition: ListOffsetsRequestPartition
+) -> tuple[ErrorCode, TimeLookup]:
     log, context = query.broker.log, query.context
     if not context.allows(DESCRIBE_TOPIC, topic):
         return DESCRIBE_TOPIC.refusal, NOTHING
@@ -184,11 +199,11 @@ async def _find(query: _Query, topic: str, partition: Entity) -> tuple[ErrorCode
         raise query.outage
     if not log.state.has_partition(name):
         return ErrorCode.unknown_topic_or_partition, NOTHING
-    epoch = field(partition, "current_leader_epoch", NO_LEADER_EPOCH)
+    epoch = getattr(partition, "current_leader_epoch", NO_LEADER_EPOCH)
     epoch_code = check_leader_epoch(epoch)
     if epoch_code != ErrorCode.none:
         return epoch_code, NOTHING
-    # Read before the search, so that v0 skips no record that arrives during the search.
+    # The end is read before the search, so that v0 skips no record that arrives meanwhile.
     end = TimeLookup(log.state.end_offset(name))
     result = await _offset(query.broker, name, timestamp_ms)
     return ErrorCode.none, end if version == 0 and result == NOTHING else result

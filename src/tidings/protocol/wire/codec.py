@@ -24,7 +24,6 @@ from tidings.protocol.wire.decoding import (
 from tidings.protocol.wire.encoding import Writer, writer_of
 from tidings.protocol.wire.paced_encoding import EncodingPace, Grow, encode_paced
 from tidings.protocol.wire.schema import (
-    Entity,
     fields_of,
     item_class,
     request_class,
@@ -195,12 +194,6 @@ def is_flexible(module: str, version: int) -> bool:
     """Whether this version of an API has compact and tagged fields."""
     flexible: bool = request_class(module, version).__flexible__
     return flexible
-
-
-def field[T](entity: Entity, name: str, default: T) -> T:
-    """Return a version-dependent field, or `default` if this version does not have it."""
-    value: T = getattr(entity, name, default)
-    return value
 
 
 def _read_client_id(frame: bytes | memoryview) -> tuple[str | None, int]:

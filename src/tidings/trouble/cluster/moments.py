@@ -14,7 +14,6 @@ from tidings.core.membership.messages import JOINS
 from tidings.core.sharing import AcknowledgeType
 from tidings.core.state import State
 from tidings.protocol.batches.record_batch import HEADER_BYTES, read_header
-from tidings.protocol.wire.codec import field
 from tidings.trouble.wire import fetches
 from tidings.trouble.wire.messages import ClientRequest, Layout, partitions_of, requested
 from tidings.types import TopicPartition
@@ -359,4 +358,4 @@ def group_of(request: ClientRequest) -> str:
     if request.module == "find_coordinator":
         return "" if getattr(body, "key_type", 0) else coordinator_key(request)
     groups = getattr(body, "groups", (body,))
-    return field(groups[0], "group_id", "") if len(groups) == 1 else ""
+    return getattr(groups[0], "group_id", "") if len(groups) == 1 else ""
