@@ -80,7 +80,7 @@ OnReady = Callable[[Sequence[Listening], WebAddress | None, Mapping[str, WebAddr
 Listen = Callable[[], tuple[Sequence[Listening], Sequence[ListeningPart]]]
 """Opens the sockets of the listeners and the services when it is first called."""
 
-_Start = Callable[..., AbstractAsyncContextManager["Serving"]]
+type _Start = Callable[..., AbstractAsyncContextManager[Serving]]
 """`serving`, with some of its keyword arguments bound."""
 
 SWITCH_INTERVAL_S = 0.0001

@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from functools import partial
+from itertools import batched
 
 from tidings.core.membership.classic_group import GroupState
 from tidings.core.membership.document import ShareGroupDocument, decode_group
@@ -56,9 +57,9 @@ class OffsetRetention:
     async def expire(self) -> None:
         """Delete expired offsets. Failed deletions are retried in the next round."""
         group_ids = list(self._log.state.groups)
-        for start in range(0, len(group_ids), GROUPS_AT_ONCE):
+        for some in batched(group_ids, GROUPS_AT_ONCE, strict=False):
             async with asyncio.TaskGroup() as tasks:
-                for group_id in group_ids[start : start + GROUPS_AT_ONCE]:
+                for group_id in some:
                     tasks.create_task(self._expire_group(group_id))
 
     async def _expire_group(self, group_id: str) -> None:

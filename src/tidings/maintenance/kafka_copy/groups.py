@@ -127,7 +127,7 @@ class SourceGroups:
         first = await self._cluster.broker(node_id)
         size = FETCHED_GROUPS_MAX if first.serves("offset_fetch", BATCHED_OFFSET_FETCH) else 1
         others = [group for group in groups if not self.seen[group]]
-        chunks = [others[start : start + size] for start in range(0, len(others), size)]
+        chunks = [*batched(others, size, strict=False)]
         for chunk in chunks[channel::CHANNELS]:
             await _read_commits(snapshot, await self._cluster.broker(node_id, channel), chunk)
         for group in [group for group in groups if self.seen[group]][channel::CHANNELS]:

@@ -8,6 +8,7 @@ import asyncio
 import fnmatch
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from itertools import batched
 from typing import TYPE_CHECKING, NamedTuple
 
 from kio.schema.errors import ErrorCode
@@ -263,8 +264,7 @@ class KafkaSource:
         configs = dict.fromkeys(topics, topic_configs(()))
         if not connection.serves("describe_configs"):
             return configs
-        for start in range(0, len(topics), DESCRIBED_TOPICS_MAX):
-            names = topics[start : start + DESCRIBED_TOPICS_MAX]
+        for names in batched(topics, DESCRIBED_TOPICS_MAX, strict=False):
             results = await describe_all_configs(connection, ConfigResourceType.TOPIC, names, keys)
             for name, result in results.items():
                 if not isinstance(result, BrokerRefused):

@@ -5,6 +5,7 @@ names of all groups. The copy then notices each group whose offsets it may not r
 """
 
 from collections.abc import Iterable
+from itertools import batched
 from typing import TYPE_CHECKING
 
 from kio.schema.errors import ErrorCode
@@ -47,10 +48,8 @@ async def find_visibility_gap(source: KafkaSource) -> str | None:
     if not cluster.first.serves("metadata", _METADATA_WITHOUT_CREATION):
         return "the source is too old to show which topics a user may describe"
     names, denied = _sample_names(entries, source.selection), []
-    for start in range(0, len(names), DESCRIBED_TOPICS_MAX):
-        topics: list[MetadataRequestTopic] = [
-            {"name": name} for name in names[start : start + DESCRIBED_TOPICS_MAX]
-        ]
+    for some in batched(names, DESCRIBED_TOPICS_MAX, strict=False):
+        topics: list[MetadataRequestTopic] = [{"name": name} for name in some]
         answer = await cluster.first.ask("metadata", topics=topics, allow_auto_topic_creation=False)
         denied += [
             topic.name.replace(_UNUSED_NAME, ANYTHING)

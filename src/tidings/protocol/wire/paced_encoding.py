@@ -33,7 +33,7 @@ COPIED_BYTES = 1024 * 1024
 
 Grow = Callable[[int], Awaitable[None]]
 
-PacedWriter = Callable[[bytearray, Any, "EncodingPace"], Awaitable[None]]
+type PacedWriter = Callable[[bytearray, Any, EncodingPace], Awaitable[None]]
 
 
 async def encode_paced(
