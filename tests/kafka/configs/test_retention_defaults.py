@@ -25,7 +25,7 @@ from tidings.deployment.stored_retention import (
     encode_retention,
 )
 from tidings.embedded.opening import running
-from tidings.engine.upkeep import compactor, planner, retention
+from tidings.engine.upkeep import compactor, due, planner, retention
 from tidings.errors import Unavailable
 from tidings.inputs.deleting_configs import POLICY, SIZE, TIME
 from tidings.inputs.topic_configs import TOPIC_CONFIGS, field_of
@@ -184,7 +184,7 @@ async def test_library_deletes_nothing_by_stored_defaults(options, configs):
 
 
 def test_every_config_that_retention_or_compaction_reads_has_a_stored_default():
-    source = "".join(map(inspect.getsource, (retention, compactor, planner)))
+    source = "".join(map(inspect.getsource, (due, retention, compactor, planner)))
     fields = set(re.findall(r"\bconfig\.(\w+)", source)) - {"compacts", "deletes"}
     assert {name.replace(".", "_") for name in TOPIC_DEFAULTS} == fields | {"cleanup_policy"}
 

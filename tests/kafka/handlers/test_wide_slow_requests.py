@@ -11,6 +11,7 @@ from tests.kafka.handlers.test_fetch_slow_store import FRESH, OLD, cold_broker
 from tests.support.kafka.broker_in_memory import call
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.connection import TIMEOUT_S
+from tidings.engine.read.cursor import CONCURRENT_SEARCHES_MAX
 from tidings.kafka.handlers import list_offsets
 from tidings.types import TopicPartition
 
@@ -43,13 +44,13 @@ async def test_list_offsets_searches_all_partitions(timestamp):
 @on_virtual_time
 async def test_list_offsets_limits_its_concurrent_searches_across_topics():
     async with cold_broker(0) as (broker, blobs), asyncio.TaskGroup() as tasks:
-        topics = [f"topic-{number}" for number in range(3 * list_offsets.CONCURRENT_SEARCHES_MAX)]
+        topics = [f"topic-{number}" for number in range(3 * CONCURRENT_SEARCHES_MAX)]
         for topic in topics:
             await broker.log.append(TopicPartition(topic, 0), OLD, create_topic=True)
         blobs.latency_s = LATENCY_S
         results = tasks.create_task(look_up(broker, {topic: [(0, 0)] for topic in topics}))
         await asyncio.sleep(LATENCY_S / 2)
-        assert blobs.get_count == list_offsets.CONCURRENT_SEARCHES_MAX
+        assert blobs.get_count == CONCURRENT_SEARCHES_MAX
         assert await results == [(ErrorCode.none, 0)] * len(topics)
 
 
