@@ -10,6 +10,7 @@ import pytest
 from tests.support.engine.compacted_topic import EAGER_COMPACTION, batch_of, read
 from tests.support.engine.erasure import mark, marks_in
 from tests.support.kafka.single_broker import working_broker
+from tests.support.stores.scripted import ScriptedBlobs, ScriptedOrder
 from tests.support.virtual_time import on_virtual_time
 from tidings.cli.operations.copy_result import describe_result
 from tidings.core.membership.document import (
@@ -253,4 +254,14 @@ async def test_backup_stops_if_its_destination_fails_during_the_pass_and_resumes
         async with asyncio.timeout(HOUR_S):
             await new_copier(source, backup).back_up()
     assert not (await new_copier(source, backup).back_up()).erasure_failure
+    assert (stored(backup, "gone"), stored(backup, "orders")) == (set(), {2, 3, 4})
+
+
+@on_virtual_time
+async def test_backup_to_a_slow_destination_has_no_deleted_records():
+    source, backup = await live_data(), new_memory()
+    slow = Stores(ScriptedOrder(backup.order), ScriptedBlobs(backup.blobs), backup.cluster_id)
+    slow.order.delay("*", 0.5)
+    slow.blobs.delay("*", 2)
+    assert await new_copier(source, slow).back_up() == copier.Result()
     assert (stored(backup, "gone"), stored(backup, "orders")) == (set(), {2, 3, 4})
