@@ -146,6 +146,8 @@ async def run_restored(plan: Plan, outcome: Outcome) -> None:
             await asyncio.sleep(rng.uniform(0, 5.0))
         world.cut_off(is_away=True)
         await asyncio.sleep(rng.uniform(RESTORE_S_MIN, AWAY_S_MAX))
+        # A deletion in flight cannot be recalled, and would remove a blob of the backup.
+        await asyncio.sleep(world.fault_model.last_call_s - asyncio.get_running_loop().time())
         backup = world.slots.newest or backup
         world.go_back(backup)
         backup.restore_blobs(world.storage, loses_newer=is_joint)

@@ -53,6 +53,8 @@ class FaultModel:
         self._call_count = 0
         # The time at which the last message or call in flight arrives.
         self.calm_s = 0.0
+        self.last_call_s = 0.0
+        """The loop time by which all calls in flight have arrived, except appends."""
 
     def heal(self) -> None:
         """End all faults; only short delays remain."""

@@ -107,7 +107,10 @@ class Incarnation:
             if fate.crash is not None:
                 self._crash(self, fate.crash)
             return
-        self._fault_model.note_arrival(loop.time() + fate.delay_s + way_s)
+        arrival_s = loop.time() + fate.delay_s + way_s
+        self._fault_model.note_arrival(arrival_s)
+        if kind != "append":
+            self._fault_model.last_call_s = max(self._fault_model.last_call_s, arrival_s)
 
         def arrive() -> None:
             if self.is_over and self.has_local_stores:
