@@ -1,7 +1,7 @@
 """Keeps the records of a file that has been checked, so that they are converted only once."""
 
 from collections.abc import Iterator, Sequence
-from typing import BinaryIO
+from typing import IO
 
 import msgspec
 
@@ -22,7 +22,7 @@ _decode = msgspec.msgpack.Decoder(tuple[Counts, list[Outgoing], _Columns | None]
 class Spool:
     """Chunks that have not been addressed yet, in a temporary file."""
 
-    def __init__(self, file: BinaryIO, bytes_max: int) -> None:
+    def __init__(self, file: IO[bytes], bytes_max: int) -> None:
         """`file` must be empty and unbuffered."""
         self._file = file
         self._bytes_max = bytes_max
