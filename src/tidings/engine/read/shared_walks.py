@@ -16,7 +16,7 @@ A *depth-first* party finishes each partition before it begins the next one, as 
 runs go to the end of their partitions, and it gives up its last members if the memory is too small.
 Its walk may take long, so it runs beside those of the other parties.
 
-Of those, one walks at a time. Meanwhile, an *open party* gathers the fetches whose runs were
+The other parties walk one at a time. Meanwhile, an *open party* gathers the fetches whose runs were
 evicted. On a remote store it also gathers the announced fetches of all readers.
 
 A walk skips damaged and missing pages. A partition that it leaves without a run walks alone, and
@@ -120,7 +120,7 @@ class _Party:
         self.fetches: dict[_Start, Position] = {}
         """The members that wait for the walk."""
         self.begun: set[_Start] = set()
-        """Those of them whose fetches have begun."""
+        """The members whose fetches have begun."""
         self.turns = asyncio.Semaphore(MEMBERS_PER_TURN)
         self.lock = asyncio.Lock()
         """Held by the task that walks. If that task is cancelled, the next one walks."""
@@ -182,7 +182,7 @@ class SharedWalks:
         return self.runs.find(name, self._journal.state.partitions[name], offset) is None
 
     def _has_walk(self, name: TopicPartition, offset: Offset) -> bool:
-        """Whether a later fetch can count on a run. That of another reader may be gone by then."""
+        """Whether a later fetch has a run or a party. Another reader's run may be gone by then."""
         partition = self._journal.state.partitions[name]
         has_run = any(run.partition is partition for run in self.runs.awaited_at(name, offset))
         return has_run or bool(self._parties.get((name, offset)))
