@@ -61,9 +61,14 @@ LINEARIZABILITY_CHECKS = [name for name in CHECKS if name.endswith("linearizable
 @pytest.fixture(
     scope="module", params=["installed", pytest.param("current", marks=pytest.mark.sweep)]
 )
-def url(request: pytest.FixtureRequest) -> Iterator[str]:
-    """The URL of a healthy etcd server, in an old and a current version."""
-    is_current = request.param == "current"
+def is_current(request: pytest.FixtureRequest) -> bool:
+    """Whether to run the current version of etcd, or the old one that is installed."""
+    return request.param == "current"
+
+
+@pytest.fixture(scope="module")
+def url(is_current: bool) -> Iterator[str]:
+    """The URL of a healthy etcd server."""
     with start_or_skip(lambda: databases.etcd(is_current=is_current)) as server:
         yield f"etcd://{server.address}"
 
@@ -332,13 +337,14 @@ def test_records_are_refused_before_the_quota_is_exceeded() -> None:
                 while not isinstance(await store.read(Slot(0), 1), Trimmed):  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
 
-    with start_or_skip(lambda: databases.etcd("--quota-backend-bytes=32000000")) as server:
+    # etcd reports its sizes up to 100 ms late, so the reserve must hold the writes of that time.
+    with start_or_skip(lambda: databases.etcd("--quota-backend-bytes=100000000")) as server:
         run_real(main(f"etcd://{server.address}"))
 
 
 @pytest.mark.extended
-def test_compacted_entries_free_quota_although_the_file_keeps_its_size(url: str) -> None:
-    async def main() -> None:
+def test_compacted_entries_free_quota_although_the_file_keeps_its_size(is_current: bool) -> None:
+    async def main(url: str) -> None:
         async with etcd_stores(url, 1) as (store,):
 
             async def free_bytes() -> int:
@@ -361,7 +367,8 @@ def test_compacted_entries_free_quota_although_the_file_keeps_its_size(url: str)
                 if await free_bytes() > full + 8 * len(entry):
                     break
 
-    run_real(main())
+    with start_or_skip(lambda: databases.etcd(is_current=is_current)) as server:
+        run_real(main(f"etcd://{server.address}"))
 
 
 @pytest.mark.extended

@@ -72,7 +72,9 @@ class _Shortfall(msgspec.Struct, frozen=True):
 
 _DISK = _Shortfall("disk", "free some space, or delete records or topics")
 _QUOTA = _Shortfall(
-    "order store", "check that the blob store accepts writes and etcd compacts, or raise its quota"
+    "order store",
+    "check that the blob store accepts writes and etcd compacts, then defragment etcd or raise its "
+    "quota",
 )
 
 

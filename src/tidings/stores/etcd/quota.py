@@ -24,7 +24,15 @@ from tidings.system.shielding import shielded
 logger = logging.getLogger(__name__)
 
 STATUS = "/etcdserverpb.Maintenance/Status"
-_SIZE_IN_USE, _QUOTA = 9, 12
+_SIZE, _SIZE_IN_USE, _QUOTA = 3, 9, 12
+
+FRAGMENTATION_MAX = 2
+"""The assumed bound on the size of etcd's file as a multiple of its pages in use, while it grows.
+
+The quota limits the size of the file, which never shrinks. etcd uses free pages again, but a large
+value needs adjacent ones, so the file also grows while it has free pages. A journal of entries with
+rising sizes makes the file 1.3 times as large as its pages in use.
+"""
 
 REFRESH_S = 30.0
 """How often the metric is read. An operator may have raised the quota."""
@@ -66,8 +74,8 @@ class Quota:
         quota_bytes = status.number(_QUOTA) or await self._quota_from_metrics()
         if not 0 < quota_bytes < 2**63:
             return None
-        # The file does not shrink, but its free pages are used again.
-        return Room(max(0, quota_bytes - status.number(_SIZE_IN_USE)), quota_bytes, is_quota=True)
+        taken_bytes = min(status.number(_SIZE), FRAGMENTATION_MAX * status.number(_SIZE_IN_USE))
+        return Room(max(0, quota_bytes - taken_bytes), quota_bytes, is_quota=True)
 
     async def _quota_from_metrics(self) -> int:
         """Writes wait for this, so only the first call waits for the metric."""
