@@ -176,7 +176,7 @@ async def test_partition_that_has_caught_up_leaves_its_share_to_others(has_caugh
         for offset in range(10):
             await broker.log.fetch(FIRST_PARTITION, Offset(offset), 1)
         await asyncio.sleep(2 * GET_LATENCY_S)
-        has_over_half = bool(broker.log.held(FIRST_PARTITION, Offset(14), 1))
+        has_over_half = bool(broker.log._reader.held(FIRST_PARTITION, Offset(14), 1))
         assert has_over_half == has_caught_up
 
 

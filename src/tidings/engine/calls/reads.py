@@ -35,12 +35,6 @@ class ReadCalls(Calls):
             name, offset, size_bytes_max, joins=joins, may_exceed=may_exceed
         )
 
-    def held(
-        self, name: TopicPartition, offset: Offset, size_bytes_max: int
-    ) -> list[RecordBatch] | None:
-        """Return the result of `fetch` if it is available immediately, otherwise None."""
-        return self._reader.held(name, offset, size_bytes_max)
-
     def backlog_bytes(self, name: TopicPartition, offset: Offset, *, is_committed: bool) -> float:
         """Return how many bytes can be read from `offset` on; see `Reader.backlog_bytes`."""
         return self._reader.backlog_bytes(name, offset, is_committed=is_committed)
