@@ -63,7 +63,7 @@ VERSIONS = {
     "metadata": (1, 12),
     "offset_commit": (2, 9),
     "offset_delete": (0, 0),
-    "offset_fetch": (1, 8),
+    "offset_fetch": (2, 8),
     "produce": (3, 11),
     "sasl_authenticate": (0, 1),
     "sasl_handshake": (1, 1),

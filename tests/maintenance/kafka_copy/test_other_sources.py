@@ -31,6 +31,7 @@ from tests.support.kafka.single_broker import working_broker
 from tests.support.virtual_time import on_virtual_time
 from tidings.client.quotas import change_quota, quotas
 from tidings.client.share_offsets import move_share_group
+from tidings.errors import InvalidRequest
 from tidings.maintenance.kafka_copy.copier import MEMBERS_WAIT_S_MAX
 from tidings.maintenance.kafka_copy.schema_writes import SCHEMAS, SchemaWrites
 
@@ -291,6 +292,15 @@ async def test_groups_are_read_in_batches_if_the_source_can(highest_version, req
         assert (await Copy().run(broker, cluster=cluster)).group_count == 450
     # The snapshot, and the comparison at the end.
     assert cluster.requests.count("offset_fetch") == 2 * request_count
+
+
+@on_virtual_time
+async def test_source_that_cannot_list_all_offsets_of_a_group_is_named():
+    async with source() as broker:
+        await broker.log.commit_offsets("billing", {ORDERS: 0})
+        cluster = await service_of(broker, serving(offset_fetch=1))
+        with pytest.raises(InvalidRequest, match="does not support offset_fetch"):
+            await Copy().run(broker, cluster=cluster)
 
 
 @on_virtual_time
