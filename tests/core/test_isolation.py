@@ -1,11 +1,11 @@
 """The aborted transactions that a read_committed fetch returns."""
 
-from itertools import permutations
+from itertools import permutations, product
 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tidings.core.isolation import AbortedTransaction, Isolation
+from tidings.core.isolation import AbortedRanges, AbortedTransaction, Isolation
 from tidings.types import Offset
 
 PRODUCERS = 4
@@ -40,6 +40,24 @@ def test_aborted_between_returns_transactions_overlapping_the_range(
     restored = Isolation(isolation.open_since, list(isolation.aborted))
     for instance in (isolation, restored):
         assert instance.aborted_between(Offset(start), Offset(end)) == expected
+    ranges = AbortedRanges(reversed(all_aborted))
+    for producer_id, offset in product(range(PRODUCERS), range(len(steps))):
+        own = [aborted for aborted in all_aborted if aborted.producer_id == producer_id]
+        is_aborted = any(each.first_offset <= offset < each.marker_offset for each in own)
+        assert ranges.include(producer_id, offset) == is_aborted
+
+
+def test_lookup_among_many_aborted_transactions_compares_few_offsets() -> None:
+    compared = []
+
+    class CountedOffset(int):
+        def __lt__(self, other):
+            compared.append(other)
+            return int(self) < other
+
+    ranges = AbortedRanges(AbortedTransaction(7, 4 * n, 4 * n + 2) for n in range(20_000))
+    assert ranges.include(7, CountedOffset(60_001))
+    assert 0 < len(compared) < 20
 
 
 def test_overlapping_transactions_are_found_in_any_abort_order() -> None:

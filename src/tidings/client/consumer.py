@@ -6,7 +6,15 @@ offsets therefore passes `must_advance`, and gets either records or an error.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from itertools import repeat
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -97,7 +105,7 @@ class Fetched(NamedTuple):
 
     partition: int
     data: bytes
-    aborted: Sequence[int]
+    aborted: Collection[int]
     """The base offsets of aborted batches. Set only when reading committed records."""
 
 
@@ -312,13 +320,13 @@ def fetched_of(response: FetchResponsePartition) -> Fetched:
     return Fetched(response.partition_index, data, aborted)
 
 
-def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> list[int]:
+def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> dict[int, None]:
     """Return the base offsets of the batches that belong to aborted transactions.
 
     Kafka sends the producer id and first offset of each transaction. The transaction ends at that
     producer's next marker.
     """
-    offsets: list[int] = []
+    offsets: dict[int, None] = {}
     to_come = sorted(transactions, reverse=True)
     open_ones: dict[int, None] = {}
     for base_offset, batch in batches_of(data):
@@ -328,11 +336,11 @@ def aborted_batches(data: bytes, transactions: Sequence[tuple[int, int]]) -> lis
         if header.is_control:
             open_ones.pop(header.producer_id, None)
         elif header.is_transactional and header.producer_id in open_ones:
-            offsets.append(base_offset)
+            offsets[base_offset] = None
     return offsets
 
 
-def records_of(number: int, data: bytes, aborted: Sequence[int] = ()) -> Iterator[ConsumedRecord]:
+def records_of(number: int, data: bytes, aborted: Collection[int] = ()) -> Iterator[ConsumedRecord]:
     """Yield the records in fetched data, skipping control records and aborted batches."""
     for base_offset, batch in batches_of(data):
         header = read_header(batch)
@@ -351,7 +359,7 @@ def decoded_runs(
     Raises:
         InvalidRequest: A batch is malformed. The records before the fault have been yielded.
     """
-    columns, size_bytes, aborted = RecordColumns(), 0, set(fetched.aborted)
+    columns, size_bytes, aborted = RecordColumns(), 0, fetched.aborted
     try:
         for base_offset, batch in batches_of(fetched.data):
             if base_offset not in aborted and base_offset < span.stop:

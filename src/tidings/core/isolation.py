@@ -9,7 +9,8 @@ records can still be read.
     T4  an aborted transaction is remembered as long as one of its records can be read.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 from operator import attrgetter
 
 import msgspec
@@ -24,6 +25,27 @@ class AbortedTransaction(msgspec.Struct, frozen=True, array_like=True, gc=False)
     first_offset: Offset
     marker_offset: Offset
     """The offset of its abort marker, after its last record."""
+
+
+class AbortedRanges:
+    """An index of aborted transactions, for a reader that checks many batches against them."""
+
+    __slots__ = ("_by_producer",)
+
+    def __init__(self, transactions: Iterable[AbortedTransaction] = ()) -> None:
+        self._by_producer: dict[int, list[AbortedTransaction]] = {}
+        for transaction in sorted(transactions, key=_first_offset):
+            self._by_producer.setdefault(transaction.producer_id, []).append(transaction)
+
+    def __bool__(self) -> bool:
+        return bool(self._by_producer)
+
+    def include(self, producer_id: int, offset: int) -> bool:
+        """Whether a transactional batch of a producer belongs to one of the transactions."""
+        # A producer has one transaction at a time.
+        own = self._by_producer.get(producer_id, ())
+        place = bisect_right(own, offset, key=_first_offset)
+        return place > 0 and offset < own[place - 1].marker_offset
 
 
 class Isolation:
@@ -88,4 +110,5 @@ class Isolation:
             del self.aborted[:count], self._lowest[:count]
 
 
+_first_offset = attrgetter("first_offset")
 _marker_offset = attrgetter("marker_offset")

@@ -4,23 +4,19 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
-from tidings.core.isolation import AbortedTransaction
+from tidings.core.isolation import AbortedRanges, AbortedTransaction
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.protocol.batches.record_batch import read_header
 from tidings.types import Offset, TopicPartition
 
 
-def is_aborted(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
+def is_aborted(batch: RecordBatch, aborted: AbortedRanges) -> bool:
     """Return whether a batch belongs to one of its partition's `aborted` transactions."""
     if not aborted:
         return False
     header = read_header(batch.data)
-    return header.is_transactional and any(
-        transaction.producer_id == header.producer_id
-        and transaction.first_offset <= batch.base_offset < transaction.marker_offset
-        for transaction in aborted
-    )
+    return header.is_transactional and aborted.include(header.producer_id, batch.base_offset)
 
 
 def committed_of(
@@ -31,7 +27,7 @@ def committed_of(
         return []
     stable = log.state.stable_offset(name)
     end = min(stable, Offset(batches[-1].last_offset + 1))
-    aborted = log.state.aborted_between(name, batches[0].base_offset, end)
+    aborted = AbortedRanges(log.state.aborted_between(name, batches[0].base_offset, end))
     return [
         replace(batch, data=b"") if is_aborted(batch, aborted) else batch
         for batch in batches
@@ -62,7 +58,7 @@ class CommittedSnapshot:
             return []
         stop = Offset(batches[-1].last_offset + 1)
         aborted = self._log.state.aborted_between(name, batches[0].base_offset, stop)
-        hidden = [*aborted, *self._open.get(name, ())]
+        hidden = AbortedRanges([*aborted, *self._open.get(name, ())])
         return [
             replace(batch, data=b"") if is_aborted(batch, hidden) else batch
             for batch in batches

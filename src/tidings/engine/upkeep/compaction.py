@@ -29,7 +29,7 @@ import msgspec
 
 from tidings.core.entry import InBlob
 from tidings.core.extents import GATHERED, Extent, begin_before, end_of
-from tidings.core.isolation import AbortedTransaction
+from tidings.core.isolation import AbortedRanges, AbortedTransaction
 from tidings.core.pages import OWN_BLOB, IndexEntry
 from tidings.core.steps import ENTRIES_PER_STEP, Steps, release
 from tidings.engine.journal import Journal
@@ -223,9 +223,7 @@ class Compaction:
         self._format = batch_format
         self._settings = settings
         self._expiry = plan.expiry
-        self._aborted: dict[int, list[AbortedTransaction]] = {}
-        for transaction in plan.aborted:
-            self._aborted.setdefault(transaction.producer_id, []).append(transaction)
+        self._aborted = AbortedRanges(plan.aborted)
         # The highest offset of each key among the new records.
         self._newest: dict[bytes, int] = {}
         # The next extent, and the highest timestamp before it.
@@ -416,10 +414,7 @@ class Compaction:
         """Whether a batch belongs to a transaction that was aborted."""
         if not self._aborted:
             return False
-        return any(
-            transaction.first_offset <= batch.base_offset < transaction.marker_offset
-            for transaction in self._aborted.get(self._format.transaction_of(batch.data), ())
-        )
+        return self._aborted.include(self._format.transaction_of(batch.data), batch.base_offset)
 
     async def _read(self, offset: Offset, end: Offset) -> AsyncIterator[RecordBatch]:
         """Yield the batches from `offset` up to `end`, letting other tasks run between batches.

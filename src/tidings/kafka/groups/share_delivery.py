@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 from kio.schema.errors import ErrorCode
 
-from tidings.core.isolation import AbortedTransaction
+from tidings.core.isolation import AbortedRanges
 from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acquired
 from tidings.core.space import Space
@@ -66,6 +66,7 @@ class FetchedShare(msgspec.Struct, frozen=True):
 
 
 _NOTHING = FetchedShare()
+_NONE_ABORTED = AbortedRanges()
 
 
 class _NeedsAll(Exception):
@@ -349,10 +350,12 @@ class ShareDelivery:
         self, queued: _Queued, batches: list[RecordBatch], offset: int, settings: GroupSettings
     ) -> tuple[list[RecordBatch], list[Iterable[tuple[int, int]]]]:
         """Leave out markers, empty and aborted batches. Also return the offsets with records."""
-        aborted: Sequence[AbortedTransaction] = ()
+        aborted = _NONE_ABORTED
         if settings.share_reads_committed and batches:
             end = Offset(batches[-1].base_offset + 1)
-            aborted = self._log.state.aborted_between(queued.topic_partition, Offset(offset), end)
+            aborted = AbortedRanges(
+                self._log.state.aborted_between(queued.topic_partition, Offset(offset), end)
+            )
         readable: list[RecordBatch] = []
         ranges: list[Iterable[tuple[int, int]]] = []
         for batch in batches:

@@ -38,7 +38,7 @@ class SourceBatch(NamedTuple):
 
 def source_batches(name: TopicPartition, fetched: Fetched) -> Iterator[SourceBatch]:
     """Yield the batches of a response. Raises `Corrupt` at one that is damaged."""
-    aborted = set(fetched.aborted)
+    aborted = fetched.aborted
     with naming_partition(name):
         for base, data in batches_of(fetched.data):
             if not has_valid_crc(data):

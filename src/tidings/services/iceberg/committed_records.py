@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from tidings.core.isolation import AbortedTransaction
+from tidings.core.isolation import AbortedRanges
 from tidings.engine.log import Log
 from tidings.engine.read.batches import RecordBatch
 from tidings.errors import OffsetOutOfRange, UnknownTopicOrPartition
@@ -102,9 +102,8 @@ class CommittedRecords:
         batches = [batch for batch in batches if batch.base_offset < end]
         if not batches:
             return []
-        aborted = self._log.state.aborted_between(
-            name, batches[0].base_offset, Offset(batches[-1].last_offset + 1)
-        )
+        start, stop = batches[0].base_offset, Offset(batches[-1].last_offset + 1)
+        aborted = AbortedRanges(self._log.state.aborted_between(name, start, stop))
         return [
             StoredBatch(
                 name.partition,
@@ -117,5 +116,5 @@ class CommittedRecords:
         ]
 
 
-def _is_hidden(batch: RecordBatch, aborted: Sequence[AbortedTransaction]) -> bool:
+def _is_hidden(batch: RecordBatch, aborted: AbortedRanges) -> bool:
     return read_header(batch.data).is_control or is_aborted(batch, aborted)
