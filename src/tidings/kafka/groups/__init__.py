@@ -10,6 +10,7 @@ accepts acknowledgements:
 
 - `session_keeper` opens and ends the `share_sessions`, and so decides when locks end early.
 - `share_delivery` serves fetches. `share_reads` reads as many records as a member can acquire.
+  Fetches that find no records wait in the partition's `waiting_line`.
 - `led_partitions` finds the partitions that a request names, `share_partitions` loads them, and
   each `live_share_partition` saves itself.
 - `share_upkeep` does what no request comes across, such as locks that expire without a fetch.

@@ -32,10 +32,8 @@ from tidings.core.sharing import (
 )
 from tidings.core.space import Space
 from tidings.engine.log import NewBatch
-from tidings.engine.watch import Watch
 from tidings.errors import Conflict, Indeterminate, TidingsError
 from tidings.topics.share_documents import ShareKey, is_storage_full
-from tidings.types import TopicPartition
 
 WAITING_MAX = 50_000
 """How many records of a partition may wait for a retry, before further ones count as in flight.
@@ -96,6 +94,16 @@ class PartitionOwner(Protocol):
         """Take the reason why a save has failed."""
 
 
+class Line(Protocol):
+    """The fetches that wait for a partition."""
+
+    def wake(self) -> None:
+        """Wake the fetches in turn, for as long as the partition has records or an error."""
+
+    def resume(self) -> None:
+        """Go on after a read, which may have locked records, and may have left some."""
+
+
 class LiveSharePartition:
     """The in-memory state of a share partition."""
 
@@ -110,8 +118,8 @@ class LiveSharePartition:
         """`stored` is the version and the cuts of the head that `partition` was restored from."""
         self.key = key
         self.partition = partition
-        self.watches: dict[Watch, TopicPartition] = {}
-        """The requests that wait for its records."""
+        self.line: Line | None = None
+        """The fetches that wait for its records, if there are any."""
         self.reading = asyncio.Lock()
         """Held from a read to its acquisition, so that members do not read the same records."""
         self.is_given_up = False
@@ -274,5 +282,5 @@ class LiveSharePartition:
 
     def wake(self) -> None:
         """Wake the requests that wait for records."""
-        for watch, name in self.watches.items():
-            watch.stir(name)
+        if self.line is not None:
+            self.line.wake()

@@ -132,7 +132,7 @@ class SessionKeeper:
             self.end(session, is_lost=True)
         elif session.was_member:
             session.is_missed = True
-        elif session.watch is None and (
+        elif session.wakeup is None and (
             loop_now_ms() - session.used_ms > self._configs.of(group_id).share_session_timeout_ms
         ):
             self.end(session, is_lost=True)

@@ -24,6 +24,7 @@ from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.kafka.groups.share_reads import ShareReader, Turn, containing
 from tidings.kafka.groups.share_sessions import ShareSession
+from tidings.kafka.groups.waiting_line import WaitingLine
 from tidings.pacing import ITEMS_PER_SLICE, slices
 from tidings.protocol.batches.record_batch import read_header
 from tidings.topics.aborted import is_aborted
@@ -89,6 +90,7 @@ class ShareDelivery:
         self._configs = configs
         self._partitions = partitions
         self._reader = reader
+        self._lines: dict[LiveSharePartition, WaitingLine] = {}
 
     async def fetch(
         self, session: ShareSession, names: Sequence[TopicIdPartition], limits: FetchLimits
@@ -102,35 +104,40 @@ class ShareDelivery:
             return {}
         queue, fetched = await self._find_all(session.key.group_id, names, settings)
         end_ms = loop_now_ms() + limits.wait_ms
-        watched = queue if limits.wait_ms > 0 else []
-        with self._log.watch([queued.topic_partition for queued in watched]) as watch:
-            session.watch = watch
-            for _, live, topic_partition in watched:
-                live.watches[watch] = topic_partition
-            try:
-                while session.is_open:
-                    now_ms = loop_now_ms()
-                    if now_ms >= end_ms or self._has_enough(queue, limits, settings):
-                        fetched |= await self._acquire_all(
-                            session, len(queue), queue.__getitem__, limits, settings
-                        )
-                    if fetched or now_ms >= end_ms:
-                        break
-                    now_ms, due_ms = loop_now_ms(), end_ms
-                    for _, live, _ in queue:
-                        live.expire(now_ms, settings.sharing)
-                        due_ms = min(due_ms, live.partition.next_expiry_ms or due_ms)
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout((due_ms - now_ms) / 1000):
-                            await watch.wait()
-                    if due_ms <= now_ms:
-                        # More delays have ended than one step may handle.
-                        await asyncio.sleep(0)
-                return fetched
-            finally:
-                session.watch, session.used_ms = None, loop_now_ms()
-                for _, live, _ in watched:
-                    del live.watches[watch]
+        wakeup = session.wakeup = asyncio.Event()
+        joined: list[LiveSharePartition] = []
+        try:
+            while session.is_open:
+                wakeup.clear()
+                is_over = loop_now_ms() >= end_ms
+                if is_over or self._has_enough(queue, limits, settings):
+                    fetched |= await self._acquire_all(
+                        session, len(queue), queue.__getitem__, limits, settings
+                    )
+                if fetched or is_over:
+                    break
+                if not joined:
+                    async for chunk in slices(queue):
+                        for queued in chunk:
+                            self._line_of(queued, settings).join(wakeup, settings)
+                            joined.append(queued.live)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(end_ms / 1000):
+                        await wakeup.wait()
+            return fetched
+        finally:
+            session.wakeup, session.used_ms = None, loop_now_ms()
+            for live in joined:
+                line = self._lines[live]
+                line.leave(wakeup)
+                if not line:
+                    self._lines.pop(live).close()
+
+    def _line_of(self, queued: _Queued, settings: GroupSettings) -> WaitingLine:
+        _, live, name = queued
+        if live not in self._lines:
+            self._lines[live] = WaitingLine(self._log, self._partitions, live, name, settings)
+        return self._lines[live]
 
     async def fetch_backlog(
         self,
@@ -267,8 +274,12 @@ class ShareDelivery:
             return _NOTHING
         if not await self._log.has_space_for(Space.DRAINING):
             return _NOTHING
-        async with live.reading:
-            fetched = await self._acquire(session, queued, turn, limits, settings)
+        try:
+            async with live.reading:
+                fetched = await self._acquire(session, queued, turn, limits, settings)
+        finally:
+            if live.line is not None:
+                live.line.resume()
         if any(run.delivery_count > 1 for run in fetched.acquired):
             try:
                 # A restart must not give a poison record more attempts (M12).

@@ -182,7 +182,7 @@ class SharePartitions:
         if self.has_room:
             return
         for live in self:
-            if live.partition.next_expiry_ms is None and live.is_saved and not live.watches:
+            if live.partition.next_expiry_ms is None and live.is_saved and live.line is None:
                 live.give_up()
         if not self.has_room:
             raise self._refusal(f"too many share partitions are in use (limit: {PARTITIONS_MAX})")

@@ -11,7 +11,6 @@ from typing import NamedTuple
 from kio.schema.errors import ErrorCode
 
 from tidings.core.membership.assignors import TopicIdPartition
-from tidings.engine.watch import Watch
 from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.protocol.security.principal import Client
 
@@ -46,7 +45,7 @@ class ShareSession:
         self.used_ms = now_ms
         self.is_open = True
         """False once the session has ended, or its client has disconnected."""
-        self.watch: Watch | None = None
+        self.wakeup: asyncio.Event | None = None
         """What the current fetch waits on."""
         self.was_member = False
         """Whether the group has been seen with this member."""
@@ -74,8 +73,8 @@ class ShareSession:
     def close(self) -> None:
         """Deliver nothing more, and end the wait of a fetch."""
         self.is_open = False
-        if self.watch is not None:
-            self.watch.stir()
+        if self.wakeup is not None:
+            self.wakeup.set()
 
     def note_acquired(self, live: LiveSharePartition) -> None:
         """Record that the member holds records of a partition."""
