@@ -940,8 +940,8 @@ class OffsetDeleteResponsePartition(Struct, frozen=True):
     error_code: int
 
 class OffsetFetchRequest(TypedDict, total=False, closed=True):
-    group_id: ReadOnly[str]  # v1 to v7
-    topics: ReadOnly[Sequence[OffsetFetchRequestTopic] | None]  # v1 to v7; None only in v2 to v7
+    group_id: ReadOnly[str]  # v2 to v7
+    topics: ReadOnly[Sequence[OffsetFetchRequestTopic] | None]  # v2 to v7
     require_stable: ReadOnly[bool]  # v7 to v8
     groups: ReadOnly[Sequence[OffsetFetchRequestGroup]]  # v8
 
@@ -958,7 +958,7 @@ class OffsetFetchRequestGroupTopic(TypedDict, total=False, closed=True):
     partition_indexes: ReadOnly[Sequence[int]]
 
 class OffsetFetchResponse(Struct, frozen=True):
-    topics: InSomeVersions[tuple[OffsetFetchResponseTopic, ...]]  # v1 to v7
+    topics: InSomeVersions[tuple[OffsetFetchResponseTopic, ...]]  # v2 to v7
     error_code: InSomeVersions[int]  # v2 to v7
     throttle_time: InSomeVersions[timedelta]  # v3 to v8
     groups: InSomeVersions[tuple[OffsetFetchResponseGroup, ...]]  # v8
