@@ -37,8 +37,12 @@ PARTITIONS_PER_TURN = 250
 PARTITIONS_MIN = 20
 """The minimum number of partitions for a session. Listing fewer is cheaper than tracking them."""
 
-PARTITIONS_MAX = 100_000
-"""The maximum number of partitions in all sessions together."""
+PARTITIONS_MAX = 250_000
+"""The maximum number of partitions in all sessions together.
+
+A consumer without a session lists all of its partitions in each request, and the broker checks them
+all. So the limit has room for a dozen consumers of 20,000 partitions each.
+"""
 
 NAME_MAX = 256
 """The maximum topic name length. A request with a longer, invalid name gets no session."""
