@@ -4,8 +4,8 @@ Hundreds of workers may wait for one job. If each new record woke all of them, a
 with every worker. So a line wakes its fetches in turn, and stops as soon as no record is left. For
 the same reason, the line has the only timer for the partition's locks and delays.
 
-A woken fetch owes the line nothing. It may take no record, because its member is at a limit, or
-because another partition has filled its response. The line then goes on to the next fetches.
+A woken fetch may take no record, because its member is at a limit, or because another partition has
+filled its response. The line does not wait for that fetch, and goes on to the next ones.
 """
 
 import asyncio

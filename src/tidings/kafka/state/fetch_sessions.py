@@ -40,8 +40,8 @@ PARTITIONS_MIN = 20
 PARTITIONS_MAX = 250_000
 """The maximum number of partitions in all sessions together.
 
-A consumer without a session lists all of its partitions in each request, and the broker checks them
-all. So the limit has room for a dozen consumers of 20,000 partitions each.
+The limit has room for a dozen consumers of 20,000 partitions each, because without a session the
+broker must check all of a consumer's partitions in each request.
 """
 
 NAME_MAX = 256
