@@ -11,6 +11,8 @@ from tests.support.kafka import backlogs
 from tests.support.kafka.backlogs import FIRST_MS, TOPIC, Shape, connection_to
 from tests.support.virtual_time import on_virtual_time
 from tidings.core.pages import covers
+from tidings.engine.calls.base import cursors_of
+from tidings.engine.read.cursor import ReadPlan
 from tidings.engine.read.shared_walks import MEMBERS_PER_TURN, PARTY_S, SCAN_S, Position
 from tidings.engine.settings import MIB
 from tidings.errors import Corrupt, OffsetOutOfRange, Unavailable
@@ -138,6 +140,48 @@ async def test_search_by_time_does_not_wait_for_a_walk_that_hangs(store):
         await broker.log._reader.searches.search_by_time((name, 2 * FIRST_MS) for name in NAMES)
         assert not broker.log._reader.walks.runs.size_bytes
         fetch.cancel()
+
+
+@on_virtual_time
+async def test_fetch_does_not_wait_for_a_depth_first_walk_from_its_offset(store):
+    async with written(store, SHAPE) as (broker, _, _), asyncio.TaskGroup() as tasks:
+        positions = [Position(name, 0, MIB) for name in NAMES]
+        plan = ReadPlan(len(NAMES), positions.__getitem__, is_depth_first=True)
+        walks, is_free = broker.log._reader.walks, asyncio.Event()
+
+        async def scan(*args, expendable, scan=walks._scan):
+            if expendable:
+                await is_free.wait()
+            await scan(*args, expendable=expendable)
+
+        with mock.patch.object(walks, "_scan", scan):
+            read = tasks.create_task(cursors_of(broker.log).open(plan).read(0, positions[0]))
+            await asyncio.sleep(1)
+            async with asyncio.timeout(60):
+                assert await offsets_of(broker.log, NAMES[1]) == [*range(END)]
+            assert not read.done()
+            is_free.set()
+
+
+@on_virtual_time
+async def test_parties_of_one_reader_have_equal_sizes(store):
+    async with written(store, SHAPE) as (broker, _, _):
+        reader = broker.log._reader
+        with mock.patch.object(type(reader.walks), "_members_max", len(NAMES) - 5):
+            reader.form_party(Position(name, 0, MIB) for name in NAMES)
+        assert sum(reader.needs_party(name, 0) for name in NAMES) == len(NAMES) // 2
+
+
+@on_virtual_time
+async def test_local_run_is_kept_for_the_batches_that_a_response_has_left(store):
+    async with written(store, SHAPE) as (broker, _, _):
+        reader, name = broker.log._reader, NAMES[0]
+        await walk(broker.log)
+        assert not reader.walks.runs.awaited_at(name, 1)
+        reader.note_sent(name, 0, 1)
+        assert bool(reader.walks.runs.awaited_at(name, 1)) == (store == "local")
+        reader.note_sent(name, 1, END)
+        assert not reader.walks.runs.awaited_at(name, 1)
 
 
 @on_virtual_time

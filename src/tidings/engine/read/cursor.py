@@ -16,7 +16,7 @@ Nothing suspends if there are few partitions, and their batches are in memory.
 import asyncio
 import math
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from itertools import batched, chain, islice
 from typing import Final
 
@@ -60,6 +60,12 @@ class ReadPlan(msgspec.Struct, frozen=True):
     """Otherwise a slow read continues in the background; see `Cursor.loading`. Requires `joins`."""
     is_depth_first: bool = False
     """Whether the caller reads each partition to its end before it begins the next one."""
+
+    def positions_after(self, place: int) -> Iterator[Position | None]:
+        """Yield the other positions, in the order of their turns."""
+        yield from map(self.position_at, range(place + 1, self.count))
+        yield from self.later()
+        yield from map(self.position_at, range(place))
 
 
 class Cursor:
@@ -108,7 +114,10 @@ class Cursor:
             return ()
         if joins and size_bytes and (held := self._held(name, offset, size_bytes)):
             return held
-        _share_walk(self._reader, self._plan, place, position)
+        if self._plan.is_depth_first:
+            await self._reader.walks.walk_depth_first(position, self._plan.positions_after(place))
+        else:
+            _share_walk(self._reader, self._plan, place, position)
         if joins and size_bytes and self._announced_end <= place + 1:
             self._announce(place + 1, room_bytes - size_bytes)
         return await self._reader.fetch_current(
@@ -296,7 +305,5 @@ def _share_walk(
 ) -> None:
     """Form a party of the partitions from a place on, unless the position there needs none."""
     if reader.needs_party(position.name, position.offset, joins=plan.joins):
-        following = map(plan.position_at, range(place + 1, plan.count))
-        earlier = map(plan.position_at, range(place))
-        members = islice(chain([position], following, plan.later(), earlier), count_max)
-        reader.form_party(members, joins=plan.joins, is_depth_first=plan.is_depth_first)
+        members = islice(chain([position], plan.positions_after(place)), count_max)
+        reader.form_party(members, joins=plan.joins)

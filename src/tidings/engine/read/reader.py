@@ -90,20 +90,12 @@ class Reader(Locator, ABC):
             joins and self._is_located(name, offset)
         )
 
-    def form_party(
-        self,
-        fetches: Iterable[Position | None],
-        *,
-        joins: bool = False,
-        is_depth_first: bool = False,
-    ) -> None:
+    def form_party(self, fetches: Iterable[Position | None], *, joins: bool = False) -> None:
         """Let a reader's next fetches share a walk through the index; see `shared_walks`.
 
         The fetches are in their order, and only the first ones are taken from the iterable.
         """
-        self.walks.expect(
-            fetches, self._is_located if joins else None, is_depth_first=is_depth_first
-        )
+        self.walks.expect(fetches, self._is_located if joins else None)
 
     @abstractmethod
     def _is_located(self, name: TopicPartition, offset: Offset) -> bool:

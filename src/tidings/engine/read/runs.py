@@ -153,8 +153,7 @@ class Runs:
             self.wasted_count += not self._spare
             self._remove(next(iter(pool)))
         self._by_partition.setdefault(run.name, []).append(run)
-        self._awaited[run] = now_s()
-        self._awaited_bytes += run.size_bytes
+        self._await(run)
 
     def note_read(self, name: TopicPartition, start: Offset, end: Offset) -> None:
         """Record that a reader has looked up the batches between two offsets."""
@@ -163,10 +162,22 @@ class Runs:
             if end >= run.end:
                 self._make_spare(run)
 
+    def keep_rest(self, name: TopicPartition, start: Offset, end: Offset) -> None:
+        """Await a run again, if its reader has looked up all of it but taken only a part."""
+        for run in self._by_partition.get(name, ()):
+            if run.start <= start and end < run.end <= run.read_end and run in self._spare:
+                del self._spare[run]
+                run.read_end = end
+                self._await(run)
+
     def forget(self, name: TopicPartition) -> None:
         """Drop the runs of a partition whose batches may have moved."""
         for run in [*self._by_partition.get(name, ())]:
             self._remove(run)
+
+    def _await(self, run: Run) -> None:
+        self._awaited[run] = now_s()
+        self._awaited_bytes += run.size_bytes
 
     def _make_spare(self, run: Run) -> None:
         del self._awaited[run]

@@ -14,7 +14,7 @@ walks for the whole party, and leaves a *run* of index entries for each partitio
 
 A *depth-first* party finishes each partition before it begins the next one, as compaction does. Its
 runs go to the end of their partitions, and it gives up its last members if the memory is too small.
-Its walk may take long, so it runs beside those of the other parties.
+Its walk may take long, so it runs beside those of the other parties, and no other reader joins it.
 
 The other parties walk one at a time. Meanwhile, an *open party* gathers the fetches whose runs were
 evicted. On a remote store it also gathers the announced fetches of all readers.
@@ -29,7 +29,7 @@ import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Final
 
@@ -58,7 +58,7 @@ PARTY_MIN: Final = 2
 PARTY_MAX: Final = 2048
 """The numbers of partitions in a party."""
 
-FETCH_SECTIONS: Final = 300
+FETCH_SECTIONS: Final = 400
 """A fetch from a local store takes about as long as loading a page with this many sections."""
 
 BALANCED_PARTY_MIN: Final = 64
@@ -111,12 +111,12 @@ MEMBERS_PER_TURN: Final = 16
 _weight_of = attrgetter("weight")
 
 
-_Start = tuple[TopicPartition, Offset]
+type _Start = tuple[TopicPartition, Offset]
+type _IsLocated = Callable[[TopicPartition, Offset], bool]
 
 
 class _Party:
-    def __init__(self, *, is_depth_first: bool = False) -> None:
-        self.is_depth_first = is_depth_first
+    def __init__(self) -> None:
         self.fetches: dict[_Start, Position] = {}
         """The members that wait for the walk."""
         self.begun: set[_Start] = set()
@@ -143,6 +143,7 @@ class SharedWalks:
         self._open: _Party | None = None
         self._party_times: Cache[str, float] = Cache(PARTY_MAX)
         self._walking = asyncio.Lock()
+        self._walking_depth_first = asyncio.Lock()
 
     @property
     def _walk_bytes(self) -> int:
@@ -187,19 +188,41 @@ class SharedWalks:
         has_run = any(run.partition is partition for run in self.runs.awaited_at(name, offset))
         return has_run or bool(self._parties.get((name, offset)))
 
-    def expect(
-        self,
-        fetches: Iterable[Position | None],
-        is_located: Callable[[TopicPartition, Offset], bool] | None,
-        *,
-        is_depth_first: bool,
-    ) -> None:
+    def expect(self, fetches: Iterable[Position | None], is_located: _IsLocated | None) -> None:
         """Form a party from the first of a reader's next fetches, except the located ones."""
+        if members := self._members_among(fetches, is_located):
+            # Background reads compete for their places, so each reader announces only a few.
+            party = self._open_for(len(members)) if self._is_remote else _Party()
+            party.fetches.update(members)
+            for start in members:
+                self._parties.put(start, party, 1)
+            for topic in {name.topic: None for name, _ in members}:
+                self._party_times.put(topic, now_s(), 1)
+
+    async def walk_depth_first(self, first: Position, later: Iterable[Position | None]) -> None:
+        """Form a depth-first party, and walk for it now."""
+        if not self.needs_party(first.name, first.offset):
+            return
+        async with self._walking_depth_first:
+            # The previous walk may have left a run for this partition.
+            if self.needs_party(first.name, first.offset):
+                members = self._members_among(chain([first], later), None)
+                # If the store is down, each member reports that for itself.
+                with suppress(Unavailable):
+                    await self._walk([*members.values()], is_depth_first=True)
+
+    def _members_among(
+        self, fetches: Iterable[Position | None], is_located: _IsLocated | None
+    ) -> dict[_Start, Position]:
+        """Choose the members of a party. There are none if a party would gain little."""
         members: dict[_Start, Position] = {}
         count = all_bytes = size_bytes = 0
-        members_max = self._members_max
+        members_max, window = self._members_max, [*islice(fetches, PARTY_MAX)]
+        if members_max < len(window) < PARTY_MAX:
+            # Parties of equal size get longer runs than full parties and a remainder.
+            members_max = math.ceil(len(window) / math.ceil(len(window) / members_max))
         # A walk loads as many pages for a few members as for many, so the party is filled up.
-        for fetch in filter(None, islice(fetches, PARTY_MAX)):
+        for fetch in filter(None, window):
             name, offset, _ = fetch
             if section_bytes := self._small_section_bytes(name, offset):
                 count, all_bytes = count + 1, all_bytes + section_bytes
@@ -208,17 +231,8 @@ class SharedWalks:
                     size_bytes += section_bytes
                 if size_bytes >= PARTY_BYTES_MAX or len(members) == members_max:
                     break
-        if count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER:
-            # Background reads compete for their places, so each reader announces only a few.
-            is_open = self._is_remote and not is_depth_first
-            party = (
-                self._open_for(len(members)) if is_open else _Party(is_depth_first=is_depth_first)
-            )
-            party.fetches.update(members)
-            for start in members:
-                self._parties.put(start, party, 1)
-            for topic in {name.topic: None for name, _ in members}:
-                self._party_times.put(topic, now_s(), 1)
+        gains = count >= PARTY_MIN and all_bytes // count <= count * SECTION_BYTES_PER_MEMBER
+        return members if gains else {}
 
     async def run_at(self, fetch: Position, *, is_ahead: bool) -> Run | None:
         """Return a run with the first batch of a fetch. Walk first, if the fetch has a party."""
@@ -259,15 +273,14 @@ class SharedWalks:
             await yield_to_requests()
         # Concurrent fetches of other members begin meanwhile, and so keep their places.
         await asyncio.sleep(0)
-        async with nullcontext() if party.is_depth_first else self._walking:
+        async with self._walking:
             if party is self._open:
                 self._open = None
             if not self._is_remote:
                 self._shrink(party)
             # If the store is down, each member reports that for itself.
             with suppress(Unavailable):
-                fetches = [*party.fetches.values()]
-                party.runs = await self._walk(fetches, is_depth_first=party.is_depth_first)
+                party.runs = await self._walk([*party.fetches.values()], is_depth_first=False)
         for start in party.fetches:
             self._parties.drop(start)
         party.fetches = {}

@@ -118,6 +118,8 @@ class LocalReader(Reader):
     def note_sent(self, name: TopicPartition, offset: Offset, next_offset: Offset) -> None:
         """See `Reader`."""
         super().note_sent(name, offset, next_offset)
+        # A local stream keeps no index entries, so the rest of the batches needs the run again.
+        self.walks.runs.keep_rest(name, offset, next_offset)
         # A search for `next_offset` could find the stream of another consumer instead.
         if stream := self.streams.resume(name, offset):
             self.streams.move(stream, next_offset)
