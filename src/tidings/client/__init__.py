@@ -9,7 +9,7 @@ request over a `connection`. The stub file `messages.pyi` has the types of reque
 - `record_lines` converts records to and from JSON, and `kcat_lines` repairs the JSON of kcat.
 - `loading` sends many records to a topic.
 - `resending` sends dead letters back, and keeps their account.
-- `idempotence` lets the producer retry.
+- `idempotence` lets the producer retry, and keep several batches of a partition in flight.
 - `record_filter` selects records by conditions and full-text `search`. `filter_fields` checks the
   types of the fields in those conditions.
 - `checked_coordinator` sends requests to group coordinators from inside another broker.

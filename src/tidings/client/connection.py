@@ -3,7 +3,10 @@
 import asyncio
 import ssl
 import struct
+from collections import deque
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Protocol
 
@@ -96,8 +99,11 @@ class Wire(Protocol):
     def is_open(self) -> bool:
         """Whether the transport is still open, as far as the client knows."""
 
-    async def exchange(self, frame: bytes) -> bytes:
-        """Send a request and return the response, both without their size prefix.
+    def send(self, frame: bytes) -> Callable[[], Awaitable[bytes]]:
+        """Send a request, and return a function that waits for its response.
+
+        Neither has its size prefix. A transport without a network may begin only when the function
+        is called. The function raises these errors:
 
         Raises:
             OSError, EOFError: The connection was lost.
@@ -108,8 +114,16 @@ class Wire(Protocol):
         """Close the transport."""
 
 
+class InFlight[Response]:
+    """A request that has been sent."""
+
+    def __init__(self, response: Callable[[], Awaitable[Response]]) -> None:
+        self.response = response
+        """Waits for the response. It raises `Unavailable`, as `Connection.ask` does."""
+
+
 class Connection:
-    """A connection that carries one request at a time. Use `connect` to create one."""
+    """A connection to a broker. Use `connect` to create one."""
 
     def __init__(self, address: str, wire: Wire, client_id: str = OPEN.client_id) -> None:
         self.address = address
@@ -132,20 +146,21 @@ class Connection:
             Unavailable: The broker is unreachable, or the request timed out.
             InvalidRequest: The broker supports none of this client's versions of the API.
         """
-        version = self._version(module)
         async with self._turn:
-            try:
-                async with asyncio.timeout(TIMEOUT_S):
-                    return await self._ask(module, version, values)
-            except TimeoutError:
-                self.close()  # The next request would get this one's response.
-                raise Unavailable(
-                    f"{self.address} did not respond within {TIMEOUT_S:g} s to {module}"
-                ) from None
-            except (OSError, EOFError) as error:
-                raise Unavailable(
-                    f"the connection to {self.address} was lost: {error}{self._advice(module)}"
-                ) from error
+            return await self._send(module, values)()
+
+    def ask_ahead(self, module: str, **values: object) -> InFlight[Entity]:
+        """Like `ask`, but wait neither for the response nor for earlier requests.
+
+        Nothing limits the number of requests in flight, so the caller must.
+        """
+        receive = self._send(module, values)
+
+        async def response() -> Entity:
+            async with self._turn:
+                return await receive()
+
+        return InFlight(response)
 
     def _advice(self, module: str) -> str:
         """Return a troubleshooting hint for when the broker closes the connection immediately."""
@@ -193,7 +208,8 @@ class Connection:
             )
         return version
 
-    async def _ask(self, module: str, version: int, values: dict[str, object]) -> Entity:
+    def _send(self, module: str, values: dict[str, object]) -> Callable[[], Awaitable[Entity]]:
+        version = self._version(module)
         request = request_class(module, version)
         self._correlation_id += 1
         head = _HEAD.pack(request.__api_key__, version, self._correlation_id, len(self._client_id))
@@ -202,15 +218,35 @@ class Connection:
             body = encode(request, values)
         except (struct.error, OverflowError) as error:
             raise InvalidRequest(f"a number is too large for a {module} request") from error
-        data = await self._wire.exchange(b"".join((head, self._client_id, tags, body)))
+        receive = self._wire.send(b"".join((head, self._client_id, tags, body)))
+        return partial(self._receive, module, version, self._correlation_id, receive)
+
+    async def _receive(
+        self,
+        module: str,
+        version: int,
+        correlation_id: int,
+        receive: Callable[[], Awaitable[bytes]],
+    ) -> Entity:
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                data = await receive()
+        except TimeoutError:
+            self.close()  # Later responses would wait behind this one.
+            raise Unavailable(
+                f"{self.address} did not respond within {TIMEOUT_S:g} s to {module}"
+            ) from None
+        except (OSError, EOFError) as error:
+            raise Unavailable(
+                f"the connection to {self.address} was lost: {error}{self._advice(module)}"
+            ) from error
+        if _SIZE.unpack_from(data) != (correlation_id,):
+            raise Unavailable(f"{self.address} sent a response with the wrong correlation id")
         response = self._decode(module, version, data)
         self.is_throttled = bool(getattr(response, "throttle_time", None))
         return response
 
     def _decode(self, module: str, version: int, data: bytes) -> Entity:
-        (correlation_id,) = _SIZE.unpack_from(data)
-        if correlation_id != self._correlation_id:
-            raise Unavailable(f"{self.address} sent a response with the wrong correlation id")
         response = response_class(module, version)
         cursor = Cursor(data)
         cursor.items_left = RESPONSE_ITEMS_MAX
@@ -245,31 +281,41 @@ class _Stream:
         self._address = address
         self._reader = reader
         self._writer = writer
+        self._unanswered: deque[list[bytes]] = deque()
+        """For each request in flight, the list that gets its response."""
         self.is_encrypted = writer.get_extra_info("sslcontext") is not None
 
     @property
     def is_open(self) -> bool:
         return not (self._reader.at_eof() or self._writer.is_closing())
 
-    async def exchange(self, frame: bytes) -> bytes:
+    def send(self, frame: bytes) -> Callable[[], Awaitable[bytes]]:
         if self._writer.is_closing():
             # asyncio would wait for the response, and uvloop would raise RuntimeError.
-            raise ConnectionResetError("closed by the broker")
-        self._writer.write(_SIZE.pack(len(frame)) + frame)
-        await self._writer.drain()
-        (size,) = _SIZE.unpack(await self._reader.readexactly(_SIZE.size))
-        if not _SIZE.size <= size <= RESPONSE_BYTES_MAX:
-            raise Unavailable(
-                f"{self._address} does not speak the Kafka protocol. It may require TLS, or be a "
-                "different service."
-            )
-        return await self._reader.readexactly(size)
+            return _refuse
+        self._writer.writelines((_SIZE.pack(len(frame)), frame))
+        self._unanswered.append([])
+        return partial(self._receive, self._unanswered[-1])
+
+    async def _receive(self, response: list[bytes]) -> bytes:
+        while not response:
+            (size,) = _SIZE.unpack(await self._reader.readexactly(_SIZE.size))
+            if not _SIZE.size <= size <= RESPONSE_BYTES_MAX:
+                raise Unavailable(
+                    f"{self._address} does not speak the Kafka protocol. It may require TLS, or be "
+                    "a different service."
+                )
+            data = await self._reader.readexactly(size)
+            self._unanswered.popleft().append(data)
+        return response[0]
 
     def close(self) -> None:
-        if self.is_encrypted:
-            # There is no need to wait for the peer, because all responses have arrived.
-            self._writer.transport.abort()
-        self._writer.close()
+        # A request that is still in the buffer must not reach the broker later.
+        self._writer.transport.abort()
+
+
+async def _refuse() -> bytes:
+    raise ConnectionResetError("closed by the broker")
 
 
 async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Connection:

@@ -19,7 +19,7 @@ Stamp = tuple[int, int, int]
 
 
 class Sequences:
-    """The next sequence number of each partition. A partition has one batch in flight at most."""
+    """The first sequence number of each partition that is not known to be stored."""
 
     def __init__(self, stamps: Mapping[int, Stamp] | None = None) -> None:
         """Start a new producer, or continue the one that has these stamps for all partitions."""
@@ -28,8 +28,10 @@ class Sequences:
         self._first: Stamp | None = None
         self._next = dict(stamps or {})
 
-    async def stamp(self, connection: Connection, partition: int) -> Stamp:
+    async def stamp(self, connection: Connection, partition: int, in_flight: int) -> Stamp:
         """Return the stamp for a partition's next batch, or `NO_PRODUCER` if the cluster has none.
+
+        `in_flight` is the number of the partition's records that wait for a response.
 
         Raises:
             Unavailable: The broker did not respond.
@@ -37,7 +39,7 @@ class Sequences:
         if partition not in self._next:
             self._first = self._first or await new_producer(connection)
             self._next[partition] = self._first
-        return self._next[partition]
+        return _after(self._next[partition], in_flight)
 
     def is_idempotent(self, partition: int) -> bool:
         """Return whether the partition's current batch can safely be sent twice."""
@@ -45,14 +47,17 @@ class Sequences:
 
     def advance(self, partition: int, count: int) -> None:
         """Note that a batch of `count` records was stored."""
-        if self.is_idempotent(partition):
-            producer_id, epoch, sequence = self._next[partition]
-            self._next[partition] = producer_id, epoch, (sequence + count) % _SEQUENCES
+        self._next[partition] = _after(self._next[partition], count)
 
     def restart(self, partition: int) -> None:
         """Continue with a new producer id, because the broker has forgotten this one."""
         self._first = None
         del self._next[partition]
+
+
+def _after(stamp: Stamp, count: int) -> Stamp:
+    producer_id, epoch, sequence = stamp
+    return stamp if stamp == NO_PRODUCER else (producer_id, epoch, (sequence + count) % _SEQUENCES)
 
 
 async def new_producer(connection: Connection) -> Stamp:

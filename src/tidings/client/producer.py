@@ -1,9 +1,20 @@
-"""A producer that stores each record at most once and reports the outcome per record."""
+"""A producer that stores each record at most once and reports the outcome per record.
+
+Several requests are in flight. These rules keep the records of a partition in order:
+
+1. A batch follows an unanswered batch only if the broker has just stored a batch of this idempotent
+   producer in the partition. The broker then refuses a batch whose predecessor is missing. It would
+   accept any sequence number from a producer that it does not know.
+2. After a failure, the partition waits for its other responses. It then continues at the failed
+   batch. A later batch that may be stored is sent again too, and the broker recognizes it.
+"""
 
 import asyncio
-from collections import deque
+import math
+from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -11,6 +22,7 @@ import msgspec
 from kio.schema.errors import ErrorCode
 
 from tidings.client.cluster import RETRY_PAUSE_S, Cluster
+from tidings.client.connection import InFlight
 from tidings.client.errors import BrokerRefused
 from tidings.client.idempotence import Sequences
 from tidings.client.topics import all_configs
@@ -25,20 +37,26 @@ from tidings.protocol.batches.records import NO_PRODUCER, encode_columns
 if TYPE_CHECKING:
     from tidings.client.messages import (
         ProduceRequestPartitionData,
-        ProduceResponsePartitionResponse,
+        ProduceResponse,
     )
 
 TIMEOUT_MS = 30_000
 
 BATCH_BYTES = 1_000_000
 BATCH_RECORDS = 10_000 if IS_COMPILED else 2000
-"""The size limits of a batch, as in librdkafka. An oversized record gets a batch of its own.
-
-Each request waits for the one before it, so larger batches save time.
-"""
+"""The size limits of a batch, as in librdkafka. An oversized record gets a batch of its own."""
 
 REQUEST_BYTES = BATCH_BYTES
 """The size limit of a request with several batches. Some services accept no more."""
+
+BATCHES_IN_FLIGHT_MAX = 5
+"""The limit for each partition. A broker recognizes only the last five batches of a producer."""
+
+REQUESTS_IN_FLIGHT_MAX = 16
+"""The limit for each broker."""
+
+KNOWN_S = 10.0
+"""How long after an acknowledgement a partition is trusted to know the producer."""
 
 CHECKED_FROM_BYTES = 2 * 1024 * 1024
 """A larger record is compared with the topic's limit first, because encoding it holds the loop."""
@@ -80,28 +98,36 @@ class SendResults(msgspec.Struct):
 
     stored: list[tuple[list[int], SendOutcome]] = []
     """Each outcome has the offset of the batch's first record."""
-    failed: deque[tuple[list[int], SendOutcome]] = msgspec.field(default_factory=deque)
-    """A later entry for a record replaces an earlier one, and so does an entry in `stored`."""
+    failed: list[tuple[list[int], SendOutcome]] = []
 
     def failures(self) -> dict[int, SendOutcome]:
         """Return the outcomes of the records that are not known to be stored, in their order."""
         failures = {index: outcome for batch, outcome in self.failed for index in batch}
-        for batch, _ in self.stored if failures else ():
-            for index in batch:
-                failures.pop(index, None)
         return {index: failures[index] for index in sorted(failures)}
+
+
+class Delivery(msgspec.Struct):
+    """The records of one call of `Producer.add`."""
+
+    number: int
+    records: RecordColumns
+    sizes: list[int]
+    size_bytes: int = 0
+    open_count: int = 0
+    """The number of records without an outcome."""
+    results: SendResults = msgspec.field(default_factory=SendResults)
 
 
 class Retries(NamedTuple):
     """How a producer gets through a broker restart."""
 
     timeout_s: float
-    """The longest time for which one call of `send` retries."""
+    """The longest time for which one call of `finish` retries."""
     notify: Callable[[str], None]
 
 
 class NotSent(Unavailable):
-    """A record was not sent because an earlier record failed."""
+    """A record was not sent because an earlier record or request failed."""
 
 
 class Producer:
@@ -118,12 +144,18 @@ class Producer:
         partitioner: str = JAVA,
         sequences: Sequences | None = None,
         compresses_to_fit: bool = False,
+        skipped_max: int = 0,
+        isolates_invalid: bool = False,
     ) -> None:
         """Create a producer for the partitions in `leaders`.
 
-        With `retries`, it is idempotent, and nothing else may use `cluster` during `send`. With
-        `sequences`, it continues an idempotent producer. With `compresses_to_fit`, a record that
-        the topic refuses as too large is sent again with compression.
+        With `retries`, it is idempotent, and no other task may use `cluster`. With `sequences`, it
+        continues an idempotent producer. With `compresses_to_fit`, a record that the topic refuses
+        as too large is sent again with compression.
+
+        Sending continues after up to `skipped_max` records whose batch the broker rejected for its
+        content. With `isolates_invalid`, such a batch is split until only the invalid records are
+        rejected.
         """
         self._cluster = cluster
         self._topic = topic
@@ -137,6 +169,15 @@ class Producer:
         self._partitions = list(leaders)
         # Many producers send only once, so each starts at another partition.
         self._calls = Random().randrange(len(leaders))
+        self.skips_left = skipped_max
+        self._isolates_invalid = isolates_invalid
+        self._queues: dict[int, _Queue] = {}
+        self._requests: deque[_Request] = deque()
+        """The requests in flight, oldest first."""
+        self._unreachable: dict[int, ProduceError] = {}
+        """The leaders that get no requests until the producer has reconnected, and the reasons."""
+        self._first_failed = math.inf
+        """The number of the first delivery that has failed."""
 
     def partition_of(self, key: bytes | None) -> int | None:
         """Return the partition of a key, or None if the partitioner may choose any."""
@@ -144,37 +185,63 @@ class Producer:
         return None if index is None else self._partitions[index]
 
     async def send(
-        self,
-        records: RecordColumns,
-        partitions: list[int | None] | None = None,
-        *,
-        skipped_max: int = 0,
-        isolates_invalid: bool = False,
+        self, records: RecordColumns, partitions: list[int | None] | None = None
     ) -> SendResults:
-        """Send records in as many batches as needed.
+        """Send records and wait for their outcomes; see `add`."""
+        return await self.finish(await self.add(records, partitions))
+
+    async def add(
+        self, records: RecordColumns, partitions: list[int | None] | None = None
+    ) -> Delivery:
+        """Queue records in as many batches as needed. The caller limits the unfinished deliveries.
 
         A record whose entry in `partitions` is None is partitioned by key. Records without a key
         share a partition, which changes with each call.
 
-        After a failure, the later records of that partition are not sent. But sending continues
-        after up to `skipped_max` records whose batch the broker rejected for its content. With
-        `isolates_invalid`, such a batch is split until only the invalid records are rejected.
+        After a failure, the later records of that partition are not sent, and neither is the rest
+        of any later delivery.
 
         Raises:
-            UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was sent.
+            UnknownTopicOrPartition: One of `partitions` does not exist. Nothing was queued.
         """
         groups, sizes = await self._group(records, partitions)
-        delivery = _Delivery(records, sizes, skipped_max, isolates_invalid)
-        if skipped_max and max(sizes, default=0) > CHECKED_FROM_BYTES:
-            await self._skip_oversized(groups, sizes, delivery)
-        queues = {
-            number: _Queue(cut(indexes, sizes, BATCH_BYTES, BATCH_RECORDS))
-            for number, indexes in groups.items()
-        }
-        await self._deliver(queues, delivery)
-        for number, queue in queues.items():
-            delivery.hold_back(number, queue)
-        return delivery.results
+        delivery = Delivery(self._calls, records, sizes, open_count=len(sizes))
+        if self.skips_left and max(sizes, default=0) > CHECKED_FROM_BYTES:
+            await self._skip_oversized(groups, delivery)
+        for number, indexes in groups.items():
+            queue = self._queues.setdefault(number, _Queue(number))
+            for run, size_bytes in cut(indexes, sizes, BATCH_BYTES, BATCH_RECORDS):
+                queue.batches.append(_Batch(delivery, run, size_bytes))
+                delivery.size_bytes += size_bytes
+        return delivery
+
+    async def transmit(self) -> None:
+        """Send the queued batches that need not wait for a response."""
+        counts = Counter(request.leader for request in self._requests)
+        while requests := self._next_requests(counts):
+            for leader, queues in requests:
+                if leader not in self._unreachable:
+                    await self._produce(leader, queues)
+
+    async def finish(self, delivery: Delivery) -> SendResults:
+        """Wait for the outcomes of the oldest unfinished delivery, and keep sending meanwhile."""
+        loop = asyncio.get_running_loop()
+        until_s = None
+        while True:
+            await self.transmit()
+            if not delivery.open_count:
+                return delivery.results
+            if self._requests:
+                await self._receive(self._requests.popleft())
+                continue
+            errors = [queue.interruption for queue in self._queues.values() if queue.interruption]
+            errors += [e for e in self._unreachable.values() if isinstance(e, Unavailable)]
+            if errors and until_s is None and self._retries and self._retries.timeout_s:
+                until_s = loop.time() + self._retries.timeout_s
+                self._retries.notify(f"{errors[0]}. Retrying for {self._retries.timeout_s:g} s.")
+            if not (errors and until_s and await self._reconnect(until_s)):
+                for queue in self._queues.values():
+                    self._hold_back(queue)
 
     async def _group(
         self, records: RecordColumns, requested: list[int | None] | None
@@ -200,9 +267,8 @@ class Producer:
                 groups.setdefault(number, []).extend(indexes)
         return groups, sizes
 
-    async def _skip_oversized(
-        self, groups: Mapping[int, list[int]], sizes: Sequence[int], delivery: _Delivery
-    ) -> None:
+    async def _skip_oversized(self, groups: Mapping[int, list[int]], delivery: Delivery) -> None:
+        sizes = delivery.sizes
         large = [
             (index, number)
             for number, indexes in groups.items()
@@ -210,8 +276,9 @@ class Producer:
             if sizes[index] > CHECKED_FROM_BYTES
         ]
         for index, number in sorted(large):
-            if delivery.skips_left and (error := await self._refusal(number, sizes[index])):
-                delivery.fail(number, [index], error)
+            if self.skips_left and (error := await self._refusal(number, sizes[index])):
+                self.skips_left -= 1
+                _conclude(delivery, [index], SendOutcome(number, error=error, is_skipped=True))
                 groups[number].remove(index)
 
     async def _refusal(self, partition: int, size: int) -> BrokerRefused | None:
@@ -226,27 +293,6 @@ class Producer:
                     return BrokerRefused(place, ErrorCode.message_too_large, text)
         return None
 
-    async def _deliver(self, queues: Mapping[int, _Queue], delivery: _Delivery) -> None:
-        """Send the queues, and retry the ones that a temporary error interrupted."""
-        loop = asyncio.get_running_loop()
-        until_s = None
-        while True:
-            by_leader: dict[int, dict[int, _Queue]] = {}
-            for number, queue in queues.items():
-                queue.interruption = None
-                by_leader.setdefault(self._leaders[number], {})[number] = queue
-            async with asyncio.TaskGroup() as tasks:
-                for leader, of_leader in by_leader.items():
-                    tasks.create_task(self._drain(leader, of_leader, delivery))
-            errors = [queue.interruption for queue in queues.values() if queue.interruption]
-            if not errors or self._retries is None or not self._retries.timeout_s:
-                return
-            if until_s is None:
-                until_s = loop.time() + self._retries.timeout_s
-                self._retries.notify(f"{errors[0]}. Retrying for {self._retries.timeout_s:g} s.")
-            if not await self._reconnect(until_s):
-                return
-
     async def _reconnect(self, until_s: float) -> bool:
         """Find the current leaders. Return False if that does not succeed by the deadline."""
         with suppress(TimeoutError):
@@ -256,110 +302,187 @@ class Producer:
                     with suppress(TidingsError, BrokerRefused):
                         await self._cluster.reconnect()
                         self._leaders |= await self._cluster.leaders(self._topic)
+                        self._unreachable.clear()
+                        for queue in self._queues.values():
+                            queue.interruption = None
                         return True
         return False
 
-    async def _drain(self, leader: int, queues: dict[int, _Queue], delivery: _Delivery) -> None:
-        """Send requests until no queue can continue."""
-        while batches := _next_request(queues, delivery.sizes):
-            try:
-                responses = await self._produce(leader, batches, delivery)
-            except (TidingsError, BrokerRefused) as error:
-                for number, batch in batches.items():
-                    self._fail(number, batch, queues[number], delivery, error)
-                return
-            for response in responses:
-                self._settle(response, batches[response.index], queues[response.index], delivery)
+    def _next_requests(self, counts: Counter[int]) -> list[tuple[int, list[_Queue]]]:
+        """Put the next batch of each partition into requests, and count them for their leaders."""
+        requests: list[tuple[int, list[_Queue]]] = []
+        latest: dict[int, tuple[list[_Queue], int]] = {}
+        known_since_s = asyncio.get_running_loop().time() - KNOWN_S
+        for queue in self._queues.values():
+            if queue.in_flight >= min(queue.in_flight_max, len(queue.batches)) or (
+                queue.in_flight and queue.stored_s < known_since_s
+            ):
+                continue
+            batch, leader = queue.batches[queue.in_flight], self._leaders[queue.partition]
+            if batch.delivery.number > self._first_failed:
+                if not queue.in_flight:
+                    self._hold_back(queue)
+            elif not (queue.interruption or leader in self._unreachable):
+                queues, size_bytes = latest.get(leader, ([], 0))
+                if not queues or size_bytes + batch.size_bytes > REQUEST_BYTES:
+                    if counts[leader] == REQUESTS_IN_FLIGHT_MAX:
+                        continue
+                    counts[leader] += 1
+                    queues, size_bytes = [], 0
+                    requests.append((leader, queues))
+                queues.append(queue)
+                latest[leader] = queues, size_bytes + batch.size_bytes
+        return requests
 
-    async def _produce(
-        self, leader: int, batches: Mapping[int, list[int]], delivery: _Delivery
-    ) -> Sequence[ProduceResponsePartitionResponse]:
+    async def _produce(self, leader: int, queues: Sequence[_Queue]) -> None:
+        """Send a request with the next batch of each queue."""
+        batches = {queue.partition: queue.batches[queue.in_flight] for queue in queues}
+        sent: InFlight[ProduceResponse] | ProduceError
+        try:
+            sent = await self._ask(leader, batches)
+        except (TidingsError, BrokerRefused) as error:
+            self._unreachable[leader] = error
+            sent = error
+        for queue in queues:
+            queue.in_flight += 1
+        self._requests.append(_Request(leader, batches, sent))
+        await asyncio.sleep(0)  # The transport writes what the socket could not take at once.
+
+    async def _ask(self, leader: int, batches: Mapping[int, _Batch]) -> InFlight[ProduceResponse]:
         connection = await self._cluster.broker(leader)
         if not connection.is_open:
             raise Unavailable(f"the connection to {connection.address} was lost")
         partition_data: list[ProduceRequestPartitionData] = []
         work = 0
         for number, batch in batches.items():
-            sequences = self._sequences
-            stamp = await sequences.stamp(connection, number) if sequences else NO_PRODUCER
-            codec = self._codecs[delivery.too_large.get(batch[0], 0)]
-            encoded = encode_columns(delivery.records, batch, codec, stamp)
-            partition_data.append({"index": number, "records": encoded})
-            # Without compression, a batch takes about as long as ten records.
-            work += _RECORDS_PER_TURN if codec else len(batch) + 10
             if work >= _RECORDS_PER_TURN:
                 work = 0
                 await asyncio.sleep(0)
-        try:
-            response = await connection.ask(
-                "produce",
-                acks=_ALL_REPLICAS,
-                timeout=TIMEOUT_MS,
-                topic_data=[{"name": self._topic, "partition_data": partition_data}],
-            )
-        except Unavailable as error:
-            connection.close()  # Do not mistake a late response for the next request's.
-            raise _in_doubt(error) from error
-        return list(response.responses[0].partition_responses)
-
-    def _settle(
-        self,
-        response: ProduceResponsePartitionResponse,
-        batch: list[int],
-        queue: _Queue,
-        delivery: _Delivery,
-    ) -> None:
-        number, code = response.index, response.error_code
-        if code == ErrorCode.none:
-            delivery.results.stored.append((batch, SendOutcome(number, response.base_offset)))
-            queue.is_in_doubt = False
+            stamp, codec = NO_PRODUCER, self._codecs[batch.size_refusals]
             if self._sequences:
-                self._sequences.advance(number, len(batch))
-        elif len(batch) > 1 and code in (_INVALID if delivery.isolates_invalid else _TOO_LARGE):
-            # A rejected batch is not stored, so splitting it cannot create duplicates.
-            half = len(batch) // 2
-            queue.batches.extendleft([batch[half:], batch[:half]])
-        elif code in _TOO_LARGE and (count := delivery.too_large.get(batch[0], 0) + 1) < len(
-            self._codecs
-        ):
-            delivery.too_large[batch[0]] = count
-            queue.batches.appendleft(batch)
-        else:
-            message = getattr(response, "error_message", None)
-            if message and delivery.isolates_invalid:
-                message = message.removeprefix("record 0 of the batch: ")
-            refusal = BrokerRefused(f"partition {number} of {self._topic}", code, message)
-            self._fail(number, batch, queue, delivery, refusal)
+                ahead = self._queues[number].records_in_flight
+                stamp = await self._sequences.stamp(connection, number, ahead)
+            encoded = encode_columns(batch.delivery.records, batch.indexes, codec, stamp)
+            partition_data.append({"index": number, "records": encoded})
+            # Without compression, a batch takes about as long as ten records.
+            work += _RECORDS_PER_TURN if codec else len(batch.indexes) + 10
+        return connection.ask_ahead(
+            "produce",
+            acks=_ALL_REPLICAS,
+            timeout=TIMEOUT_MS,
+            topic_data=[{"name": self._topic, "partition_data": partition_data}],
+        )
 
-    def _fail(
-        self,
-        number: int,
-        batch: list[int],
-        queue: _Queue,
-        delivery: _Delivery,
-        error: ProduceError,
-    ) -> None:
-        """Record a batch's error, and put the batch back if sending it again is safe."""
+    async def _receive(self, request: _Request) -> None:
+        outcomes: dict[int, int | ProduceError] = {}
+        if isinstance(request.sent, InFlight):
+            missing: ProduceError = _in_doubt(Unavailable("the response omits the partition"))
+            try:
+                outcomes = self._outcomes(await request.sent.response())
+            except TidingsError as error:
+                self._unreachable.setdefault(request.leader, error)
+                missing = _in_doubt(error) if isinstance(error, Unavailable) else error
+        else:
+            missing = request.sent
+        for number, batch in request.batches.items():
+            self._settle(self._queues[number], batch, outcomes.get(number, missing))
+
+    def _outcomes(self, response: ProduceResponse) -> dict[int, int | ProduceError]:
+        """Return the base offset or the error of each partition."""
+        outcomes: dict[int, int | ProduceError] = {}
+        for row in response.responses[0].partition_responses:
+            if row.error_code == ErrorCode.none:
+                outcomes[row.index] = row.base_offset
+                continue
+            message = getattr(row, "error_message", None)
+            if message and self._isolates_invalid:
+                message = message.removeprefix("record 0 of the batch: ")
+            place = f"partition {row.index} of {self._topic}"
+            outcomes[row.index] = BrokerRefused(place, row.error_code, message)
+        return outcomes
+
+    def _settle(self, queue: _Queue, batch: _Batch, outcome: int | ProduceError) -> None:
+        """Take the base offset or the error of a partition's oldest batch in flight."""
+        queue.in_flight -= 1
+        if isinstance(outcome, int) and queue.failure is None:
+            self._note_stored(queue, outcome)
+            return
+        if isinstance(outcome, int):
+            batch.doubt = queue.failure
+        else:
+            queue.failure = queue.failure or outcome
+            if self._may_be_stored(outcome) and not queue.has_gap:
+                batch.doubt = outcome
+        queue.has_gap = batch.doubt is None
+        queue.in_flight_max = 0 if queue.in_flight else 1
+        if queue.failure and not queue.in_flight:
+            error, queue.failure, queue.has_gap = queue.failure, None, False
+            self._recover(queue, error)
+
+    def _note_stored(self, queue: _Queue, offset: int) -> None:
+        batch = queue.batches.popleft()
+        _conclude(batch.delivery, batch.indexes, SendOutcome(queue.partition, offset))
+        if self._sequences is None:
+            return
+        self._sequences.advance(queue.partition, len(batch.indexes))
+        if not self._sequences.is_idempotent(queue.partition):
+            return
+        if not batch.is_part:
+            queue.in_flight_max = BATCHES_IN_FLIGHT_MAX
+            queue.stored_s = asyncio.get_running_loop().time()
+        elif batch.doubt:
+            # The part had the next sequence number, so no earlier attempt stored what follows it.
+            for later in queue.batches:
+                later.doubt = None
+
+    def _may_be_stored(self, error: ProduceError) -> bool:
+        if not isinstance(error, BrokerRefused):
+            return isinstance(error, Indeterminate)
+        is_continued = self._sequences is not None and self._sequences.is_continued
+        return error.code in _MAY_BE_STORED or (is_continued and error.code in _OUT_OF_SEQUENCE)
+
+    def _recover(self, queue: _Queue, error: ProduceError) -> None:
+        """Decide what follows the failure of a queue's first batch, now that none is in flight."""
+        batch, sequences = queue.batches[0], self._sequences
         code = error.code if isinstance(error, BrokerRefused) else None
-        queue.is_in_doubt |= isinstance(error, Indeterminate) or code in _MAY_BE_STORED
-        if self._sequences and self._sequences.is_continued:
-            queue.is_in_doubt |= code in _OUT_OF_SEQUENCE
+        if len(batch.indexes) > 1 and code in (_INVALID if self._isolates_invalid else _TOO_LARGE):
+            # A rejected batch is not stored, so splitting it cannot create duplicates.
+            queue.batches.extendleft(reversed(queue.batches.popleft().halves()))
+            return
+        if code in _TOO_LARGE and batch.size_refusals + 1 < len(self._codecs):
+            batch.size_refusals += 1
+            return
+        batch.error = error
+        is_in_doubt = any(queued.doubt for queued in queue.batches)
         is_temporary = isinstance(error, Unavailable | Indeterminate) or code in _TEMPORARY
-        if self._sequences and code in _FORGOTTEN and not queue.is_in_doubt:
-            self._sequences.restart(number)
+        if sequences and code in _FORGOTTEN and not is_in_doubt:
+            sequences.restart(queue.partition)
             is_temporary = True
-        if queue.is_in_doubt and not isinstance(error, Indeterminate):
-            error = _in_doubt(error)
-        is_skipped = delivery.fail(number, batch, error)
         if (
             is_temporary
-            and self._sequences
-            and (self._sequences.is_idempotent(number) or not queue.is_in_doubt)
+            and sequences
+            and (sequences.is_idempotent(queue.partition) or not is_in_doubt)
         ):
-            queue.batches.appendleft(batch)
             queue.interruption = error.__cause__ or error
-        elif not is_skipped:
-            delivery.hold_back(number, queue)
+        elif is_invalid(error) and not batch.doubt and len(batch.indexes) <= self.skips_left:
+            self.skips_left -= len(batch.indexes)
+            outcome = SendOutcome(queue.partition, error=error, is_skipped=True)
+            _conclude(batch.delivery, queue.batches.popleft().indexes, outcome)
+        else:
+            self._hold_back(queue)
+
+    def _hold_back(self, queue: _Queue) -> None:
+        """Give up on the batches that are left in a queue, and on all later deliveries."""
+        reason = self._unreachable.get(self._leaders[queue.partition], "an earlier record failed")
+        while queue.batches:
+            batch = queue.batches.popleft()
+            self._first_failed = min(self._first_failed, batch.delivery.number)
+            error = batch.error or batch.doubt
+            if error is None:
+                error = NotSent(f"not sent, because {reason}")
+            elif batch.doubt and not isinstance(error, Indeterminate):
+                error = _in_doubt(error)
+            _conclude(batch.delivery, batch.indexes, SendOutcome(queue.partition, error=error))
 
 
 def is_invalid(error: ProduceError | None) -> bool:
@@ -378,58 +501,61 @@ def _in_doubt(cause: ProduceError) -> Indeterminate:
     return error
 
 
-class _Queue:
-    """The unsent batches for a partition. Each batch is a list of record indexes."""
-
-    def __init__(self, batches: list[list[int]]) -> None:
-        self.batches = deque(batches)
-        self.interruption: BaseException | None = None
-        """The temporary error after which the first batch waits for a retry."""
-        self.is_in_doubt = False
-        """Whether an earlier attempt may have stored the first batch."""
+def _conclude(delivery: Delivery, indexes: list[int], outcome: SendOutcome) -> None:
+    results = delivery.results
+    (results.stored if outcome.error is None else results.failed).append((indexes, outcome))
+    delivery.open_count -= len(indexes)
 
 
-def _next_request(queues: Mapping[int, _Queue], sizes: Sequence[int]) -> dict[int, list[int]]:
-    """Take the next batch of as many partitions as fit into one request."""
-    batches: dict[int, list[int]] = {}
-    total_bytes = 0
-    for number, queue in queues.items():
-        if queue.batches and queue.interruption is None:
-            if len(queues) > 1:
-                total_bytes += sum(map(sizes.__getitem__, queue.batches[0]))
-            if batches and total_bytes > REQUEST_BYTES:
-                break
-            batches[number] = queue.batches.popleft()
-    return batches
+class _Batch(msgspec.Struct):
+    """Records of one delivery for one partition."""
+
+    delivery: Delivery
+    indexes: list[int]
+    size_bytes: int
+    doubt: ProduceError | None = None
+    """The error of an attempt that may have stored the batch."""
+    is_part: bool = False
+    """Whether it is from a refused batch. The next part may be refused too, so none follows it."""
+    error: ProduceError | None = None
+    """The error of the latest attempt, unless an earlier batch was the cause."""
+    size_refusals: int = 0
+
+    def halves(self) -> list[_Batch]:
+        half, sizes = len(self.indexes) // 2, self.delivery.sizes
+        return [
+            _Batch(self.delivery, part, sum(map(sizes.__getitem__, part)), self.doubt, is_part=True)
+            for part in (self.indexes[:half], self.indexes[half:])
+        ]
 
 
-class _Delivery(msgspec.Struct):
-    """The state of one call of `Producer.send`."""
+class _Queue(msgspec.Struct):
+    """The batches of a partition that have no outcome yet. The first ones may be in flight."""
 
-    records: RecordColumns
-    sizes: list[int]
-    skips_left: int
-    isolates_invalid: bool
-    results: SendResults = msgspec.field(default_factory=SendResults)
-    too_large: dict[int, int] = {}
-    """How often a record was refused for its size, by index."""
+    partition: int
+    batches: deque[_Batch] = msgspec.field(default_factory=deque)
+    in_flight: int = 0
+    in_flight_max: int = 1
+    failure: ProduceError | None = None
+    """The error of the first batch, while later ones are still in flight."""
+    has_gap: bool = False
+    """Whether the batch before those in flight is surely not stored, so that they are refused."""
+    stored_s: float = 0.0
+    """The loop's time at the latest acknowledgement."""
+    interruption: BaseException | None = None
+    """The temporary error after which the first batch waits for a retry."""
 
-    def hold_back(self, partition: int, queue: _Queue) -> None:
-        """Give up on the batches that are left in a queue. They keep any earlier error."""
-        while queue.batches:
-            outcome = SendOutcome(
-                partition, error=NotSent("not sent, because an earlier record failed")
-            )
-            self.results.failed.appendleft((queue.batches.popleft(), outcome))
+    @property
+    def records_in_flight(self) -> int:
+        return sum(len(batch.indexes) for batch in islice(self.batches, self.in_flight))
 
-    def fail(self, partition: int, batch: list[int], error: ProduceError) -> bool:
-        """Record the error of a batch, and return whether the batch is skipped."""
-        is_skipped = is_invalid(error) and len(batch) <= self.skips_left
-        if is_skipped:
-            self.skips_left -= len(batch)
-        outcome = SendOutcome(partition, error=error, is_skipped=is_skipped)
-        self.results.failed.append((batch, outcome))
-        return is_skipped
+
+class _Request(NamedTuple):
+    leader: int
+    batches: Mapping[int, _Batch]
+    """By partition."""
+    sent: InFlight[ProduceResponse] | ProduceError
+    """An error means that the request could not be sent."""
 
 
 class _Contents(Protocol):

@@ -157,7 +157,7 @@ def plan_batches(
     Raises:
         InvalidRequest: The topic's configs reject a batch.
     """
-    for run in cut(indexes, sizes, rules.max_message_bytes - HEADER_BYTES, len(indexes)):
+    for run, _ in cut(indexes, sizes, rules.max_message_bytes - HEADER_BYTES, len(indexes)):
         data = encode_columns(records, run, compression)
         accepted = accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
         if isinstance(accepted, Refusal):

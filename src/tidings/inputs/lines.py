@@ -34,7 +34,7 @@ def read_line_runs(
     *,
     requires_text: bool = False,
 ) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield lines, after the number of the first one. Block only when no line is available.
+    """Yield lines, after the number of the first one. Each read yields a run, which may be empty.
 
     A line ends with LF or CRLF. A lone CR is data, as in HL7 messages, unless the input has no LF
     in its first `LINE_BYTES_MAX` bytes. Text is converted to UTF-8 if `encoding` or a byte-order
@@ -60,7 +60,8 @@ def read_line_runs(
         wait_bytes_max = LINE_BYTES_MAX if number == 1 and not cr_ends_line else line_bytes_max
         if not has_line_end and len(partial) + len(new) <= wait_bytes_max:
             partial += new
-            follows_cr = False
+            follows_cr = follows_cr and not chunk
+            yield number, []
             continue  # Scanning a long line again for each chunk would take quadratic time.
         if requires_text:
             check_text(start)
@@ -73,8 +74,7 @@ def read_line_runs(
             text = text.replace(b"\r\n", b"\n")
         lines = split_at_newlines(text.replace(b"\r", b"\n") if cr_ends_line else text)
         partial[:] = lines.pop()
-        if lines:
-            yield number, lines
+        yield number, lines
         number += len(lines)
         _check_length(number, partial, line_bytes_max)
     if partial:

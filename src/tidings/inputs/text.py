@@ -79,7 +79,8 @@ def as_utf8(file: BinaryIO, encoding: str | None = None) -> BinaryIO:
     Raises:
         InvalidRequest: Raised by the stream if the bytes are invalid in the chosen encoding.
     """
-    return io.BufferedReader(_ChunkStream(utf8_chunks(file, encoding, CHUNK_BYTES)), CHUNK_BYTES)
+    chunks = filter(None, utf8_chunks(file, encoding, CHUNK_BYTES))
+    return io.BufferedReader(_ChunkStream(chunks), CHUNK_BYTES)
 
 
 def _read_mark(start: bytes) -> tuple[str | None, bytes]:
@@ -96,7 +97,7 @@ def _read_mark(start: bytes) -> tuple[str | None, bytes]:
 
 
 def utf8_chunks(file: BinaryIO, encoding: str | None, read_bytes: int) -> Iterator[bytes]:
-    """Like `as_utf8`, but yield the result of each read, which saves copies."""
+    """Like `as_utf8`, but yield the result of each read, which saves copies. It may be empty."""
     chunks = iter(partial(cast("io.BufferedIOBase", file).read1, read_bytes), b"")
     start = b""
     for chunk in chunks:  # A pipe may deliver the mark in pieces.
@@ -108,8 +109,10 @@ def utf8_chunks(file: BinaryIO, encoding: str | None, read_bytes: int) -> Iterat
     if encoding is None or marked == "utf-8":
         yield from filter(None, chain([start], chunks))
         return
+    decoder = codecs.getincrementaldecoder(encoding)()
     try:
-        yield from map(str.encode, codecs.iterdecode(chain([start], chunks), encoding))
+        yield from (decoder.decode(chunk).encode() for chunk in chain([start], chunks))
+        yield decoder.decode(b"", final=True).encode()
     except UnicodeError as error:
         remedy = (
             "Its byte-order mark names that encoding, and overrides --encoding. Save it again."

@@ -4,7 +4,8 @@ Requests go directly to the handlers, as if the visitor had sent them. Host-base
 visitor's address, not the broker's.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from ipaddress import ip_address
 
 from tidings.client.cluster import Cluster
@@ -69,7 +70,10 @@ class _InProcessConnection:
         self._peer = Peer(client_of(who), listener.advertised, is_only_asked=True)
         self._user = who.user
 
-    async def exchange(self, frame: bytes) -> bytes:
+    def send(self, frame: bytes) -> Callable[[], Awaitable[bytes]]:
+        return partial(self._exchange, frame)
+
+    async def _exchange(self, frame: bytes) -> bytes:
         broker = self._broker
         await broker.log.wait_until_recovered()
         await self._check_login()

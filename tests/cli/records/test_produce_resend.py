@@ -491,13 +491,14 @@ def test_position_by_partition_keeps_the_identified_partitioner(run, kafka):
 
 def test_keys_are_sampled_after_a_quiet_pipe_has_lost_its_connections(run, kafka, monkeypatch):
     write_with_librdkafka(kafka, "orders", KEYS)
-    send = loader.Loader.send
+    start = loader.Loader.start
 
     async def send_and_disconnect(self, *arguments):
-        await send(self, *arguments)
+        await start(self, *arguments)
+        await self.flush()
         self._producer._cluster.close()
 
-    monkeypatch.setattr(loader.Loader, "send", send_and_disconnect)
+    monkeypatch.setattr(loader.Loader, "start", send_and_disconnect)
     monkeypatch.setattr(outgoing, "CHUNK_RECORDS", 1)
     result = run("produce", "orders", "-K:", "-Z", stdin=b":1\n%s:\n" % KEYS[0])
     assert "Using --partitioner consistent_random" in result.stderr

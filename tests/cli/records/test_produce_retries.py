@@ -28,14 +28,15 @@ def stored(kafka) -> list[str]:
 
 
 def after_first_chunk(monkeypatch, action) -> None:
-    send = loader.Loader.send
+    start = loader.Loader.start
 
-    async def send_and_act(self, chunk, guard) -> None:
-        await send(self, chunk, guard)
+    async def start_and_act(self, chunk) -> None:
+        await start(self, chunk)
         if self.records_read == len(chunk):
+            await self.flush()
             action()
 
-    monkeypatch.setattr(loader.Loader, "send", send_and_act)
+    monkeypatch.setattr(loader.Loader, "start", start_and_act)
 
 
 @pytest.mark.parametrize(
@@ -113,22 +114,23 @@ def test_keyed_file_survives_a_fault_between_the_requests_of_a_chunk(
 ) -> None:
     kafka.create_topic("orders", partitions=20)
     monkeypatch.setattr(producer, "REQUEST_BYTES", 200)
-    produce, requests = producer.Producer._produce, []
+    ask, requests = producer.Producer._ask, []
 
-    async def produce_and_fail(self, leader, batches, delivery):
-        requests.append(sum(delivery.sizes[index] for batch in batches.values() for index in batch))
-        assert len(delivery.sizes) > outgoing.CHUNK_RECORDS, "the chunks were not joined"
+    async def ask_and_fail(self, leader, batches):
+        requests.append(sum(batch.size_bytes for batch in batches.values()))
+        for batch in batches.values():
+            assert len(batch.delivery.sizes) > outgoing.CHUNK_RECORDS, "the chunks were not joined"
         if len(requests) == 3:
             kafka.fail("Produce", "NOT_ENOUGH_REPLICAS", times=1)
-        return await produce(self, leader, batches, delivery)
+        return await ask(self, leader, batches)
 
-    monkeypatch.setattr(producer.Producer, "_produce", produce_and_fail)
+    monkeypatch.setattr(producer.Producer, "_ask", ask_and_fail)
     file = tmp_path / "keyed.txt"
     file.write_text("".join(f"k{int(line) % 30}:{line}\n" for line in LINES))
     command = "produce", "orders", "-K", ":", "--file", str(file)
     result = run(*command, "--retry-timeout", retry_timeout, status=retry_timeout == "0s")
     if retry_timeout == "0s":
-        monkeypatch.setattr(producer.Producer, "_produce", produce)
+        monkeypatch.setattr(producer.Producer, "_ask", ask)
         run(*command, "--resume-at", re.search(r"--resume-at (\S+)\.", result.stderr)[1])
     assert max(requests) <= 200
     assert sorted(stored(kafka), key=int) == LINES

@@ -75,8 +75,25 @@ def test_offsets_are_refused_for_an_input_that_they_cannot_describe(second):
 
 def test_position_counts_the_records_of_each_partition():
     assert read_position("31") == ResumePoint(31)
-    point = ResumePoint(12, {2: 13, None: 15}, "fnv1a/3")
+    point = ResumePoint(12, {2: [range(1, 13)], "keyless": [range(1, 15)]}, "fnv1a/3")
     assert read_position("12,2:13,keyless:15,fnv1a/3") == point
+
+
+@pytest.mark.parametrize("text", ["12,20-29,40-49", "12,2:15,keyless:20-29,50-59,fnv1a/3"])
+def test_position_with_later_spans_is_printed_as_it_was_read(text):
+    assert str(read_position(text)) == text
+
+
+def test_position_moves_over_the_spans_that_it_reaches():
+    point = read_position("12,20-29,40-49")
+    assert [n for n in range(11, 52) if not point.is_stored(n, 0)] == [
+        *range(12, 20),
+        *range(30, 40),
+        50,
+        51,
+    ]
+    assert str(point.moved(20)) == "30,40-49"
+    assert str(point.moved(15, [("all", range(30, 40))])) == "15,20-49"
 
 
 def test_position_by_partition_without_its_partitioner_is_refused():

@@ -53,6 +53,9 @@ class _InMemory:
     def __init__(self, broker):
         self._broker, self._peer = broker, Peer(PEER.client, PEER.listener)
 
+    def send(self, frame):
+        return lambda: self.exchange(frame)
+
     async def exchange(self, frame):
         return (await response_bytes(self._broker, frame, self._peer))[4:]
 

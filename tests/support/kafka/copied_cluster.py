@@ -60,6 +60,9 @@ class DirectCluster(Cluster):
         self._broker, self._before = broker, before
         self.commands = PrintedCommands([("old", 9092)])
 
+    def send(self, frame):
+        return lambda: self.exchange(frame)
+
     async def exchange(self, frame):
         if self._before:
             await self._before(int.from_bytes(frame[:2]))

@@ -110,7 +110,7 @@ async def _check_limits(loader: Loader, records: Input, survey: Survey) -> None:
 def _surveyed(records: Input, survey: Survey, unit: str, destination: Destination) -> SurveyedFile:
     def read() -> Iterator[Sequence[Outgoing]]:
         destination.unit = unit
-        return (readdressed(chunk, destination.address) for chunk in records.chunks())
+        return (readdressed(chunk, destination.address) for chunk in records.chunks() if chunk)
 
     destination.unit = unit
     # The headers of a dead letter decide its partition, and the examples have no headers.

@@ -13,7 +13,7 @@ from typing import BinaryIO, NamedTuple, cast
 import msgspec
 
 from tidings.cli.output import warn
-from tidings.cli.records.produce_lines import RecordLines
+from tidings.cli.records.produce_lines import LingeringStream, RecordLines
 from tidings.client.kcat_lines import is_from_kcat
 from tidings.client.loading.dead_letters import marked_if_bare
 from tidings.client.loading.outgoing import (
@@ -113,6 +113,7 @@ class Input:
         self._format = settings.format or _format_of(source) or default_format
         self.encoders = settings.encoders
         self._start = source.tell() if is_regular(source) else None
+        self._stream = LingeringStream(source)
         self._rows: RowFile | None = None
         self.blank_lines = 0
         self.uncommitted = 0
@@ -156,6 +157,10 @@ class Input:
         """Whether `chunks` can be called more than once."""
         return self._start is not None
 
+    def is_ready(self) -> bool:
+        """Return whether `chunks` can yield its next item without waiting for a writer."""
+        return self.is_repeatable or self._stream.is_ready()
+
     @property
     def unit(self) -> str:
         """The unit of the record numbers in messages: `line` or `row`."""
@@ -183,7 +188,7 @@ class Input:
             with suppress(OSError):
                 file = self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115
                 spool = Spool(file, self._spool_bytes_max)
-        for chunk in self._read():
+        for chunk in filter(None, self._read()):
             survey.add(chunk)
             if spool is not None:
                 spool.add(chunk, (self.blank_lines, self.uncommitted))
@@ -192,7 +197,7 @@ class Input:
         return survey
 
     def chunks(self) -> Iterator[Sequence[Outgoing]]:
-        """Yield the records as they become available.
+        """Yield the records as they become available. A read without records yields an empty chunk.
 
         Raises:
             InvalidRequest: A line or row is invalid. The message has its number.
@@ -209,6 +214,7 @@ class Input:
     def _read(self) -> Iterator[Sequence[Outgoing]]:
         if self._start is not None:
             self._source.seek(self._start)
+            self._stream = LingeringStream(self._source)
         if self._rows is not None:
             rows = self._rows.rows()
             if (self._key_field, self._key, self.encoders.value) == (None, None, None):
@@ -233,8 +239,8 @@ class Input:
         self.blank_lines = self.uncommitted = 0
         encoding = self._settings.rows.encoding
         if self._format == RECORDS:
-            self._record_lines = RecordLines(self._source, encoding)
-        for lines in self._record_lines or read_lines(self._source, encoding):
+            self._record_lines = RecordLines(self._stream, encoding)
+        for lines in self._record_lines or read_lines(cast("BinaryIO", self._stream), encoding):
             if self._may_garble and lines and is_from_kcat(lines[0][1]):
                 self._may_garble = False
                 warn(
@@ -245,7 +251,7 @@ class Input:
             uncommitted = self.uncommitted
             records = [record for line in lines if (record := parse(*line)) is not None]
             self.blank_lines += len(lines) - len(records) - (self.uncommitted - uncommitted)
-            yield from in_chunks(records)
+            yield from in_chunks(records) if records else [[]]
 
     def _check_not_records(self, first_line: bytes) -> None:
         self._may_be_records = False
@@ -259,7 +265,7 @@ class Input:
         self.blank_lines = 0
         settings = self._settings
         for first, lines in self._line_runs():
-            if self._may_be_records:
+            if self._may_be_records and lines:
                 self._check_not_records(lines[0])
             numbers: Sequence[int] = range(first, first + len(lines))
             if settings.key_separator is not None:
@@ -272,7 +278,9 @@ class Input:
             self.blank_lines += len(lines) - len(values)
             if settings.has_nulls:
                 keys, values = [key or None for key in keys], [value or None for value in values]
-            if any(self.encoders):
+            if not values:
+                yield []
+            elif any(self.encoders):
                 yield from in_chunks([*map(self._text_record, numbers, keys, values)])
             else:
                 yield from plain_chunks(numbers, keys, values)
@@ -281,7 +289,9 @@ class Input:
         settings = self._settings
         try:
             yield from read_line_runs(
-                self._source, settings.rows.encoding, requires_text=not settings.splits_binary
+                cast("BinaryIO", self._stream),
+                settings.rows.encoding,
+                requires_text=not settings.splits_binary,
             )
         except BinaryInput as error:
             raise InvalidRequest(f"{error} {settings.binary_remedy}") from error

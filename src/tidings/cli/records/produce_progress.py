@@ -41,15 +41,23 @@ async def send_all(inputs: Sequence[OpenInput], destination: Destination, loader
         for records, survey, unit in inputs:
             begun.append(records)
             loader.unit = destination.unit = unit
-            for chunk in _chunks(records, survey, destination, loader):
-                await loader.send(chunk, signals.deferred)
-                sent = counted(loader.acknowledged, "record")
-                show_progress(
-                    f"{progress_bar(loader.records_read, total)} {sent}" if survey else sent
-                )
+            async with loader.pipeline():
+                for chunk in _chunks(records, survey, destination, loader):
+                    if chunk:
+                        await loader.start(chunk)
+                    if destination.resends or _is_scattered(chunk) or not records.is_ready():
+                        await loader.flush()
+                    if signals.received:
+                        break
+                    sent = counted(loader.acknowledged, "record")
+                    show_progress(
+                        f"{progress_bar(loader.records_read, total)} {sent}" if survey else sent
+                    )
+            if signals.received:
+                raise KeyboardInterrupt
         loader.account.check_end()
 
-    with _Signals().caught() as signals:
+    with _Signals(loader).caught() as signals:
         try:
             try:
                 await send(signals)
@@ -83,7 +91,7 @@ def _chunks(
     chunks = records.chunks()
     # Reading ahead in a validated file can neither block nor fail.
     if survey is not None and destination.partition is None:
-        chunks = gathered(chunks, loader.partition_count)
+        chunks = gathered(filter(None, chunks), loader.partition_count)
     for chunk in chunks:
         if loader.counts_records and not records.is_repeatable and _has_offsets(chunk):
             destination.warn_once(
@@ -91,11 +99,18 @@ def _chunks(
                 "--resume-at counts records, which is wrong if the source topic has changed since.",
             )
         addressed = readdressed(chunk, destination.address)
-        yield from in_chunks(addressed, RESEND_RECORDS) if destination.resends else [addressed]
+        yield from (
+            in_chunks(addressed, RESEND_RECORDS) if destination.resends and chunk else [addressed]
+        )
 
 
 def _has_offsets(chunk: Sequence[Outgoing]) -> bool:
-    return chunk[0].source is not None
+    return bool(chunk) and chunk[0].source is not None
+
+
+def _is_scattered(chunk: Sequence[Outgoing]) -> bool:
+    """Whether a failed partition would scatter the source offsets, which makes a long position."""
+    return _has_offsets(chunk) and chunk[0].is_placed_by_key
 
 
 def _print_account(inputs: Sequence[Input], loader: Loader, *, has_lines: bool) -> None:
@@ -118,12 +133,13 @@ def _print_account(inputs: Sequence[Input], loader: Loader, *, has_lines: bool) 
 
 
 class _Signals:
-    """Lets a signal end a load between two chunks, so that no record is in doubt."""
+    """Lets a signal end a load after the chunks in flight, so that no record is in doubt."""
 
-    def __init__(self) -> None:
+    def __init__(self, loader: Loader) -> None:
+        self.received: int | None = None
+        """The latest signal. The first one raises nothing while the loader is sending."""
+        self._loader = loader
         self._loop = asyncio.get_running_loop()
-        self._received: int | None = None
-        self._is_deferring = False
         self._is_holding = False
 
     @contextmanager
@@ -140,30 +156,19 @@ class _Signals:
         finally:
             for number, handler in previous.items():
                 signal.signal(number, handler)
-            if self._received and self._received != signal.SIGINT:
-                signal.raise_signal(self._received)
-
-    @contextmanager
-    def deferred(self) -> Iterator[None]:
-        """Delay the first signal until the block has ended."""
-        self._is_deferring = True
-        try:
-            yield
-        finally:
-            self._is_deferring = False
-        if self._received is not None:
-            raise KeyboardInterrupt
+            if self.received and self.received != signal.SIGINT:
+                signal.raise_signal(self.received)
 
     def hold(self) -> None:
         """Let no signal interrupt the rest of the `caught` block, which prints the account."""
         self._is_holding = True
 
     def _receive(self, number: int, _frame: FrameType | None) -> None:
-        is_first, self._received = self._received is None, number
+        is_first, self.received = self.received is None, number
         # A closed terminal may send two signals: the shell's and the kernel's.
-        if self._is_holding or (number == _HANGUP and (self._is_deferring or not is_first)):
+        if self._is_holding or (number == _HANGUP and (self._loader.is_sending or not is_first)):
             return
-        if not (is_first and self._is_deferring):
+        if not (is_first and self._loader.is_sending):
             raise KeyboardInterrupt
         message = "Waiting for the broker's response. Press Ctrl-C again to stop at once."
         self._loop.call_soon_threadsafe(_report, message)

@@ -3,15 +3,17 @@
 Invariants:
 
 1. A record counts as sent only after the broker has acknowledged it.
-2. A record that may be stored without an acknowledgement counts as possibly sent, however `send`
-   ends.
+2. A record that may be stored without an acknowledgement counts as possibly sent, however the
+   load ends.
 3. A load that continues at `position()` repeats no record that was sent, and leaves out no record
    that was neither sent nor reported as skipped. If the records have offsets, that load fails
    unless its input has the first unsent record of each partition.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import NamedTuple
 
 from tidings.client.cluster import Cluster
 from tidings.client.errors import BrokerRefused
@@ -20,23 +22,30 @@ from tidings.client.loading.account import Account, MissingRecords, OtherInput
 from tidings.client.loading.advice import for_missing_records, for_other_input
 from tidings.client.loading.guard import Guard
 from tidings.client.loading.outgoing import Outgoing, Survey, columns_to_send, samples
-from tidings.client.loading.resume_point import Position, ResumePoint
+from tidings.client.loading.resume_point import ALL, KEYLESS, Position, ResumePoint, Scope
 from tidings.client.loading.source_offsets import IN_DOUBT, NOT_SENT, REFUSED, SENT, SourceOffsets
 from tidings.client.producer import (
+    Delivery,
     NotSent,
+    ProduceError,
     Producer,
     Retries,
     SendOutcome,
     is_invalid,
     is_too_large,
 )
-from tidings.errors import Indeterminate, InvalidRequest, Unavailable
+from tidings.errors import Indeterminate, InvalidRequest, TidingsError, Unavailable
 from tidings.protocol.batches.partitioning import JAVA
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression
 
 SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
 
+PENDING_CHUNKS_MAX = 8
+PENDING_BYTES_MAX = 8 * 1024 * 1024
+"""The limits for the chunks that wait for responses while the next is read. One may be larger."""
+
+_INTERRUPTED = SendOutcome(-1, error=Indeterminate("interrupted"))
 _BARE_LETTER = SendOutcome(
     -1, error=InvalidRequest("it is a dead letter without a copy of its record"), is_skipped=True
 )
@@ -44,6 +53,22 @@ _BARE_LETTER = SendOutcome(
 
 class RecordRefused(InvalidRequest):
     """The topic rejects one record for its content."""
+
+
+class _Pending(NamedTuple):
+    """A chunk whose outcomes are not in the account yet."""
+
+    numbers: range
+    """The numbers of all its records in the input."""
+    indexes: Sequence[int]
+    """The indexes of the records that were not sent earlier."""
+    records: Sequence[Outgoing]
+    """Those records."""
+    refused: Mapping[int, SendOutcome]
+    """The records that the load itself has refused, by their indexes in `records`."""
+    sent: Sequence[int]
+    """The indexes of the other `records`."""
+    delivery: Delivery
 
 
 class Loader:
@@ -82,6 +107,8 @@ class Loader:
         self.left_out = 0
         """The number of records that were stored before `start`."""
         self.skipped = 0
+        self.is_sending = False
+        """Whether an interruption would leave records in doubt."""
         self.counts_records = isinstance(start, ResumePoint)
         """Whether the load starts at a record number, which is right only for the same input."""
         self.account = Account(
@@ -94,6 +121,9 @@ class Loader:
         self.partition_count = len(leaders)
         self._point = _checked(start, f"{partitioner}/{len(leaders)}")
         self._numbers_in_doubt: list[int] = []
+        self._pending: deque[_Pending] = deque()
+        self._last_unsent: dict[Scope, int] = {}
+        """The number of the latest record that has failed, in each scope."""
         self._guard = guard
         self._topic = topic
         self._now_ms = now_ms
@@ -110,6 +140,8 @@ class Loader:
             partitioner=partitioner,
             sequences=sequences,
             compresses_to_fit=compresses_to_fit,
+            skipped_max=0 if on_refusal is None else SKIPPED_MAX,
+            isolates_invalid=True,
         )
 
     async def prepare(self, records: Sequence[Outgoing]) -> None:
@@ -125,6 +157,10 @@ class Loader:
         """Return the partition of a record, or None if it may go to any."""
         has_choice = record.partition is None
         return self._producer.partition_of(record.key) if has_choice else record.partition
+
+    def _scope_of(self, record: Outgoing) -> Scope:
+        partition = self.partition_of(record)
+        return KEYLESS if partition is None else partition
 
     def unsent(self, chunks: Iterable[Sequence[Outgoing]]) -> Iterator[list[Outgoing]]:
         """Before a load begins, yield its chunks without the records that it will leave out.
@@ -166,15 +202,46 @@ class Loader:
                 f"{self.unit} {survey.first_keyless} has no key, but {self._topic} is compacted."
             )
 
-    async def send(
-        self,
-        chunk: Sequence[Outgoing],
-        shield: Callable[[], AbstractContextManager[object]] = nullcontext,
-    ) -> None:
-        """Send a chunk, up to the first record to which the guard objects.
+    async def send(self, chunk: Sequence[Outgoing]) -> None:
+        """Send a chunk and wait for its outcomes; see `start`."""
+        async with self.pipeline():
+            await self.start(chunk)
 
-        An error names the record at which the load stopped. `shield` encloses the time in which an
-        interruption would leave records in doubt.
+    @asynccontextmanager
+    async def pipeline(self) -> AsyncIterator[None]:
+        """Enclose calls of `start`. At the end, every record that was started is accounted for."""
+        try:
+            yield
+        except Exception:
+            await self.flush()  # Its error would be that of an earlier record, so it comes first.
+            raise
+        else:
+            await self.flush()
+        finally:
+            while self._pending:  # Invariant 2.
+                pending = self._pending.popleft()
+                self._note(pending, dict.fromkeys(range(len(pending.sent)), _INTERRUPTED))
+            self.is_sending = False
+
+    async def flush(self) -> None:
+        """Wait for the outcomes of all chunks. It raises the errors of `start`."""
+        await self._finish_while(lambda: True)
+
+    async def _finish_while(self, must_wait: Callable[[], bool]) -> None:
+        """Account for the oldest chunks, and after a failure for all. Then raise its error."""
+        errors: list[Exception] = []
+        while self._pending and (errors or must_wait()):
+            if error := await self._finish_oldest():
+                errors.append(error)
+        if errors:
+            raise min(errors, key=lambda error: isinstance(error.__cause__, NotSent))
+
+    async def start(self, chunk: Sequence[Outgoing]) -> None:
+        """Begin to send a chunk, up to the first record to which the guard objects.
+
+        It waits only until there is room for another chunk. Sending goes on only during the calls
+        of this class, so call `flush` before any long wait. An error names the record at which the
+        load stopped, which may be in an earlier chunk.
 
         Raises:
             RecordRefused: The topic rejects a record.
@@ -182,10 +249,16 @@ class Loader:
             BrokerRefused, Unavailable, InvalidRequest: A record was not stored for another reason.
         """
         await self.prepare(chunk)
-        with shield():
-            await self._send_prepared(chunk)
+        await self._add_admitted(chunk)
+        await self._producer.transmit()
+        await self._finish_while(self._is_full)
 
-    async def _send_prepared(self, chunk: Sequence[Outgoing]) -> None:
+    def _is_full(self) -> bool:
+        size_bytes = sum(pending.delivery.size_bytes for pending in self._pending)
+        count = len(self._pending)
+        return count > PENDING_CHUNKS_MAX or (count > 1 and size_bytes > PENDING_BYTES_MAX)
+
+    async def _add_admitted(self, chunk: Sequence[Outgoing]) -> None:
         guard, name_of = self._guard, self._name_of
         reads_each = (guard and guard.reads_contents) or not self._is_past_start(self.records_read)
         checked = chunk if reads_each else samples(chunk)
@@ -193,45 +266,41 @@ class Loader:
         refused: dict[int, SendOutcome] = {}
         for index in self._new_indexes(checked, self.account, self.records_read):
             if guard is not None and (objection := guard.admit(chunk[index], name_of)):
-                if not self._skips(chunk[index]) or self.skipped + len(refused) == SKIPPED_MAX:
-                    await self._send(chunk[:index], indexes, refused)
+                if not self._skips(chunk[index]) or not self._producer.skips_left:
+                    await self._add(chunk[:index], indexes, refused)
                     raise self._stopped_at(chunk[index], objection)
+                self._producer.skips_left -= 1
                 refused[len(indexes)] = _BARE_LETTER
             indexes.append(index)
         is_whole = len(indexes) == len(checked)
-        await self._send(chunk, range(len(chunk)) if is_whole else indexes, refused)
+        await self._add(chunk, range(len(chunk)) if is_whole else indexes, refused)
 
     def _skips(self, record: Outgoing) -> bool:
         """Whether the guard's objection to a record counts as a refusal that the load skips."""
         return bool(self._on_refusal and self._guard and self._guard.is_empty_job(record))
 
-    async def _send(
+    async def _add(
         self, chunk: Sequence[Outgoing], indexes: Sequence[int], refused: Mapping[int, SendOutcome]
     ) -> None:
-        """Send the records at these indexes, except the n-th of them for each n in `refused`."""
-        first_number = self.records_read + 1
+        """Queue the records at these indexes, except the n-th of them for each n in `refused`."""
+        numbers = range(self.records_read + 1, self.records_read + 1 + len(chunk))
         new = chunk if len(indexes) == len(chunk) else [chunk[index] for index in indexes]
+        sent = [n for n in range(len(new)) if n not in refused] if refused else range(len(new))
+        delivery = await self._producer.add(
+            *columns_to_send([new[n] for n in sent] if refused else new, self._now_ms())
+        )
+        self.is_sending = True
+        self._pending.append(_Pending(numbers, indexes, new, refused, sent, delivery))
         self.left_out += len(chunk) - len(new)
         self.records_read += len(chunk)
-        sent = [n for n in range(len(new)) if n not in refused] if refused else range(len(new))
-        skipped_max = SKIPPED_MAX - self.skipped - len(refused)
-        try:
-            results = await self._producer.send(
-                *columns_to_send([new[n] for n in sent] if refused else new, self._now_ms()),
-                skipped_max=0 if self._on_refusal is None else skipped_max,
-                isolates_invalid=True,
-            )
-        except BaseException:
-            # Invariant 2.
-            in_doubt = SendOutcome(-1, error=Indeterminate("interrupted"))
-            self._note(
-                first_number, indexes, new, {**dict.fromkeys(range(len(new)), in_doubt), **refused}
-            )
-            raise
-        unsent = {sent[n]: outcome for n, outcome in results.failures().items()}
-        failures = dict(sorted({**unsent, **refused}.items()))
-        self._note(first_number, indexes, new, failures)
-        self._report(new, failures)
+
+    async def _finish_oldest(self) -> Exception | None:
+        """Account for the oldest pending chunk, and return its error if it stops the load."""
+        results = await self._producer.finish(self._pending[0].delivery)
+        pending = self._pending.popleft()
+        error = self._report(pending.records, self._note(pending, results.failures()))
+        self.is_sending = bool(self._pending)
+        return error
 
     def position(self) -> str:
         """Return the `--resume-at` value that continues the load, or "" if it needs none."""
@@ -294,66 +363,89 @@ class Loader:
             except InvalidRequest as error:
                 raise type(error)(f"{self._name_of(record)}: {error}.") from error
             number = records_read + 1 + index
-            if is_new and (is_past_start or not point.is_stored(number, self.partition_of(record))):
+            if is_new and (is_past_start or not point.is_stored(number, self._scope_of(record))):
                 yield index
 
     def _stopped_at(self, record: Outgoing, objection: str) -> InvalidRequest:
         return InvalidRequest(f"{self._name_of(record)}: {objection}")
 
-    def _note(
-        self,
-        first_number: int,
-        indexes: Sequence[int],
-        records: Sequence[Outgoing],
-        failures: Mapping[int, SendOutcome],
-    ) -> None:
-        """Add the outcomes of a chunk to the account, and move the resume point.
+    def _note(self, chunk: _Pending, unsent: Mapping[int, SendOutcome]) -> dict[int, SendOutcome]:
+        """Add a chunk to the account, and return its failures by their indexes in `chunk.records`.
 
-        `records` are those at `indexes` in a chunk that begins at the record `first_number`.
+        `unsent` has the failures of the chunk's delivery.
         """
+        failures = {chunk.sent[n]: outcome for n, outcome in unsent.items()}
+        failures = dict(sorted({**failures, **chunk.refused}.items()))
+        records = chunk.records
         outcomes = {index: self._outcome_of(failure) for index, failure in failures.items()}
         if self.account.is_valid:
             for index, record in enumerate(records):
                 self.account.note(record.source, outcomes.get(index, SENT))
         self.acknowledged += len(records) - len(failures)
-        passed = (SENT,) if self._on_refusal is None else (SENT, REFUSED)
-        failed = [index for index, outcome in outcomes.items() if outcome not in passed]
-        self._numbers_in_doubt = [records[i].number for i in failed if outcomes[i] == IN_DOUBT]
-        first = first_number + indexes[failed[0]] if failed else self.records_read + 1
-        ahead = {
-            self.partition_of(records[index]): first_number + indexes[index] + 1
-            for index in range(failed[0] if failed else len(records), len(records))
-            if outcomes.get(index, SENT) in passed
-        }
-        self._point = self._point.moved(first, ahead)
+        self._numbers_in_doubt += [records[i].number for i in outcomes if outcomes[i] == IN_DOUBT]
+        self._move_point(chunk, outcomes)
+        return failures
 
-    def _report(self, records: Sequence[Outgoing], results: Mapping[int, SendOutcome]) -> None:
-        """Report the skipped records, and raise the first error of any other record."""
+    def _move_point(self, chunk: _Pending, outcomes: Mapping[int, str]) -> None:
+        """Move the resume point over a chunk. `outcomes` lacks the records that were sent."""
+        last_unsent, numbers = self._last_unsent, chunk.numbers
+        skipped = () if self._on_refusal is None else (REFUSED,)
+        if not last_unsent:
+            failed = (chunk.indexes[i] for i, outcome in outcomes.items() if outcome not in skipped)
+            first = numbers.start + next(failed, len(numbers))
+            self._point = self._point.moved(first)
+            if first == numbers.stop:
+                return
+        scopes = [*map(self._scope_of, chunk.records)]
+        has_keys = any(scope != KEYLESS for scope in scopes)
+        # The number of the last stored record, by its scope and the failed record before it.
+        ends: dict[tuple[Scope, int], int] = {}
+        for index, own_scope in enumerate(scopes):
+            number, outcome = numbers[chunk.indexes[index]], outcomes.get(index, SENT)
+            scope = own_scope if has_keys else ALL
+            if outcome == SENT or (outcome in skipped and scope not in last_unsent):
+                ends[scope, last_unsent.get(scope, 0)] = number
+            elif outcome not in skipped:
+                last_unsent[own_scope] = last_unsent[ALL] = number
+        spans = ((scope, range(after + 1, last + 1)) for (scope, after), last in ends.items())
+        self._point = self._point.moved(self._point.first, spans)
+
+    def _report(
+        self, records: Sequence[Outgoing], results: Mapping[int, SendOutcome]
+    ) -> Exception | None:
+        """Report the skipped records, and return the first error of any other record."""
         failures = []
         for index, result in results.items():
             error = result.error
-            if error is None or isinstance(error, NotSent):
+            if error is None:
                 continue
             if self._on_refusal is not None and result.is_skipped:
                 self.skipped += 1
                 self._on_refusal(f"{self._name_of(records[index])} is skipped: {error}")
             else:
                 failures.append((index, error))
-        if failures:
-            index, error = failures[0]
-            message = f"{self._name_of(records[index])}: {error}"
-            if is_invalid(error) and self._on_refusal is not None:
-                raise InvalidRequest(
-                    f"{message}. {self._topic} has refused more than {SKIPPED_MAX:,} records. "
-                    "Check the topic, or continue to skip more."
-                ) from error
-            if is_invalid(error):
-                may_fit = self._is_uncompressed and is_too_large(error)
-                raise RecordRefused(message + ". It may fit with compression" * may_fit) from error
-            if isinstance(error, BrokerRefused) and not self.acknowledged and not index:
-                raise error
-            kinds = (kind for kind in (Indeterminate, Unavailable) if isinstance(error, kind))
-            raise next(kinds, InvalidRequest)(message) from error
+        if not failures:
+            return None
+        index, cause = min(failures, key=lambda failure: isinstance(failure[1], NotSent))
+        if isinstance(cause, BrokerRefused) and not (
+            is_invalid(cause) or self.acknowledged or index
+        ):
+            return cause
+        explained = self._explained(f"{self._name_of(records[index])}: {cause}", cause)
+        explained.__cause__ = cause
+        return explained
+
+    def _explained(self, message: str, error: ProduceError) -> TidingsError:
+        if is_invalid(error) and self._on_refusal is not None:
+            return InvalidRequest(
+                f"{message}. {self._topic} has refused more than {SKIPPED_MAX:,} records. "
+                "Check the topic, or continue to skip more."
+            )
+        if is_invalid(error):
+            may_fit = self._is_uncompressed and is_too_large(error)
+            return RecordRefused(message + ". It may fit with compression" * may_fit)
+        kinds = (kind for kind in (Indeterminate, Unavailable) if isinstance(error, kind))
+        return next(kinds, InvalidRequest)(message)
 
     def _outcome_of(self, failure: SendOutcome) -> str:
         if isinstance(failure.error, Indeterminate):
@@ -373,7 +465,7 @@ def _checked(start: Position | None, partitioning: str) -> ResumePoint:
     """Return the point to start at, after checking that it means the same for this partitioning."""
     if not isinstance(start, ResumePoint):
         return ResumePoint(partitioning=partitioning)
-    if start.ahead and start.partitioning != partitioning:
+    if start.is_by_partition and start.partitioning != partitioning:
         raise InvalidRequest(
             "--resume-at holds only for the partitioner and the number of partitions of the failed "
             f"load: {start.partitioning}, and not {partitioning}."

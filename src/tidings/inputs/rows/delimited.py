@@ -41,7 +41,8 @@ def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
     """
     if options.delimiter is None:  # A chosen one may be a control character.
         file.seek(0)
-        next(read_line_runs(file, options.encoding, SAMPLE_BYTES, requires_text=True), None)
+        runs = read_line_runs(file, options.encoding, SAMPLE_BYTES, requires_text=True)
+        next((lines for _, lines in runs if lines), None)
     table, columns = _profiled(file, options)
     notes = list(table.notes)
     converters = _converters(columns, table.dialect.delimiter, options, notes)

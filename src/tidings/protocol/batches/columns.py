@@ -212,14 +212,19 @@ def sizes_of(
     ]
 
 
-def cut(indexes: list[int], sizes: list[int], bytes_max: int, count_max: int) -> list[list[int]]:
-    """Split the indexes of records into runs within both limits. A larger record is alone."""
+def cut(
+    indexes: list[int], sizes: list[int], bytes_max: int, count_max: int
+) -> list[tuple[list[int], int]]:
+    """Split the indexes of records into runs within both limits, and return each with its size.
+
+    A record above `bytes_max` is alone.
+    """
     runs, start, total = [], 0, 0
     for position in range(len(indexes)):
         index = indexes[position]
         size = sizes[index]
         if position > start and (total + size > bytes_max or position - start == count_max):
-            runs.append(indexes[start:position])
+            runs.append((indexes[start:position], total))
             start, total = position, 0
         total += size
-    return [*runs, indexes[start:]] if indexes else []
+    return [*runs, (indexes[start:], total)] if indexes else []

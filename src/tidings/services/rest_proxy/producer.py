@@ -85,8 +85,10 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
                 for schema in (key_schema, value_schema)
             )
             records = await _in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
-            producer = Producer(cluster, topic, leaders, Compression.NONE)
-            results = await producer.send(records, partitions, skipped_max=len(partitions))
+            producer = Producer(
+                cluster, topic, leaders, Compression.NONE, skipped_max=len(partitions)
+            )
+            results = await producer.send(records, partitions)
         offsets = await _in_thread(_results, results, len(partitions))
         await _in_thread(_clear, body.records, records.keys, records.values)
         return json_response(
