@@ -195,7 +195,7 @@ def _client(*store_options: str, from_start: bool = False) -> Iterator[Client]:
         for _ in range(CONNECTIONS):
             connection = socket.create_connection(("127.0.0.1", port), WAIT_TIMEOUT_S)
             streams.append(stack.enter_context(stack.enter_context(connection).makefile("rwb")))
-        topic = {"name": TOPIC, "num_partitions": PARTITIONS + 2, "replication_factor": 1}
+        topic = {"name": TOPIC, "num_partitions": PARTITIONS + 4, "replication_factor": 1}
         values = {"topics": [{**topic, "assignments": [], "configs": []}], "timeout": 600_000}
         request = Request(0, "create_topics", 7, values)
         (created,) = _send_burst(broker.process.pid, streams, [request])

@@ -139,6 +139,42 @@ def fetches(count: int) -> Workload:
     return lambda topic_id: (requests(number, topic_id) for number in itertools.count())
 
 
+def jobs(worker_count: int, job_count: int) -> Workload:
+    """Members of a share group, each of which accepts its last job and takes the next one."""
+    group, index = {"group_id": f"workers-{worker_count}"}, PARTITIONS + 2 + (worker_count > 1)
+
+    def bursts(topic_id: UUID) -> Bursts:
+        config = {"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}
+        resource = {"resource_type": 32, "resource_name": group["group_id"], "configs": [config]}
+        record = RecordFields(SystemClock().now_ms(), None, bytes(100), ())
+        data = [{"index": index, "records": encode_batch([record], Compression.NONE)}]
+        topics = [{"name": TOPIC, "partition_data": data}]
+        produce = {"acks": -1, "timeout": 600_000, "topic_data": topics}
+        yield [
+            Request(0, "incremental_alter_configs", 1, {"resources": [resource]}),
+            *(Request(job % CONNECTIONS, "produce", 9, produce) for job in range(job_count)),
+        ]
+        accepted: list[list[Mapping[str, Any]]] = [[]] * worker_count
+        for epoch in itertools.count():
+            responses = yield [
+                request(worker, epoch, topic_id, spans) for worker, spans in enumerate(accepted)
+            ]
+            taken = (one.responses[0].partitions[0].acquired_records[0] for one in responses)
+            spans = ({"first_offset": one.first_offset, "last_offset": one.last_offset} for one in taken)
+            accepted = [[{**span, "acknowledge_types": [1]}] for span in spans]
+
+    def request(
+        worker: int, epoch: int, topic_id: UUID, accepted: Sequence[Mapping[str, Any]]
+    ) -> Request:
+        partitions = [{"partition_index": index, "acknowledgement_batches": accepted}]
+        member = {**group, "member_id": f"worker-{worker}", "share_session_epoch": epoch}
+        limits = {"max_wait": 600_000, "min_bytes": 1, "max_records": 1, "batch_size": 1}
+        topics = [{"topic_id": topic_id, "partitions": partitions}]
+        return Request(worker, "share_fetch", 1, {**member, **limits, "topics": topics})
+
+    return bursts
+
+
 WORKLOADS: dict[str, tuple[Workload, int]] = {
     "one Produce": (produces(1, 1), 200),
     "Produce, 50 connections at once": (produces(CONNECTIONS, 1), 60),
@@ -151,6 +187,8 @@ WORKLOADS: dict[str, tuple[Workload, int]] = {
     "Heartbeat": (classic_heartbeats, 500),
     "ConsumerGroupHeartbeat": (consumer_heartbeats, 500),
     "the average request of a transaction": (transactions, 600),
+    "one ShareFetch of one job": (jobs(1, 400), 200),
+    "ShareFetch of one job, 50 connections at once": (jobs(CONNECTIONS, 1200), 12),
 }
 """Each workload and the number of bursts to count, after a warm-up of the same length.
 
