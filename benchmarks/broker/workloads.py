@@ -160,7 +160,9 @@ def jobs(worker_count: int, job_count: int) -> Workload:
                 request(worker, epoch, topic_id, spans) for worker, spans in enumerate(accepted)
             ]
             taken = (one.responses[0].partitions[0].acquired_records[0] for one in responses)
-            spans = ({"first_offset": one.first_offset, "last_offset": one.last_offset} for one in taken)
+            spans = (
+                {"first_offset": one.first_offset, "last_offset": one.last_offset} for one in taken
+            )
             accepted = [[{**span, "acknowledge_types": [1]}] for span in spans]
 
     def request(

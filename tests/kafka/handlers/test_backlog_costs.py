@@ -15,6 +15,8 @@ from tests.support.virtual_time import on_virtual_time
 from tidings.embedded.lifetime import Lifetime
 from tidings.embedded.reader import FETCH_BYTES_MAX, Reading
 from tidings.embedded.topic_source import LogSource
+from tidings.engine.calls.base import cursors_of
+from tidings.engine.read.cursor import Position
 from tidings.engine.settings import KIB, MIB
 from tidings.kafka.groups.share_partitions import SharePartitions
 from tidings.kafka.handlers import fetch as fetch_module
@@ -101,6 +103,22 @@ async def test_groups_at_different_positions_do_not_walk_for_evicted_runs(store,
                     positions = {n: min(start, end) for n, end in backlog.ends.items()}
                     tasks.create_task(consumer(broker, backlog, start=positions, max_bytes=8 * KIB))
         assert walks.runs.wasted_count < added.call_count / 2
+
+
+@pytest.mark.parametrize(("count", "waits"), [(100, True), (10, False)])
+@on_virtual_time
+async def test_long_pass_over_a_remote_backlog_lets_the_queued_reads_go_first(count, waits):
+    async with written("remote", Shape(100, 4000, 20)) as (broker, _, _):
+        log = broker.log
+        await asyncio.sleep(10)
+        names = [TopicPartition(TOPIC, number) for number in range(count)]
+        for name in names:
+            await log.append(name, batch_of([SampleRecord(backlogs.FIRST_MS, None, b"new")]))
+            await log.fetch(name, 0, 1, joins=True)
+        async with asyncio.TaskGroup() as tasks:
+            reads = [tasks.create_task(log._reader._bytes.take_turn()) for _ in range(200)]
+            await cursors_of(log).align(Position(name, 0, MIB) for name in names)
+            assert all(read.done() for read in reads) == waits
 
 
 @pytest.mark.extended

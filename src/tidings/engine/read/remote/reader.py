@@ -164,3 +164,7 @@ class RemoteReader(Reader):
                     await pace.add(1, per_turn=STREAMS_PER_TURN)
         for streams in by_topic.values():
             set_horizon(streams, self.blob_cache, self._bytes.window_blocks)
+        if sum(map(len, by_topic.values())) > STREAMS_PER_TURN:
+            # The reads that only wait for the CPU go first. Otherwise long passes would take most
+            # of the time, and each would find only a few results.
+            await self._bytes.take_turn()
