@@ -40,10 +40,7 @@ def produce(state: State, producer_id: int, now_ms: int, *, bumps_epoch: bool = 
 
 
 @pytest.mark.parametrize("seed", range(10))
-@pytest.mark.parametrize("is_compiled", [True, False])
-def test_checkpoint_has_every_change_to_a_producer(state, seed, is_compiled) -> None:
-    if not is_compiled:
-        state.fold_usual = None
+def test_checkpoint_has_every_change_to_a_producer(state, seed) -> None:
     rng, preparation, counts = Random(seed), iter(()), []
     for now_ms in range(0, 4_000_000, 10_000):
         if rng.random() < 0.15:

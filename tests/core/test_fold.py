@@ -79,8 +79,6 @@ class FoldMachine(RuleBasedStateMachine):
         super().__init__()
         self.naive = NaiveLog()
         self.replicas = [State()]
-        # The first replica uses the pure Python fold.
-        self.replicas[0].fold_usual = None
         # Stands in for the blob store.
         self.pages: dict[int, Page] = {}
         # Incremental checkpoints started at the previous page boundary, and their expected bytes.

@@ -1,4 +1,4 @@
-"""Boundary values for the fields of each operation."""
+"""Boundary values for the fields of each operation. `test_appends.py` has those of appends."""
 
 import pytest
 
@@ -6,7 +6,6 @@ from tests.support.core.builders import A, B, create
 from tidings.core.entry import (
     AllocateProducerId,
     AlterTopic,
-    Append,
     BlobRange,
     CommitOffsets,
     CompactRecords,
@@ -22,10 +21,8 @@ from tidings.core.entry import (
     ForgetCheckpoints,
     ForgetPages,
     InBlob,
-    Inline,
     MarkPagesDurable,
     Operation,
-    ProducerStamp,
     RegisterProducer,
     ReleaseSections,
     ReserveBlobs,
@@ -34,12 +31,6 @@ from tidings.core.entry import (
 )
 from tidings.core.limits import TOPIC_PARTITIONS_MAX, is_within_limits
 from tidings.types import Offset, Slot
-
-INLINE = Inline(b"")
-
-
-def idempotent_append(producer_id: int, epoch: int, base_sequence: int) -> Append:
-    return Append(A, 1, INLINE, ProducerStamp(producer_id, epoch, base_sequence))
 
 
 def compaction(start: int, end: int, highest_ms: int = -1) -> CompactRecords:
@@ -54,20 +45,12 @@ def commit(*offsets: int) -> CommitOffsets:
 @pytest.mark.parametrize(
     "operation",
     [
-        Append(A, 1, INLINE),
-        Append(A, 2**31 - 1, INLINE),
-        Append(A, 1, InBlob("", 0, 0)),
-        idempotent_append(0, 0, 0),
-        idempotent_append(2**63 - 1, 2**15 - 1, 2**31 - 1),
         commit(),
         commit(0, 2**63 - 1),
         CommitOffsets("g", [(B, Offset(-(2**63)))], version=0),
         create("a", 1),
         create("a", TOPIC_PARTITIONS_MAX),
         MarkPagesDurable(0),
-        Append(A, 1, INLINE, max_timestamp_ms=-1),
-        Append(A, 1, INLINE, max_timestamp_ms=2**63 - 1),
-        Append(A, 1, InBlob("", 2**63 - 1, 2**31 - 1)),
         CommitOffsets("g", [(A, Offset(1))], details=[(-1, "")]),
         CommitOffsets("g", [(A, Offset(1))], details=[(2**31 - 1, "text")]),
         CreatePartitions("a", TOPIC_PARTITIONS_MAX),
@@ -102,17 +85,6 @@ def test_operation_within_its_limits_is_accepted(operation: Operation) -> None:
 @pytest.mark.parametrize(
     "operation",
     [
-        Append(A, 0, INLINE),
-        Append(A, -1, INLINE),
-        Append(A, 2**31, INLINE),
-        Append(A, 1, InBlob("", -1, 0)),
-        Append(A, 1, InBlob("", 0, -1)),
-        idempotent_append(-1, 0, 0),
-        idempotent_append(2**63, 0, 0),
-        idempotent_append(0, -1, 0),
-        idempotent_append(0, 2**15, 0),
-        idempotent_append(0, 0, -1),
-        idempotent_append(0, 0, 2**31),
         commit(0, -1),
         CommitOffsets("g", [(B, Offset(-(2**63) - 1))], version=0),
         commit(2**63, 0),
@@ -120,9 +92,6 @@ def test_operation_within_its_limits_is_accepted(operation: Operation) -> None:
         create("a", 0),
         create("a", TOPIC_PARTITIONS_MAX + 1),
         MarkPagesDurable(-1),
-        Append(A, 1, INLINE, max_timestamp_ms=-2),
-        Append(A, 1, INLINE, max_timestamp_ms=2**63),
-        Append(A, 1, InBlob("", 0, 2**31)),
         CreateTopic("a", 1, bytes(15)),
         CommitOffsets("g", [(A, Offset(1))], details=[(-1, ""), (-1, "")]),
         CommitOffsets("g", [(A, Offset(1))], details=[(-2, "")]),

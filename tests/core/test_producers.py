@@ -6,6 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.forms import interpreted
+from tidings.core import producers as producers_module
 from tidings.core.entry import ProducerStamp
 from tidings.core.producers import (
     COHORT_SIZE,
@@ -216,7 +218,8 @@ def test_expiration_examines_only_the_cohorts_of_idle_producers():
             return super().__getitem__(key)
 
     known = CountedLookups({ms: Producer(0, ms, []) for ms in range(20 * COHORT_SIZE)})
-    producers = Producers(known)
+    # The compiled form takes no subclass of dict.
+    producers = interpreted(producers_module).Producers(known)
     known.count = 0
     producers.forget(10)
     assert len(known) == 20 * COHORT_SIZE - 10

@@ -1,7 +1,5 @@
 """Rewriting partly dead pages to reclaim space (invariants T2 and E3)."""
 
-from copy import deepcopy
-
 import pytest
 from msgspec.structs import replace
 
@@ -149,19 +147,22 @@ def test_sections_of_a_deleted_topic_are_kept_until_released() -> None:
     assert partitions_of(unreleased_sections(state, page)) == [B]
 
 
-def test_topics_with_the_same_name_have_separate_sections() -> None:
+@pytest.mark.parametrize(
+    ("release", "expected"),
+    [
+        (ReleaseSections(A, b"", 0, Offset(0), Offset(3), [0]), ([B], [A])),
+        (ReleaseSections(A, b"", 1, Offset(0), Offset(1), [1]), ([A, B], [])),
+    ],
+)
+def test_topics_with_the_same_name_have_separate_sections(release, expected) -> None:
     state, first = durable_page()
     fold(state, DeleteTopic("a"), create("a"), batch(A))
     fold_until(state, 20)
     second = move_to_segment(state.unwritten[1])
     fold(state, MarkPagesDurable(1), DeleteTopic("a"))
-    release_first = ReleaseSections(A, b"", 0, Offset(0), Offset(3), [0])
-    release_second = ReleaseSections(A, b"", 1, Offset(0), Offset(1), [1])
-    for operation, expected in ((release_second, ([A, B], [])), (release_first, ([B], [A]))):
-        other = deepcopy(state)
-        assert fold(other, operation) == [Done()]
-        assert partitions_of(unreleased_sections(other, first)) == expected[0]
-        assert partitions_of(unreleased_sections(other, second)) == expected[1]
+    assert fold(state, release) == [Done()]
+    assert partitions_of(unreleased_sections(state, first)) == expected[0]
+    assert partitions_of(unreleased_sections(state, second)) == expected[1]
 
 
 def test_rewrite_copies_only_mostly_dead_blobs() -> None:

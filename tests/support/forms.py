@@ -20,7 +20,7 @@ SOURCES = {
     if path.stem != "memory"
 }
 
-_IMPORTED_BY_OTHERS = ("output", "walk", "produce_response")
+_IMPORTED_BY_OTHERS = ("output", "walk", "produce_response", "producers", "partition")
 
 needs_compiled = pytest.mark.skipif(not IS_COMPILED, reason="Tidings is not compiled")
 

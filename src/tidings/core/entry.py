@@ -541,6 +541,11 @@ def _extra_size(operation: Operation) -> int:
             return _claim_size(transaction) + _names_size(partitions) + names
         case CommitOffsets():
             return _commit_size(operation)
+        case SaveDocuments(documents, versions):
+            size = RANGE_BYTES * (len(documents) + len(versions))
+            for content in documents.values():
+                size += len(content or b"")
+            return size + _text_size("".join([*documents, *versions]))
         case SaveGroup(group, _, document):
             return _text_size(group) + len(document)
         case CreateTopic(topic, configs=configs) | AlterTopic(topic, configs):
@@ -576,11 +581,6 @@ def _extra_size(operation: Operation) -> int:
             return _text_size(name)
         case ForgetTransactionalIds(producers):
             return sum(RANGE_BYTES + _text_size(name) for name, _, _ in producers)
-        case SaveDocuments(documents, versions):
-            contents = sum(len(content or b"") for content in documents.values())
-            return contents + sum(
-                RANGE_BYTES + _text_size(name) for name in [*documents, *versions]
-            )
         case DeleteOffsets(group, partitions, _, topic_ids):
             return _text_size(group) + _names_size(partitions) + _ids_size(topic_ids)
         case (

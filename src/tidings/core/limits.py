@@ -6,7 +6,6 @@ operations outside these limits, identically on every node. Values within the li
 """
 
 from tidings.core.entry import (
-    ANY_OFFSET,
     ANY_VERSION,
     AddToTransaction,
     AllocateProducerId,
@@ -89,15 +88,21 @@ This bounds how long an origin must be remembered, whatever last slot it claims.
 
 
 def is_within_limits(operation: Operation) -> bool:
-    """Whether an operation is valid, without regard to the state."""
+    """Whether an operation is valid, without regard to the state.
+
+    `core.fold.appends` checks the limits of an append, while it reads its fields.
+    """
     match operation:
-        case Append():
-            return is_append_within_limits(operation)
         case AddToTransaction() | EndTransaction():
             # Frequent, and each case that is tried takes time.
             return True
         case CommitOffsets():
             return _is_commit_within_limits(operation)
+        case SaveDocuments(documents):
+            return all(
+                0 < len(name) <= DOCUMENT_NAME_MAX and len(content or b"") <= DOCUMENT_BYTES_MAX
+                for name, content in documents.items()
+            )
         case SaveGroup(_, version):
             return version <= GROUP_VERSION_MAX
         case CreateTopic(topic, partition_count, topic_id):
@@ -121,11 +126,6 @@ def is_within_limits(operation: Operation) -> bool:
             )
         case RegisterProducer(transactional_id, timeout_ms):
             return transactional_id != "" and 0 < timeout_ms <= TIMESTAMP_MS_MAX
-        case SaveDocuments(documents):
-            return all(
-                0 < len(name) <= DOCUMENT_NAME_MAX and len(content or b"") <= DOCUMENT_BYTES_MAX
-                for name, content in documents.items()
-            )
         case ReleaseSections(pages=pages, sizes=sizes):
             return len(sizes) in (0, len(pages)) and all(0 <= size <= BYTES_MAX for size in sizes)
         case RewritePage(page, _, blob, document_position, stored_bytes):
@@ -144,7 +144,8 @@ def is_within_limits(operation: Operation) -> bool:
         case ExpireProducers(idle_ms):
             return idle_ms > 0
         case (
-            DeleteTopic()
+            Append()
+            | DeleteTopic()
             | AlterTopic()
             | AllocateProducerId()
             | ForgetPages()
@@ -155,25 +156,6 @@ def is_within_limits(operation: Operation) -> bool:
             | ForgetTransactionalIds()
         ):  # pragma: no branch: the last kinds of operation
             return True
-
-
-def is_append_within_limits(append: Append) -> bool:
-    """Whether an append is valid, without regard to the state."""
-    payload, producer = append.payload, append.producer
-    return (
-        1 <= append.record_count <= RECORD_COUNT_MAX
-        and (type(payload) is Inline or _is_place(payload))
-        and -1 <= append.max_timestamp_ms <= TIMESTAMP_MS_MAX
-        and (append.expected_offset == ANY_OFFSET or 0 <= append.expected_offset <= OFFSET_MAX)
-        and (
-            producer is None
-            or (
-                0 <= producer.producer_id <= PRODUCER_ID_MAX
-                and 0 <= producer.epoch <= PRODUCER_EPOCH_MAX
-                and 0 <= producer.base_sequence <= SEQUENCE_MAX
-            )
-        )
-    )
 
 
 def _lowest_offset(version: int) -> int:
@@ -203,17 +185,16 @@ def _is_version(version: int) -> bool:
     return ANY_VERSION <= version <= GROUP_VERSION_MAX
 
 
-def _is_place(payload: Inline | InBlob) -> bool:
-    return isinstance(payload, Inline) or (
-        payload.position >= 0 and 0 <= payload.size_bytes <= BATCH_BYTES_MAX
-    )
+def is_place(payload: InBlob) -> bool:
+    """Whether a blob can have this range."""
+    return payload.position >= 0 and 0 <= payload.size_bytes <= BATCH_BYTES_MAX
 
 
 def _is_document(blob: Inline | InBlob, position: int) -> bool:
     """Whether a document can start at this position in a blob, after the record bytes."""
     return (
         isinstance(blob, InBlob)
-        and _is_place(blob)
+        and is_place(blob)
         and blob.position == 0
         and 0 <= position < blob.size_bytes
     )

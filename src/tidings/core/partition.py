@@ -32,7 +32,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any
 
-from tidings.core.entry import InBlob
+from tidings.core.entry import NO_CHECKSUM, InBlob
 from tidings.core.extents import Extent, end_of
 from tidings.core.isolation import Isolation
 from tidings.core.pages import (
@@ -47,10 +47,17 @@ from tidings.core.pages import (
     push_section,
 )
 from tidings.core.producers import Producers
-from tidings.types import Offset
+from tidings.crc import crc32c
+from tidings.types import Offset, Slot
 
 START = Offset(0)
 """The first offset of every partition."""
+
+
+def in_entry(slot: Slot, submission: int, position: int, data: bytes, history: str) -> InEntry:
+    """Return the location of inline bytes. They get a checksum if the state has a `history`."""
+    checksum = crc32c(data) if history else NO_CHECKSUM
+    return InEntry(slot, submission, position, len(data), checksum)
 
 
 class Partition:
@@ -118,7 +125,7 @@ class Partition:
 
     @property
     def _end_in_memory(self) -> int:
-        return self.entries[-1].last_offset + 1 if self.entries else self.end_offset
+        return _end_of(self.entries) if self.entries else self.end_offset
 
     @property
     def sealed_offset(self) -> Offset:
@@ -159,7 +166,7 @@ class Partition:
     ) -> Offset:
         """Assign the next offsets to a batch, and return its base offset."""
         base, entries = self.end_offset, self.entries
-        assert not entries or entries[-1].last_offset + 1 == base, f"P2: {base} leaves a gap"
+        assert not entries or _end_of(entries) == base, f"P2: {base} leaves a gap"
         if timestamp_ms < 0:
             timestamp_ms = appended_ms
         if timestamp_ms > self.highest_ms:  # noqa: PLR1730 -- `max` takes much longer
@@ -184,7 +191,7 @@ class Partition:
 
     def compact(self, extents: tuple[Extent, ...]) -> int:
         """Replace the extents, and return the number of index entries that this frees."""
-        assert end_of(extents) <= self.stable_offset, f"P5: {extents[-1]} is beyond what is decided"
+        assert end_of(extents) <= self.stable_offset, f"P5: {extents} go beyond what is decided"
         self.encoded = None
         self.extents = extents
         self.start_bytes = max(self.start_bytes, extents[0].end_bytes - extents[0].size_bytes)
@@ -198,8 +205,8 @@ class Partition:
         return dead
 
     def _add(self, entry: IndexEntry) -> None:
-        assert not self.entries or self.entries[-1].last_offset + 1 == entry.base_offset, (
-            f"P2: {entry} does not follow {self.entries[-1]}"
+        assert not self.entries or _end_of(self.entries) == entry.base_offset, (
+            f"P2: {entry} does not follow offset {_end_of(self.entries)}"
         )
         self.entries.append(entry)
 
@@ -232,7 +239,7 @@ class Partition:
             self.durable_offset = section.entries[0].base_offset
         for entry in needed:
             self._add(entry)
-        self._sealed.append((page, Offset(section.entries[-1].last_offset + 1)))
+        self._sealed.append((page, _end_of(section.entries)))
         return len(self.entries) - before
 
     def mark_durable(self, page: int, entries: Sequence[IndexEntry] = ()) -> None:
@@ -247,7 +254,7 @@ class Partition:
             assert self.entries[start].base_offset == entries[0].base_offset, (
                 "T1: other batches are moved"
             )
-            assert self.entries[end - 1].last_offset == entries[-1].last_offset, (
+            assert self.entries[end - 1].last_offset + 1 == _end_of(entries), (
                 "T1: other batches are moved"
             )
             self.entries[start:end] = entries
@@ -267,6 +274,11 @@ class Partition:
         """Return the entries in memory, starting with the first match."""
         position = bisect_left(self.entries, 1, key=reaches)
         return self.entries[position : position + count_max]
+
+
+def _end_of(entries: Sequence[IndexEntry]) -> Offset:
+    end: Any = entries[len(entries) - 1].last_offset + 1  # Compiled code has no negative indexes.
+    return end  # type: ignore[no-any-return] # see `Partition.append`
 
 
 def _from(entries: Sequence[IndexEntry], offset: Offset) -> Sequence[IndexEntry]:

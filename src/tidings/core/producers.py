@@ -26,6 +26,9 @@ REMEMBERED_BATCHES = 5
 
 SEQUENCE_MODULUS = 2**31
 
+_REMEMBERED_BATCHES, _SEQUENCE_MODULUS = REMEMBERED_BATCHES, SEQUENCE_MODULUS
+"""The compiled module keeps these as C integers."""
+
 COHORT_SIZE = 1024
 """The maximum number of producers that are examined or encoded because of one of them."""
 
@@ -96,7 +99,7 @@ class Producers:
             return SequenceVerdict.OUT_OF_ORDER if is_new and sequence else None
         recent = producer.recent
         if stamp.epoch == producer.epoch and recent:
-            newest = recent[-1].last_sequence
+            newest = recent[len(recent) - 1].last_sequence
             # Sequences wrap around. Until the remembered ones have wrapped, a higher sequence
             # cannot be a duplicate.
             if sequence == newest + 1 and recent[0].base_sequence <= newest:
@@ -114,25 +117,26 @@ class Producers:
         for batch in producer.recent:
             if (batch.base_sequence, batch.last_sequence) == (stamp.base_sequence, last_sequence):
                 return batch
-        expected = _advance(producer.recent[-1].last_sequence, 1)
+        expected = _advance(producer.recent[len(producer.recent) - 1].last_sequence, 1)
         return None if stamp.base_sequence == expected else SequenceVerdict.OUT_OF_ORDER
 
     def record(
         self, stamp: ProducerStamp, record_count: int, base_offset: Offset, placed_ms: int
     ) -> None:
         """Remember a batch that passed `check` and was appended."""
-        producer = self.known.get(stamp.producer_id)
+        producer_id = stamp.producer_id
+        producer = self.known.get(producer_id)
         if producer is None or producer.epoch != stamp.epoch:
             assert producer is None or producer.epoch < stamp.epoch, f"R3: {producer} {stamp}"
-            producer = self._begin_epoch(stamp.producer_id, stamp.epoch, placed_ms)
+            producer = self._begin_epoch(producer_id, stamp.epoch, placed_ms)
         sequence, recent = stamp.base_sequence, producer.recent
         last_sequence = sequence + record_count - 1
-        if last_sequence >= SEQUENCE_MODULUS:
-            last_sequence %= SEQUENCE_MODULUS
-        if len(recent) >= REMEMBERED_BATCHES:
+        if last_sequence >= _SEQUENCE_MODULUS:
+            last_sequence %= _SEQUENCE_MODULUS
+        if len(recent) >= _REMEMBERED_BATCHES:
             del recent[0]
         recent.append(PlacedBatch(sequence, last_sequence, base_offset))
-        self.cohort_of[stamp.producer_id].encoded = None
+        self.cohort_of[producer_id].encoded = None
         if placed_ms > producer.placed_ms:  # noqa: PLR1730 -- as in `Partition.append`
             producer.placed_ms = placed_ms
 
@@ -151,9 +155,10 @@ class Producers:
         """Update a producer's cohort. A new producer joins the newest one."""
         cohort = self.cohort_of.get(producer_id)
         if cohort is None:
-            if not self.cohorts or len(self.cohorts[-1].producer_ids) >= COHORT_SIZE:
-                self.cohorts.append(Cohort(placed_ms, []))
-            cohort = self.cohort_of[producer_id] = self.cohorts[-1]
+            if (cohort := _last_with_room(self.cohorts, 1)) is None:
+                cohort = Cohort(placed_ms, [])
+                self.cohorts.append(cohort)
+            self.cohort_of[producer_id] = cohort
             cohort.producer_ids.append(producer_id)
         # This publisher's clock may be behind.
         cohort.since_ms = min(cohort.since_ms, placed_ms)
@@ -175,8 +180,8 @@ class Producers:
                 self._forget_in(cohort, before_ms, kept)
             if not cohort.producer_ids:
                 continue
-            if left and len(left[-1].producer_ids) + len(cohort.producer_ids) <= COHORT_SIZE:
-                self._merge(cohort, into=left[-1])
+            if (last := _last_with_room(left, len(cohort.producer_ids))) is not None:
+                self._merge(cohort, into=last)
             else:
                 left.append(cohort)
         self.cohorts = left
@@ -199,6 +204,12 @@ class Producers:
         into.since_ms = min(into.since_ms, cohort.since_ms)
         into.encoded = None
         cohort.producer_ids = []
+
+
+def _last_with_room(cohorts: list[Cohort], count: int) -> Cohort | None:
+    """Return the last cohort, if it can take so many more producers."""
+    last = cohorts[len(cohorts) - 1] if cohorts else None
+    return last if last is not None and len(last.producer_ids) + count <= COHORT_SIZE else None
 
 
 def is_later(sequence: int, other: int) -> bool:

@@ -31,8 +31,6 @@ The in-memory part of the index may differ between nodes: `prune` drops entries 
 at any time, without changing any result.
 """
 
-from itertools import islice
-
 from tidings.core.blob_names import extend_history
 from tidings.core.blob_numbers import data_blob
 from tidings.core.entry import (
@@ -67,7 +65,7 @@ from tidings.core.entry import (
     SaveGroup,
     Submission,
 )
-from tidings.core.fold.appends import append, expire_producers, refusal_of_batches
+from tidings.core.fold.appends import append_consecutive, expire_producers, refusal_of_batches
 from tidings.core.fold.contents import INVALID, UNKNOWN, Contents, JournalPosition
 from tidings.core.fold.garbage import compact, release, rewrite
 from tidings.core.fold.pages import is_page_full, mark_durable, seal
@@ -101,6 +99,8 @@ _DOOMED = Refused(Reason.BLOB_DOOMED)
 class State(Contents):
     """The state after folding the slots below `next_slot`."""
 
+    __slots__ = ()
+
     def apply(self, slot: Slot, entry: Entry) -> list[Applied]:
         """Fold the entry of the next slot; return the results of its submissions."""
         assert slot == self.next_slot, f"F1: slot {slot} applied when {self.next_slot} is next"
@@ -126,20 +126,20 @@ class State(Contents):
     def _apply_submission(self, submission: Submission, slot: Slot, position: int) -> list[Result]:
         """Apply all operations of a submission; return the result of each."""
         results: list[Result] = []
-        operations = enumerate(submission.operations)
-        for number, operation in operations:
-            # Nearly all operations are appends, and a `match` takes longer than this.
+        operations = submission.operations
+        while (number := len(results)) < len(operations):
+            operation = operations[number]
             if type(operation) is Append:
-                results.append(append(self, operation, slot, position, number))
+                append_consecutive(self, operations, slot, position, results)
             elif (
                 type(operation) is SaveDocuments
                 and operation.batch_count
                 and self.level >= QUEUES_LEVEL
             ):
-                batches = submission.operations[number + 1 :][: max(operation.batch_count, 0)]
+                batches = operations[number + 1 : number + 1 + max(operation.batch_count, 0)]
                 results.append(result := self._save_with(operation, batches, slot))
                 if isinstance(result, Refused):
-                    results += [result for _ in islice(operations, len(batches))]
+                    results += [result] * len(batches)
             else:
                 place = slot, position, number
                 results.append(self._apply_operation(operation, place, self.now_ms))
@@ -199,6 +199,9 @@ class State(Contents):
                 | ForgetTransactionalIds()
             ):
                 return apply_to_transaction(self, operation, place, now_ms)
+            case SaveDocuments():
+                slot, _, _ = place
+                return INVALID if self.level < SHARED_LEVEL else self.shared.save(operation, slot)
             case SaveGroup():
                 return self.group_table.save(operation, may_amend=self.level >= AMENDED_LEVEL)
             case MarkPagesDurable():
@@ -211,9 +214,6 @@ class State(Contents):
                 return ProducerIdAllocated(self.new_producer_id())
             case ExpireProducers(idle_ms):
                 return expire_producers(self, now_ms - idle_ms)
-            case SaveDocuments():
-                slot, _, _ = place
-                return INVALID if self.level < SHARED_LEVEL else self.shared.save(operation, slot)
             case DeleteOffsets():
                 if not self.are_meant(operation.topic_ids):
                     return UNKNOWN
@@ -247,8 +247,8 @@ class State(Contents):
             case CompactRecords():
                 _, _, position = place
                 return compact(self, operation) if position == 0 else INVALID
-            case Append():  # pragma: no cover: see `_apply_submission`
-                return append(self, operation, *place)
+            case Append():  # pragma: no cover
+                raise AssertionError("`_apply_submission` applies the appends")
 
     def prune(self, index_entries_max: int) -> int:
         """Drop durable index entries that are unlikely to be read soon; return how many.

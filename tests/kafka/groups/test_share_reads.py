@@ -1,13 +1,13 @@
 """Members that take one record at a time, and get no others."""
 
 import asyncio
-import copy
 from random import Random
 from unittest import mock
 
 import pytest
 
 from tests.kafka.groups.test_sharing import ACCEPT, RELEASE, A, Member, append, with_share_group
+from tidings.core.partition import Partition
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.topics.compaction_keys import KeyedBatches
@@ -53,7 +53,9 @@ async def test_batch_is_read_again_from_a_replaced_state(broker):
     await append(broker, b"a", b"b")
     member, partitions = Member(broker), broker.log.state.partitions
     await member.acquire(**ONE)
-    partitions[A] = copy.copy(partitions[A])
+    former, partitions[A] = partitions[A], Partition()
+    for name in Partition.__slots__:
+        setattr(partitions[A], name, getattr(former, name))
     with mock.patch.object(broker.log._reader, "fetch", wraps=broker.log._reader.fetch) as fetch:
         assert await member.acquire(**ONE) == [(1, 1, 1)]
     fetch.assert_called_once()

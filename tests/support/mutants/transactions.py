@@ -13,7 +13,7 @@ _MUTANTS = [
     Mutant(
         "an append ignores its expected offset",
         "core/fold/appends.py",
-        "    if expected != ANY_OFFSET and",
+        "    if expected != _ANY_OFFSET and",
         "    if False and",
     ),
     Mutant(
@@ -127,8 +127,8 @@ _MUTANTS = [
     Mutant(
         "a recreated topic requires sequence 0 from every producer",
         "core/fold/appends.py",
-        "partition.end_offset == START and FENCED_LEVEL <= state.level < EXACT_LEVEL\n",
-        "partition.end_offset == START and FENCED_LEVEL <= state.level\n",
+        "end_offset == 0 and _FENCED_LEVEL <= self._level < _EXACT_LEVEL\n",
+        "end_offset == 0 and _FENCED_LEVEL <= self._level\n",
     ),
     Mutant(
         "a transaction cannot continue in a recreated topic",

@@ -8,8 +8,11 @@ that it gave up on, although one of them may have been stored.
 
 from collections.abc import Sequence
 
+from msgspec.structs import astuple
+
 from tidings.core.entry import (
     ANY_OFFSET,
+    ANY_TOPIC,
     Append,
     InBlob,
     Inline,
@@ -26,13 +29,22 @@ from tidings.core.levels import (
     STRICT_LEVEL,
     VERIFIED_LEVEL,
 )
-from tidings.core.limits import BYTES_MAX, OFFSET_MAX, is_append_within_limits
+from tidings.core.limits import (
+    BYTES_MAX,
+    OFFSET_MAX,
+    PRODUCER_EPOCH_MAX,
+    PRODUCER_ID_MAX,
+    RECORD_COUNT_MAX,
+    SEQUENCE_MAX,
+    TIMESTAMP_MS_MAX,
+    is_place,
+)
 from tidings.core.pages import InEntry
-from tidings.core.partition import START, Partition
+from tidings.core.partition import Partition, in_entry
 from tidings.core.producers import PlacedBatch, SequenceVerdict, is_later
 from tidings.core.results import Done, Placed, Reason, Refused, Result
 from tidings.core.transactions import Status
-from tidings.types import Slot
+from tidings.types import Slot, TopicPartition
 
 _CHANGED = Refused(Reason.CHANGED)
 
@@ -42,72 +54,171 @@ _REFUSALS = {
 }
 
 
-def append(
-    state: Contents, operation: Append, slot: Slot, submission: int, position: int
+_RECORD_COUNT_MAX, _EPOCH_MAX, _SEQUENCE_MAX = RECORD_COUNT_MAX, PRODUCER_EPOCH_MAX, SEQUENCE_MAX
+_TIMESTAMP_MS_MAX, _PRODUCER_ID_MAX = TIMESTAMP_MS_MAX, PRODUCER_ID_MAX
+_OFFSET_MAX, _BYTES_MAX, _ANY_OFFSET = OFFSET_MAX, BYTES_MAX, ANY_OFFSET
+_FENCED_LEVEL, _EXACT_LEVEL = FENCED_LEVEL, EXACT_LEVEL
+"""The compiled module keeps these as C integers."""
+
+
+def append_consecutive(
+    state: Contents, operations: list[Operation], slot: Slot, submission: int, results: list[Result]
+) -> None:
+    """Apply the next operations of a submission, up to the first that is not an append.
+
+    `results` has those of the earlier operations. It gains each batch's base offset, or the reason
+    for refusing the batch.
+    """
+    run = _Run.__new__(_Run)  # Compiled, this is no Python call.
+    run.begin(state, slot, submission)
+    for position in range(len(results), len(operations)):
+        operation = operations[position]
+        if type(operation) is not Append:
+            break
+        results.append(run.append(operation, position))
+    state.note_batches(run.names, run.size_bytes, run.inline_bytes)
+
+
+class _Run:
+    """Consecutive appends, which share their lookups in the state and are counted together."""
+
+    def begin(self, state: Contents, slot: Slot, submission: int) -> None:
+        self._state, self._slot, self._submission = state, slot, submission
+        self._level, self._now_ms, self._history = state.level, state.now_ms, state.history
+        self._partitions = state.partitions
+        # The topic of the previous batch as it was named, and the number of partitions it has.
+        self._topic: str | None = None
+        self._topic_id = ANY_TOPIC
+        self._partition_count = 0
+        # The partition of each appended batch, the size of all, and that of the inline ones.
+        self.names: list[TopicPartition] = []
+        self.size_bytes = self.inline_bytes = 0
+
+    def append(self, operation: Append, position: int) -> Result:
+        name, count, payload, producer, time_ms, topic_id, claim, expected = astuple(operation)
+        if not _is_within_limits(count, payload, producer, time_ms, expected):
+            return INVALID
+        if not self._has_partition(name, topic_id):
+            return UNKNOWN
+        where: InEntry | InBlob | None
+        if is_inline := type(payload) is Inline:
+            where = in_entry(self._slot, self._submission, position, payload.data, self._history)
+        else:
+            where = self._in_blob(payload)
+        if where is None:
+            return INVALID
+        partition = self._partitions.get(name)
+        if partition is None:
+            partition = self._partitions[name] = Partition()
+        end_offset, end_bytes = partition.end_offset, partition.end_bytes
+        record_count, size_bytes = count, where.size_bytes
+        if end_offset + record_count > _OFFSET_MAX or end_bytes + size_bytes > _BYTES_MAX:
+            return INVALID
+        if producer is not None:
+            is_new = end_offset == 0 and _FENCED_LEVEL <= self._level < _EXACT_LEVEL
+            found = partition.producers.check(producer, record_count, is_new)
+            if found is not None:
+                return _result_of(self._state, operation, partition, found)
+        if expected != _ANY_OFFSET and self._level >= SHARED_LEVEL and expected != end_offset:
+            return _CHANGED
+        if producer is not None:
+            if claim is not None:
+                if (refused := self._join(name, producer, claim, partition)) is not None:
+                    return refused
+            elif producer.producer_id in partition.isolation.open_since:
+                return Refused(Reason.NO_TRANSACTION)
+        base = partition.append(count, self._now_ms, where, time_ms)
+        if producer is not None:
+            partition.producers.record(producer, record_count, base, self._now_ms)
+            if claim is not None:
+                partition.isolation.append(producer.producer_id, base)
+        self.names.append(name)
+        self.size_bytes += size_bytes
+        if is_inline:
+            self.inline_bytes += size_bytes
+        return Placed(base)
+
+    def _has_partition(self, name: TopicPartition, topic_id: bytes) -> bool:
+        topic_name = name[0]
+        if topic_name != self._topic or topic_id != self._topic_id:
+            self._topic, self._topic_id, self._partition_count = topic_name, topic_id, 0
+            topic = self._state.topics.get(topic_name)
+            if topic is not None and (
+                topic_id == topic.topic_id or self._state.is_meant(topic_name, topic_id)
+            ):
+                self._partition_count = topic.partition_count
+        return 0 <= name[1] < self._partition_count
+
+    def _in_blob(self, payload: InBlob) -> InBlob | None:
+        """Return the location to store, or None if the submission may not name the blob."""
+        if self._state.page_format.has_segments and payload.name != self._state.current_blob:
+            return None
+        if self._level < VERIFIED_LEVEL:
+            return InBlob(payload.name, payload.position, payload.size_bytes)
+        return payload
+
+    def _join(
+        self,
+        name: TopicPartition,
+        producer: ProducerStamp,
+        claim: InTransaction,
+        partition: Partition,
+    ) -> Refused | None:
+        refused = join_transaction(self._state, claim, name, self._now_ms)
+        if refused is None and _is_too_early(self._state, producer, claim, partition):
+            return _REFUSALS[SequenceVerdict.OUT_OF_ORDER]
+        return refused
+
+
+def _is_within_limits(
+    record_count: int,
+    payload: Inline | InBlob,
+    producer: ProducerStamp | None,
+    max_timestamp_ms: int,
+    expected_offset: int,
+) -> bool:
+    """Whether an append with these fields is valid, without regard to the state."""
+    try:
+        count, time_ms, expected = record_count, max_timestamp_ms, expected_offset
+        producer_id = epoch = sequence = 0
+        if producer is not None:
+            producer_id, epoch, sequence = astuple(producer)
+    except OverflowError:
+        # Compiled, the variables are signed 64-bit integers. No limit is beyond their range.
+        return False
+    return (
+        1 <= count <= _RECORD_COUNT_MAX
+        and (isinstance(payload, Inline) or is_place(payload))
+        and -1 <= time_ms <= _TIMESTAMP_MS_MAX
+        and (expected == _ANY_OFFSET or 0 <= expected <= _OFFSET_MAX)
+        and 0 <= producer_id <= _PRODUCER_ID_MAX
+        and 0 <= epoch <= _EPOCH_MAX
+        and 0 <= sequence <= _SEQUENCE_MAX
+    )
+
+
+def _result_of(
+    state: Contents, operation: Append, partition: Partition, found: PlacedBatch | SequenceVerdict
 ) -> Result:
-    """Append a batch, and return its base offset or the reason for refusing it."""
-    if not is_append_within_limits(operation):
-        return INVALID
-    name, count = operation.partition, operation.record_count
-    topic = state.topics.get(name.topic)
-    if topic is None or not 0 <= name.partition < topic.partition_count:
-        return UNKNOWN
-    if operation.topic_id != topic.topic_id and not state.is_meant(name.topic, operation.topic_id):
-        return UNKNOWN
-    now_ms, payload = state.now_ms, operation.payload
-    where: InEntry | InBlob
-    if isinstance(payload, Inline):
-        where = state.in_entry(slot, submission, position, payload.data)
-    elif state.page_format.has_segments and payload.name != state.current_blob:
-        return INVALID
-    elif state.level < VERIFIED_LEVEL:
-        where = InBlob(payload.name, payload.position, payload.size_bytes)
-    else:
-        where = payload
-    partition = state.partitions.get(name)
-    if partition is None:
-        partition = state.partitions[name] = Partition()
-    if (
-        partition.end_offset + count > OFFSET_MAX
-        or partition.end_bytes + where.size_bytes > BYTES_MAX
-    ):
-        return INVALID
-    producer = operation.producer
-    if producer is not None:
-        is_new = partition.end_offset == START and FENCED_LEVEL <= state.level < EXACT_LEVEL
-        found = partition.producers.check(producer, count, is_new)
-        if found is not None:
-            if reuses_sequence(state, operation, partition):
-                return Refused(Reason.SEQUENCE_REUSED)
-            if isinstance(found, PlacedBatch):
-                return Placed(found.base_offset, duplicate=True)
-            return _REFUSALS[found]
-    expected = operation.expected_offset
-    if expected != ANY_OFFSET and state.level >= SHARED_LEVEL and expected != partition.end_offset:
-        return _CHANGED
-    if producer is not None:
-        if operation.transaction is not None:
-            refused = join_transaction(state, operation.transaction, name, now_ms)
-            if refused is not None:
-                return refused
-            if _is_too_early(state, producer, operation.transaction, partition):
-                return _REFUSALS[SequenceVerdict.OUT_OF_ORDER]
-        elif producer.producer_id in partition.isolation.open_since:
-            return Refused(Reason.NO_TRANSACTION)
-    base = partition.append(count, now_ms, where, operation.max_timestamp_ms)
-    if producer is not None:
-        partition.producers.record(producer, count, base, now_ms)
-        if operation.transaction is not None:
-            partition.isolation.append(producer.producer_id, base)
-    state.note_batch(name, where)
-    return Placed(base)
+    """Return the result of a batch that does not continue its producer's sequence."""
+    if reuses_sequence(state, operation, partition):
+        return Refused(Reason.SEQUENCE_REUSED)
+    if isinstance(found, PlacedBatch):
+        return Placed(found.base_offset, duplicate=True)
+    return _REFUSALS[found]
 
 
 def refusal_of_batches(state: Contents, batches: Sequence[Operation]) -> Refused | None:
-    """Return why one of these operations could be refused; None if `append` takes all of them."""
+    """Return why one of these operations could be refused; None if all will be appended."""
     record_count = size_bytes = 0
     for batch in batches:
-        if type(batch) is not Append or not is_append_within_limits(batch):
+        if type(batch) is not Append or not _is_within_limits(
+            batch.record_count,
+            batch.payload,
+            batch.producer,
+            batch.max_timestamp_ms,
+            batch.expected_offset,
+        ):
             return INVALID
         name, payload = batch.partition, batch.payload
         if not (state.has_partition(name) and state.is_meant(name.topic, batch.topic_id)):

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 
 from tidings.core.blob_numbers import BlobNumbers, number_of
 from tidings.core.collection import Collection
-from tidings.core.entry import ANY_TOPIC, NO_CHECKSUM, InBlob
+from tidings.core.entry import ANY_TOPIC
 from tidings.core.extents import Extent
 from tidings.core.groups import Group, Groups
 from tidings.core.idle_producers import IdleProducers
 from tidings.core.isolation import AbortedTransaction
 from tidings.core.levels import EXACT_LEVEL, FENCED_LEVEL, FIRST_LEVEL
-from tidings.core.pages import ENTRY_BYTES, IN_PLACE, InEntry, Page, PageFormat
+from tidings.core.pages import ENTRY_BYTES, IN_PLACE, Page, PageFormat
 from tidings.core.partition import START, Partition
 from tidings.core.results import Reason, Refused
 from tidings.core.segments import SegmentMove
@@ -18,7 +18,6 @@ from tidings.core.shared_documents import SharedDocuments
 from tidings.core.table import Snapshot
 from tidings.core.topics import Topics
 from tidings.core.transactions import TransactionalProducer, Transactions
-from tidings.crc import crc32c
 from tidings.types import Offset, Slot, TopicPartition
 
 PRODUCER_IDS_PER_MS = 1000
@@ -37,6 +36,43 @@ INVALID = Refused(Reason.INVALID)
 
 class Contents:
     """Everything that the fold has computed. Only the fold and checkpoints change it."""
+
+    # With more than 30 attributes in a dictionary, Python looks each one up the slow way.
+    __slots__ = (
+        "blob_numbers",
+        "collection",
+        "current_blob",
+        "durable_pages",
+        "durable_slot",
+        "ends_early",
+        "group_table",
+        "groups",
+        "history",
+        "idle_producers",
+        "index_size",
+        "level",
+        "next_producer_id",
+        "next_slot",
+        "now_ms",
+        "open_batches",
+        "open_blobs",
+        "open_inline_bytes",
+        "open_page",
+        "open_slot",
+        "open_stored_bytes",
+        "origins",
+        "page_format",
+        "partitions",
+        "prunable",
+        "segment_moves",
+        "shared",
+        "topic_ids",
+        "topic_table",
+        "topics",
+        "touched",
+        "transactions",
+        "unwritten",
+    )
 
     def __init__(
         self,
@@ -195,19 +231,17 @@ class Contents:
             partition = self.partitions[name] = Partition()
         return partition
 
-    def in_entry(self, slot: Slot, submission: int, position: int, data: bytes) -> InEntry:
-        """Return the location of inline bytes, with a checksum if they will move to a segment."""
-        checksum = crc32c(data) if self.history else NO_CHECKSUM
-        return InEntry(slot, submission, position, len(data), checksum)
-
-    def note_batch(self, name: TopicPartition, where: InEntry | InBlob) -> None:
-        """Count an appended batch toward the open page."""
-        self.touched[name] = None
-        self.index_size += 1
-        self.open_batches += 1
-        self.open_stored_bytes += where.size_bytes + ENTRY_BYTES
-        if type(where) is InEntry:
-            self.open_inline_bytes += where.size_bytes
+    def note_batches(
+        self, names: Sequence[TopicPartition], size_bytes: int, inline_bytes: int
+    ) -> None:
+        """Count appended batches toward the open page. `names` has the partition of each."""
+        touched, count = self.touched, len(names)
+        for name in names:
+            touched[name] = None
+        self.index_size += count
+        self.open_batches += count
+        self.open_stored_bytes += size_bytes + count * ENTRY_BYTES
+        self.open_inline_bytes += inline_bytes
 
     def follow_time(self) -> None:
         """Raise the next producer id to at least the value derived from the current time."""

@@ -10,6 +10,7 @@ from tidings.core.entry import (
 )
 from tidings.core.fold.contents import INVALID, UNKNOWN, Contents, JournalPosition
 from tidings.core.levels import EXACT_LEVEL, STRICT_LEVEL, TRANSACTIONS_LEVEL
+from tidings.core.partition import in_entry
 from tidings.core.results import Done, Reason, Refused, Result, TransactionEnded
 from tidings.core.transactions import ANY_GROUP, TransactionalProducer
 from tidings.types import TopicPartition
@@ -102,14 +103,15 @@ def _end_transaction(
     partitions = tuple(filter(state.has_partition, found.partitions))
     groups = tuple(found.groups)
     epoch = operation.epoch + 1 if operation.raises_epoch else operation.epoch
-    where = state.in_entry(*place, operation.marker.data)
+    where = in_entry(*place, operation.marker.data, state.history)
     for name in partitions:
         partition = state.partition_of(name)
         marker_offset = partition.append(1, now_ms, where)
         if operation.raises_epoch or state.level < EXACT_LEVEL:
             partition.producers.end_transaction(operation.producer_id, epoch, now_ms)
         partition.isolation.end(operation.producer_id, marker_offset, is_commit=operation.is_commit)
-        state.note_batch(name, where)
+    size_bytes = where.size_bytes * len(partitions)
+    state.note_batches(partitions, size_bytes, size_bytes)
     is_ordered = state.level >= STRICT_LEVEL
     for group in groups:
         state.group_table.end(

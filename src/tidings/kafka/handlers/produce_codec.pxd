@@ -5,6 +5,7 @@ from tidings.compiled cimport memory
 from tidings.protocol.batches.walk cimport RecordCursor
 from tidings.protocol.wire.produce_response cimport ResponseWriter
 
+cdef object Append, Inline, ProducerStamp, crc32c, partition_name
 cdef int64_t _LOWEST, _HIGHEST, _FLEXIBLE_FROM, _TOPIC_IDS_FROM, _HEADER_BYTES, _BATCHES_MAX
 cdef int64_t _COMPRESSION_MASK, _TRANSACTIONAL, _ZSTD, _ZSTD_FROM, _COPIED_BYTES_MAX
 
