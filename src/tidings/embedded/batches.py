@@ -1,25 +1,24 @@
 """Encodes the records passed to an append as Kafka record batches."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import repeat
 from operator import countOf
-from typing import Any, NamedTuple
+from typing import Any
+
+import msgspec
 
 from tidings.core.limits import TIMESTAMP_MS_MAX
 from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import Header, Headers, NewRecord, Record
 from tidings.engine.log import NewBatch
-from tidings.errors import InvalidRequest
+from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.topic_configs import SchemaRule, TopicConfig
 from tidings.protocol.batches.columns import RecordColumns, cut, sizes_of
 from tidings.protocol.batches.record_batch import HEADER_BYTES, Compression, Refusal
-from tidings.protocol.batches.records import columns_of, encode_columns
-from tidings.topics.append_rules import AppendRules, accept
+from tidings.protocol.batches.records import encode_columns
+from tidings.topics.append_rules import AppendRules, accept_own
 from tidings.topics.expiry import age_limit_ms, describe_expiry, oldest_kept_ms
 from tidings.types import TopicPartition
-
-_PRODUCE_VERSION = 13
-"""Batches are validated by the rules of this Produce version, which allows every codec."""
 
 _RECORD_OVERHEAD_BYTES = 36
 """The maximum encoded size of a record, excluding its key, value and headers."""
@@ -28,7 +27,7 @@ _HEADER_OVERHEAD_BYTES = 10
 """The maximum encoded size of a header, excluding its key and value."""
 
 
-class PlannedBatch(NamedTuple):
+class PlannedBatch(msgspec.Struct, frozen=True, gc=False):
     """A batch to append, and the records in it."""
 
     new: NewBatch
@@ -39,20 +38,25 @@ class PlannedBatch(NamedTuple):
     """The timestamp shared by all records in the batch, or -1 if each keeps its own."""
     schema_rules: tuple[SchemaRule, ...]
 
-    def appended(self, base_offset: int) -> Iterator[tuple[int, Record]]:
-        """Return (input index, record) pairs, with offsets assigned from `base_offset`."""
-        indexes, own = self.indexes, self.records
-        columns = RecordColumns(
-            [own.timestamps_ms[index] for index in indexes]
-            if self.log_append_time_ms < 0
-            else [self.log_append_time_ms] * len(indexes),
-            [own.keys[index] for index in indexes],
-            [own.values[index] for index in indexes],
-            [own.headers[index] for index in indexes],
-            list(range(base_offset, base_offset + len(indexes))),
-        )
-        topic, partition = self.new.partition
-        return zip(indexes, records_of(topic, self.new.topic_id, partition, columns), strict=True)
+
+def appended_records(
+    batches: Sequence[PlannedBatch], outcomes: Sequence[int | TidingsError]
+) -> list[Record]:
+    """Return the records of one call in the caller's order, without those of refused batches."""
+    records: list[Record | None] = [None] * len(batches[0].records.keys) if batches else []
+    for batch, offset in zip(batches, outcomes, strict=True):
+        if isinstance(offset, TidingsError):
+            continue
+        (topic, partition), topic_id = batch.new.partition, batch.new.topic_id
+        times_ms, keys, values, headers, _ = msgspec.structs.astuple(batch.records)
+        shared_ms = batch.log_append_time_ms
+        for own_offset, index in enumerate(batch.indexes, offset):
+            time_ms = times_ms[index] if shared_ms < 0 else shared_ms
+            key, value = keys[index], values[index]
+            records[index] = Record(
+                topic, partition, own_offset, time_ms, key, value, headers[index], topic_id
+            )
+    return [*filter(None, records)]
 
 
 def records_of(
@@ -64,24 +68,30 @@ def records_of(
 
 
 def add_new(columns: RecordColumns, records: Iterable[NewRecord | bytes], now_ms: int) -> int:
-    """Validate records and add them to the columns. Return their lowest timestamp.
+    """Validate records and add them to the columns. Return the oldest time up to `now_ms`.
 
-    The timestamp defaults to `now_ms`.
+    A record's timestamp defaults to `now_ms`.
 
     Raises:
         InvalidRequest: A record or one of its fields is invalid.
     """
     listed: list[Any] = list(records)
     count, oldest_ms = len(listed), now_ms
+    times_ms, keys, values, all_headers, _ = msgspec.structs.astuple(columns)
     if countOf(map(type, listed), bytes) == count:
-        new = RecordColumns([now_ms] * count, [None] * count, listed, [()] * count)
-    else:
-        new = columns_of([_fields_of(record, now_ms) for record in listed])
-        oldest_ms = min(new.timestamps_ms)
-    columns.timestamps_ms += new.timestamps_ms
-    columns.keys += new.keys
-    columns.values += new.values
-    columns.headers += new.headers
+        times_ms += [now_ms] * count
+        keys += [None] * count
+        values += listed
+        all_headers += [()] * count
+        return now_ms
+    for record in listed:
+        time_ms, key, value, headers = _fields_of(record, now_ms)
+        times_ms.append(time_ms)
+        keys.append(key)
+        values.append(value)
+        all_headers.append(headers)
+        if time_ms < oldest_ms:  # noqa: PLR1730 -- `min` is a slow call
+            oldest_ms = time_ms
     return oldest_ms
 
 
@@ -149,7 +159,7 @@ def plan_batches(
     now_ms: int,
     *,
     topic_id: bytes,
-) -> Iterator[PlannedBatch]:
+) -> list[PlannedBatch]:
     """Pack the records of one partition into as few batches as the size limit allows.
 
     `sizes` is the result of `size_bounds`.
@@ -157,14 +167,17 @@ def plan_batches(
     Raises:
         InvalidRequest: The topic's configs reject a batch.
     """
+    batches = []
     for run, _ in cut(indexes, sizes, rules.max_message_bytes - HEADER_BYTES, len(indexes)):
         data = encode_columns(records, run, compression)
-        accepted = accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
+        accepted = accept_own(data, rules, now_ms)
         if isinstance(accepted, Refusal):
             raise InvalidRequest(f"topic {name.topic} rejected the records: {accepted.text}")
         time_ms = accepted.max_timestamp_ms
         new = NewBatch(name, accepted.data, len(run), max_timestamp_ms=time_ms, topic_id=topic_id)
-        yield PlannedBatch(new, records, run, accepted.log_append_time_ms, rules.schema_rules)
+        shared_ms = accepted.log_append_time_ms
+        batches.append(PlannedBatch(new, records, run, shared_ms, rules.schema_rules))
+    return batches
 
 
 def size_bounds(records: RecordColumns) -> list[int]:

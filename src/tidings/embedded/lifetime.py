@@ -12,15 +12,17 @@ CLOSE_TIMEOUT_S = 10.0
 
 
 class Lifetime:
-    """Tracks whether a log is open, and the pending calls to wait for or wake up on close."""
+    """Tracks whether a log is open, and the pending calls to wait for or wake up on close.
+
+    Each write runs in a `with` block of this object.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         """With a `loop`, calls from other event loops are refused."""
         self.is_open = True
         self._loop = loop
         self._under_way = 0
-        self._is_idle = asyncio.Event()
-        self._is_idle.set()
+        self._drained = asyncio.Event()
         # Reads that wait for records; woken when the log closes.
         self._waiting: dict[Watch, None] = {}
 
@@ -42,8 +44,7 @@ class Lifetime:
                 "asyncio.run_coroutine_threadsafe(log.append(…), that_loop)"
             )
 
-    @contextmanager
-    def write(self) -> Iterator[None]:
+    def __enter__(self) -> None:
         """Register a write in progress, so that closing the log waits for it.
 
         Raises:
@@ -51,13 +52,11 @@ class Lifetime:
         """
         self.check()
         self._under_way += 1
-        self._is_idle.clear()
-        try:
-            yield
-        finally:
-            self._under_way -= 1
-            if not self._under_way:
-                self._is_idle.set()
+
+    def __exit__(self, *_error: object) -> None:
+        self._under_way -= 1
+        if not (self._under_way or self.is_open):
+            self._drained.set()
 
     @contextmanager
     def waiting(self, watch: Watch) -> Iterator[None]:
@@ -75,7 +74,9 @@ class Lifetime:
             watch.stir()
 
     async def drain(self) -> None:
-        """Wait up to `CLOSE_TIMEOUT_S` for calls in progress to finish."""
+        """After `end`, wait up to `CLOSE_TIMEOUT_S` for calls in progress to finish."""
+        if not self._under_way:
+            return
         with suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
-                await self._is_idle.wait()
+                await self._drained.wait()

@@ -17,6 +17,7 @@ from tidings.embedded.arguments import mapping, milliseconds, text, texts, whole
 from tidings.embedded.batches import (
     PlannedBatch,
     add_new,
+    appended_records,
     check_retention,
     plan_batches,
     size_bounds,
@@ -64,6 +65,8 @@ by partition. Omitted partitions are read from the beginning.
 
 logger = logging.getLogger(__name__)
 
+_CODECS = {codec.name.lower(): codec for codec in Compression}
+
 
 class EmbeddedLog:
     """An in-process log. `tidings.open` creates and closes it.
@@ -98,7 +101,7 @@ class EmbeddedLog:
         """
         topic, partitions = text(topic, "a topic's name"), whole(partitions, "partitions")
         parsed = _parsed(texts(configs or {}, "config"))
-        with self._lifetime.write():
+        with self._lifetime:
             return await create_topic(self._log, topic, partitions, parsed)
 
     async def create_partitions(self, topic: str, partitions: int) -> None:
@@ -109,7 +112,7 @@ class EmbeddedLog:
             InvalidRequest: The topic already has that many partitions, or the count is too large.
         """
         topic, partitions = text(topic, "a topic's name"), whole(partitions, "partitions")
-        with self._lifetime.write():
+        with self._lifetime:
             await self._log.barrier()
             stored = self._log.state.topics.get(topic)
             if stored is not None and partitions <= TOPIC_PARTITIONS_MAX:
@@ -123,7 +126,7 @@ class EmbeddedLog:
             UnknownTopicOrPartition: There is no such topic.
         """
         topic = text(topic, "a topic's name")
-        with self._lifetime.write():
+        with self._lifetime:
             await self._log.delete_topic(topic)
 
     async def topics(self) -> dict[str, TopicInfo]:
@@ -235,7 +238,7 @@ class EmbeddedLog:
         """
         topic = text(topic, "a topic's name")
         partition = None if partition is None else whole(partition, "partition")
-        with self._lifetime.write():
+        with self._lifetime:
             now_ms = self._clock.now_ms()
             if topic_id is not None:
                 self._check_id(topic, topic_id)
@@ -252,12 +255,10 @@ class EmbeddedLog:
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=[committing] if committing else []
             )
-        appended: dict[int, Record] = {}
-        for batch, outcome in zip(batches, outcomes, strict=True):
+        for outcome in outcomes:
             if isinstance(outcome, TidingsError):
                 raise outcome
-            appended.update(batch.appended(outcome))
-        return [appended[index] for index in sorted(appended)]
+        return appended_records(batches, outcomes)
 
     async def _check_schemas(self, batches: Sequence[PlannedBatch]) -> None:
         """Raise InvalidRequest if a batch lacks a schema that its topic requires."""
@@ -282,39 +283,35 @@ class EmbeddedLog:
         # The latest batch of each partition.
         last: dict[TopicPartition, tuple[CompressionName, list[int]]] = {}
         columns = RecordColumns()
-        for topic, records, partition, compression, ignores_retention in changes:
-            numbers = self._numbers(topic, partition)
+        topics = self._log.state.topics
+        for change in changes:
+            topic, compression = change.topic, change.compression
+            numbers = self._numbers(topic, change.partition)
             without_key = numbers[self._turns[topic] % len(numbers)]
             self._turns[topic] += 1
             start = len(columns.keys)
-            oldest_ms = add_new(columns, records, now_ms)
-            if oldest_ms < now_ms and not ignores_retention:
-                config = self._log.config_of(self._log.state.topics[topic])
+            oldest_ms = add_new(columns, change.records, now_ms)
+            if oldest_ms < now_ms and not change.ignores_retention:
+                config = self._log.config_of(topics[topic])
                 check_retention(topic, config, oldest_ms, now_ms)
             added = range(start, len(columns.keys))
             groups = group_by_partition(columns.keys, added, JAVA, numbers, without_key)
             for number, indexes in groups.items():
                 name = TopicPartition(topic, number)
-                if name not in last or last[name][0] != compression:
-                    last[name] = compression, []
-                    planned.append((name, *last[name]))
-                last[name][1].extend(indexes)
+                if (latest := last.get(name)) is not None and latest[0] == compression:
+                    latest[1].extend(indexes)
+                else:
+                    last[name] = compression, indexes
+                    planned.append((name, compression, indexes))
         sizes = size_bounds(columns)
-        return [
-            batch
-            for name, compression, indexes in planned
-            for stored in [self._log.state.topics[name.topic]]
-            for batch in plan_batches(
-                name,
-                columns,
-                indexes,
-                sizes,
-                _compression(compression),
-                rules_of(self._log.config_of(stored)),
-                now_ms,
-                topic_id=stored.topic_id,
+        batches: list[PlannedBatch] = []
+        for name, compression, indexes in planned:
+            stored = topics[name.topic]
+            rules, codec = rules_of(self._log.config_of(stored)), _compression(compression)
+            batches += plan_batches(
+                name, columns, indexes, sizes, codec, rules, now_ms, topic_id=stored.topic_id
             )
-        ]
+        return batches
 
     def transaction(self) -> Transaction:
         """Return a transaction, which appends to several topics and commits offsets atomically.
@@ -332,7 +329,7 @@ class EmbeddedLog:
         self, changes: Sequence[NewRecords], commits: Sequence[Commit]
     ) -> list[Record]:
         """Write a transaction's records and offset commits with a single journal write."""
-        with self._lifetime.write():
+        with self._lifetime:
             now_ms = self._clock.now_ms()
             batches = self._plan(changes, now_ms)
             committing = [_commit_of(*commit) for commit in commits]
@@ -344,12 +341,8 @@ class EmbeddedLog:
             outcomes = await self._log.append_all(
                 [batch.new for batch in batches], commits=committing
             )
-        appended: dict[int, Record] = {}
-        for batch, outcome in zip(batches, outcomes, strict=True):
-            # Skip a topic that was deleted concurrently: its records are gone.
-            if not isinstance(outcome, TidingsError):
-                appended.update(batch.appended(outcome))
-        return [appended[index] for index in sorted(appended)]
+        # This skips a topic that was deleted concurrently: its records are gone.
+        return appended_records(batches, outcomes)
 
     # Reading ------------------------------------------------------------------------------------
 
@@ -579,7 +572,7 @@ class EmbeddedLog:
                 Nothing was committed.
         """
         committing = _commit_of(group, records)
-        with self._lifetime.write():
+        with self._lifetime:
             self._check_commit(committing)
             await self._log.commit_offsets(
                 group, dict(committing.offsets), topic_ids=committing.topic_ids
@@ -597,7 +590,7 @@ class EmbeddedLog:
             TopicPartition(topic, whole(number, "a partition")): Offset(whole(offset, "an offset"))
             for number, offset in mapping(offsets, "offsets").items()
         }
-        with self._lifetime.write():
+        with self._lifetime:
             await self._log.commit_offsets(group, names, may_move_back=True)
 
     async def transactional_ids(self) -> dict[str, str]:
@@ -703,7 +696,7 @@ def _on_condition(
             "and cannot be combined with a commit"
         )
     (batch,) = batches
-    return batch._replace(new=replace(batch.new, expected_offset=expected))
+    return replace(batch, new=replace(batch.new, expected_offset=expected))
 
 
 def _group_name(group: object) -> str:
@@ -715,9 +708,9 @@ def _group_name(group: object) -> str:
 
 def _compression(name: str) -> Compression:
     try:
-        return Compression[name.upper()]
+        return _CODECS[name.lower()]
     except KeyError:
-        supported = ", ".join(codec.name.lower() for codec in Compression)
+        supported = ", ".join(_CODECS)
         raise InvalidRequest(
             f"{name!r} is not a compression type: use one of {supported}"
         ) from None

@@ -2,7 +2,9 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from types import TracebackType
-from typing import Literal, NamedTuple
+from typing import Literal
+
+import msgspec
 
 from tidings.embedded.arguments import text, whole
 from tidings.embedded.records import Headers, NewRecord, Record
@@ -14,7 +16,7 @@ type Commit = tuple[str, Record | Sequence[Record]]
 """A consumer group, and one or more records that it has processed."""
 
 
-class NewRecords(NamedTuple):
+class NewRecords(msgspec.Struct, frozen=True):
     """The records passed to a single append, with its other arguments."""
 
     topic: str

@@ -6,7 +6,6 @@ timestamps, a wrong max timestamp, or offset deltas that are not consecutive.
 
 from collections.abc import Sequence
 from itertools import pairwise
-from typing import NamedTuple
 
 import msgspec
 from kio.schema.errors import ErrorCode
@@ -43,6 +42,9 @@ from tidings.protocol.batches.walk import (
     WalkLimits,
     walk_records,
 )
+
+_ALL_CODECS_FROM = 7
+"""The first Produce version that allows every codec."""
 
 _COMPRESSIONS = {
     "uncompressed": Compression.NONE,
@@ -89,7 +91,7 @@ class AppendRules(msgspec.Struct, frozen=True, gc=False):
         return now_ms - self.before_max_ms, latest_ms, self.needs_keys
 
 
-class Accepted(NamedTuple):
+class Accepted(msgspec.Struct, frozen=True, gc=False):
     """A validated batch that is ready to store."""
 
     data: bytes
@@ -190,11 +192,26 @@ def accept(
         TooSlowForLoop: The call runs on the event loop (see `DecompressionBudget`), and the batch
             would take too long.
     """
-    budget = budget or DecompressionBudget()
     header = check(data, produce_version=produce_version, size_bytes_max=rules.max_message_bytes)
     if isinstance(header, Refusal):
         return header
     assert data is not None, "the check rejects missing batches"
+    return _apply(data, header, rules, now_ms, budget or DecompressionBudget())
+
+
+def accept_own(data: bytes, rules: AppendRules, now_ms: int) -> Accepted | Refusal:
+    """Like `accept`, for a batch that this process has just encoded, whose header is valid."""
+    if len(data) > rules.max_message_bytes:
+        # This is the only check of the header that the batch can fail.
+        return accept(data, rules, produce_version=_ALL_CODECS_FROM, now_ms=now_ms)
+    return _apply(data, read_header(data), rules, now_ms, DecompressionBudget())
+
+
+def _apply(
+    data: bytes, header: BatchHeader, rules: AppendRules, now_ms: int, budget: DecompressionBudget
+) -> Accepted | Refusal:
+    """Validate the records of a batch with a valid header, and apply the rules to them."""
+    code, count = header.compression_code, header.record_count
     if header.has_log_append_time and (
         rules.log_append_time or header.max_timestamp_ms == NO_TIMESTAMP_MS
     ):
@@ -202,7 +219,7 @@ def accept(
         text = "producers may not set log-append time"
         return Refusal(ErrorCode.invalid_timestamp, text)
     try:
-        records = budget.decompress(header.compression_code, data, header.record_count)
+        records = budget.decompress(code, data, count)
     except TooManyBytes as error:
         # The Java producer then splits the batch and retries.
         return Refusal(ErrorCode.message_too_large, str(error))
@@ -210,20 +227,20 @@ def accept(
         return Refusal(ErrorCode.invalid_record, str(error))
     limits = rules.limits(now_ms)
     base_ms = header.base_timestamp_ms
-    newest_ms, is_numbered, faults = walk_records(records, 0, header.record_count, base_ms, limits)
+    newest_ms, is_numbered, faults = walk_records(records, 0, count, base_ms, limits)
     if faults:
         return _refuse(records, header, limits, faults)
-    if header.compression_code and (oversized := _find_oversized(records, rules)):
+    if code and (oversized := _find_oversized(records, rules)):
         return oversized
     log_append_ms = now_ms if rules.log_append_time else NO_TIMESTAMP_MS
     max_ms = now_ms if rules.log_append_time else newest_ms
-    is_compressed_again = rules.compression not in (None, header.compression_code)
+    is_compressed_again = rules.compression not in (None, code)
     if budget.is_on_loop and (is_compressed_again or not is_numbered):
         budget.bytes_left -= COMPRESSION_COST * len(records)
         if budget.bytes_left <= 0 or not (is_numbered and rules.compresses_quickly):
             raise TooSlowForLoop
     if not is_numbered:
-        records = memoryview(_numbered(records, header.record_count))
+        records = memoryview(_numbered(records, count))
     stored = _as_stored(data, header, rules, max_ms, records, is_changed=not is_numbered)
     if len(stored) > max(rules.max_message_bytes, len(data)):
         text = (
@@ -318,12 +335,13 @@ def _as_stored(
     is_changed: bool,
 ) -> bytes:
     """Return the batch with the topic's configs applied. `records` must already be decompressed."""
-    code = header.compression_code if rules.compression is None else rules.compression
+    own_code = header.compression_code
+    code = own_code if rules.compression is None else rules.compression
     attributes = header.attributes & ~(COMPRESSION_MASK | LOG_APPEND_TIME_BIT) | code
     if rules.log_append_time:
         attributes |= LOG_APPEND_TIME_BIT
     compressed = None
-    if is_changed or code != header.compression_code:
+    if is_changed or code != own_code:
         compressed = compress(code, bytes(records), rules.compression_level)
     elif (attributes, max_timestamp_ms) == (header.attributes, header.max_timestamp_ms):
         return data

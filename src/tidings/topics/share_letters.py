@@ -12,7 +12,7 @@ from tidings.protocol.batches.columns import content_bytes
 from tidings.protocol.batches.headers import Headers
 from tidings.protocol.batches.record_batch import Compression, Refusal, read_header
 from tidings.protocol.batches.records import PlacedRecord, RecordFields, decode_batch, encode_batch
-from tidings.topics.append_rules import Accepted, AppendRules, accept
+from tidings.topics.append_rules import Accepted, AppendRules, accept_own
 from tidings.topics.letter_headers import (
     PREFIX,
     identifying_headers,
@@ -27,9 +27,6 @@ _MESSAGES = {
     Cause.REJECTED: "Offset rejected by client.",
     Cause.EXHAUSTED: "Offset delivery count exceeded the threshold.",
 }
-
-_PRODUCE_VERSION = 7
-"""The first version of Produce that allows zstd."""
 
 
 class ShareLetters:
@@ -58,7 +55,7 @@ class ShareLetters:
 
         def attempt(records: list[RecordFields], compression: Compression) -> Accepted | Refusal:
             data = encode_batch(records, compression)
-            return accept(data, rules, produce_version=_PRODUCE_VERSION, now_ms=now_ms)
+            return accept_own(data, rules, now_ms)
 
         for records, compression in attempts:
             outcome = attempt(records, compression)
