@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from random import Random
+from unittest import mock
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -398,3 +399,22 @@ async def test_any_number_of_jobs_pass_a_delayed_one(broker):
     assert await member.acquire() == []
     await asyncio.sleep(600)
     assert await Member(broker, "next").acquire() == [(0, 0, 2)]
+
+
+@with_share_group()
+async def test_letter_reads_only_the_batch_of_its_job(broker):
+    await enable(broker, copies=True)
+    for _ in range(50):
+        await append(broker, b"job")
+    member, reader, batch_counts = Member(broker), broker.log._reader, []
+    await member.acquire(max_records=1)
+
+    async def fetch(*args, fetch=reader.fetch, **options):
+        batch_counts.append(len(batches := await fetch(*args, **options)))
+        return batches
+
+    with mock.patch.object(reader, "fetch", fetch):
+        await member.acknowledge((0, 0, REJECT))
+        await asyncio.sleep(1)
+    assert batch_counts == [1]
+    assert [letter.value for letter in await letters(broker)] == [b"job"]

@@ -14,8 +14,9 @@ from itertools import islice
 
 from tidings.core.sharing import Failure
 from tidings.core.topics import Topic
+from tidings.engine.calls.base import cursors_of
 from tidings.engine.log import Log, NewBatch
-from tidings.engine.read.cursor import RecordBatch
+from tidings.engine.read.cursor import Position, ReadPlan, RecordBatch, size_of_batches
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.topic_configs import DEAD_LETTERS_ENABLE as ENABLE
 from tidings.kafka.configs.broker_configs import DEAD_LETTER_PREFIX
@@ -24,7 +25,7 @@ from tidings.kafka.configs.group_configs import GroupConfigs
 from tidings.kafka.groups.letter_intents import LetterIntents
 from tidings.kafka.groups.live_share_partition import LiveSharePartition
 from tidings.ports import Clock
-from tidings.protocol.batches.record_batch import Refusal
+from tidings.protocol.batches.record_batch import Refusal, is_compressed
 from tidings.system.log_throttle import LogThrottle
 from tidings.topics.append_rules import Accepted, rules_of
 from tidings.topics.creation import create_topic
@@ -40,6 +41,10 @@ PARTITIONS_AT_ONCE = 16
 """The maximum number of share partitions whose letters are written concurrently."""
 
 READ_BYTES = 1024 * 1024
+
+ON_LOOP_LETTERS_MAX = 20
+ON_LOOP_BYTES_MAX = 4096
+"""More letters, and those of larger or compressed batches, are built on a thread."""
 
 WARNINGS_MAX = 100
 """The maximum number of warnings per minute."""
@@ -165,11 +170,16 @@ class DeadLetters:
 
     async def _originals(
         self, source: TopicPartition, failures: Sequence[Failure]
-    ) -> list[RecordBatch]:
+    ) -> Sequence[RecordBatch]:
         """Read the first of the failed records that retention has not deleted."""
         start = self._log.state.log_start_offset(source)
         first = next((one.offset for one in failures if one.offset >= start), None)
-        return [] if first is None else await self._log.fetch(source, Offset(first), READ_BYTES)
+        if first is None:
+            return ()
+        position = Position(source, Offset(first), READ_BYTES)
+        cursor = cursors_of(self._log).open(ReadPlan(1, lambda _: position))
+        offset_count = failures[-1].offset + 1 - first
+        return await cursor.read_offsets(0, position, offset_count, may_exceed=True)
 
     async def _batch(
         self,
@@ -183,7 +193,12 @@ class DeadLetters:
         if rules.schema_rules:
             raise InvalidRequest(f"{name.topic} requires schemas; turn its validation off")
         build = partial(letters.batch, failures, originals, rules, self._clock.now_ms())
-        outcome = await self._workers.run(build)
+        is_quick = (
+            len(failures) <= ON_LOOP_LETTERS_MAX
+            and size_of_batches(originals) <= ON_LOOP_BYTES_MAX
+            and not any(is_compressed(batch.data) for batch in originals)
+        )
+        outcome = build() if is_quick else await self._workers.run(build)
         if isinstance(outcome, Refusal):
             raise InvalidRequest(f"{name.topic} refuses them: {outcome.text}")
         return outcome
