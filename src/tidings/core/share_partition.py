@@ -103,6 +103,8 @@ class SharePartition:
         Where any number of records can lie between two available ones, the first ends the fetch.
         """
         runs, last = self.runs, None
+        if not runs.firsts[_AVAILABLE]:
+            return runs.end_offset + count - 1
         distance_max = count if rules.lets_records_pass else runs.end_offset
         unread = Run(runs.end_offset, runs.end_offset + count, _AVAILABLE)
         for run in chain(map(runs.at, runs.firsts[_AVAILABLE]), [unread]):

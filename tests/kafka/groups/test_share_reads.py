@@ -8,6 +8,8 @@ import pytest
 
 from tests.kafka.groups.test_sharing import ACCEPT, RELEASE, A, Member, append, with_share_group
 from tidings.core.partition import Partition
+from tidings.errors import Unavailable
+from tidings.kafka.groups.share_read_ahead import AHEAD_OFFSETS_MAX
 from tidings.protocol.batches.record_batch import Compression
 from tidings.protocol.batches.records import RecordFields, decode_batch, encode_batch
 from tidings.topics.compaction_keys import KeyedBatches
@@ -26,6 +28,93 @@ async def test_each_batch_is_read_once(broker):
             taken += await members[number % 2].acquire(*done, **ONE)
     assert taken == [(offset, offset, 1) for offset in range(12)]
     assert [call.args[1] for call in fetch.call_args_list] == [0, 4, 8]
+
+
+async def take_singly(member, count, first=0, **limits):
+    for offset in range(first, first + count):
+        done = [(offset - 1, offset - 1, ACCEPT)] if offset else []
+        assert await member.acquire(*done, **ONE, **limits) == [(offset, offset, 1)]
+
+
+@pytest.mark.parametrize("limits", [{}, {"max_bytes": 1}])
+def test_single_jobs_are_read_together_and_each_once(limits):
+    @with_share_group()
+    async def test(broker):
+        for _ in range(1000):
+            await append(broker, b"job")
+        reader, sizes = broker.log._reader, []
+
+        async def fetch(*args, fetch=reader.fetch, **options):
+            sizes.append(len(batches := await fetch(*args, **options)))
+            return batches
+
+        with mock.patch.object(reader, "fetch", fetch):
+            await take_singly(Member(broker), 1000, **limits)
+        assert (sum(sizes), max(sizes)) == (1000, AHEAD_OFFSETS_MAX)
+        assert len(sizes) < 30
+
+    test()
+
+
+@with_share_group()
+async def test_fetch_takes_its_records_from_the_window_and_from_the_log(broker):
+    for _ in range(30):
+        await append(broker, b"job")
+    await take_singly(Member(broker), 2)
+    assert await Member(broker, "other").acquire(max_records=20) == [(2, 21, 1)]
+
+
+@with_share_group()
+async def test_window_keeps_to_the_size_limit_of_a_fetch(broker):
+    for _ in range(100):
+        await append(broker, bytes(100))
+    await take_singly(Member(broker), 40)
+    assert await Member(broker, "other").acquire(max_records=9, max_bytes=400) == [(40, 41, 1)]
+
+
+@with_share_group()
+async def test_job_is_delivered_although_the_next_ones_cannot_be_read(broker):
+    for _ in range(10):
+        await append(broker, b"job")
+    reader = broker.log._reader
+
+    async def fetch(name, offset, *args, fetch=reader.fetch, **options):
+        if offset > 1:
+            raise Unavailable("down")
+        return await fetch(name, offset, *args, **options)
+
+    with mock.patch.object(reader, "fetch", fetch):
+        await take_singly(Member(broker), 2)
+
+
+@with_share_group(lambda: {"batch_format": KeyedBatches()})
+async def test_window_does_not_outlive_a_compaction(broker):
+    for value in (*[b"first"] * 2, *[b"erased"] * 2, b"newest"):
+        records = [RecordFields(0, b"key", value, [])]
+        await broker.log.append(A, encode_batch(records, Compression.NONE))
+    member = Member(broker)
+    await take_singly(member, 2)
+    assert not await member.acknowledge((1, 1, ACCEPT))
+    configs = {"cleanup.policy": "compact", "segment.ms": "1", "max.compaction.lag.ms": "1"}
+    broker.log.set_topic_defaults(configs)
+    await asyncio.sleep(600)
+    assert await Member(broker, "other").acquire(**ONE) == [(4, 4, 1)]
+
+
+@with_share_group()
+async def test_acknowledgements_that_arrive_together_share_one_save(broker):
+    for _ in range(5):
+        await append(broker, b"job")
+    members = [Member(broker, name) for name in "abcde"]
+    for member in members:
+        await member.acquire(**ONE)
+    await asyncio.sleep(1)
+    with mock.patch.object(broker.log, "save_documents", wraps=broker.log.save_documents) as save:
+        async with asyncio.TaskGroup() as tasks:
+            requests = (one.acknowledge((n, n, ACCEPT)) for n, one in enumerate(members))
+            outcomes = [*map(tasks.create_task, requests)]
+    assert not any(outcome.result() for outcome in outcomes)
+    save.assert_called_once()
 
 
 @with_share_group()

@@ -341,14 +341,14 @@ async def test_h5_former_leader_cannot_save_share_partition_state(broker: Broker
         return 0
 
     former, leader = (SharePartitions(broker.log, has_rivals=True) for _ in range(2))
-    stale = await former.find(key, rules, first_offset)
+    stale = await former.find(key, A, rules, first_offset)
     stale.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
-    await leader.find(key, rules, first_offset)
+    await leader.find(key, A, rules, first_offset)
     with pytest.raises(Conflict):
         await stale.save()
     assert not list(former)
     # The former leader can load the partition again.
-    assert await former.find(key, rules, first_offset) is not stale
+    assert await former.find(key, A, rules, first_offset) is not stale
 
 
 def test_share_state_limit_rejects_only_new_groups(

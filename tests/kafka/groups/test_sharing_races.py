@@ -11,6 +11,7 @@ from tests.kafka.groups.test_sharing import (
     ACCEPT,
     LOCK_S,
     RELEASE,
+    A,
     Member,
     append,
     with_share_group,
@@ -174,18 +175,18 @@ async def test_h5_partition_is_dropped_if_leadership_moves_during_a_save(
     slow.gate.set()
     former = SharePartitions(slow, has_rivals=True)
     leader = SharePartitions(broker.log, has_rivals=True)
-    stale = await former.find(key, rules, first_offset)
+    stale = await former.find(key, A, rules, first_offset)
     stale.partition.acquire("m", [(0, 0)], 1, 0, rules, looked_from=0)
     slow.gate.clear()
     async with asyncio.TaskGroup() as tasks:
         saving = tasks.create_task(error_of(stale.save()))
         await asyncio.sleep(1)
         assert not stale.is_outdated
-        await leader.find(key, rules, first_offset)
+        await leader.find(key, A, rules, first_offset)
         assert stale.is_outdated
         slow.gate.set()
     assert isinstance(saving.result(), Conflict)
-    assert await former.find(key, rules, first_offset) is not stale
+    assert await former.find(key, A, rules, first_offset) is not stale
 
 
 async def error_of(saving: Awaitable[None]) -> TidingsError | None:

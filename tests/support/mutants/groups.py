@@ -122,8 +122,8 @@ GROUP_MUTANTS = [
     Mutant(
         "a redelivery is not stored before its response",
         SHARE_DELIVERY,
-        "run.delivery_count > 1 for",
-        "run.delivery_count > 99 for",
+        "run.delivery_count > 1]",
+        "run.delivery_count > 99]",
         GROUPS,
     ),
     Mutant(

@@ -128,9 +128,21 @@ class Cursor:
         self, place: int, position: Position, offset_count: int, *, may_exceed: bool
     ) -> Sequence[RecordBatch]:
         """Like `read`, but end with the batch that brings the result to a number of offsets."""
-        name, offset, size_bytes_max = position
         # The limit in bytes is far above what these offsets need.
-        _share_walk(self._reader, self._plan, place, Position(name, offset, 0))
+        _share_walk(self._reader, self._plan, place, position._replace(size_bytes_max=0))
+        return await self._read_offsets(position, offset_count, may_exceed=may_exceed)
+
+    async def read_ahead(self, position: Position, offset_count: int) -> Sequence[RecordBatch]:
+        """Like `read_offsets`, for a later pass. Return nothing if a party should find them."""
+        reader = self._reader
+        if reader.needs_party(*position[:2]) and reader.walks.had_party(position.name.topic):
+            return ()
+        return await self._read_offsets(position, offset_count, may_exceed=False)
+
+    async def _read_offsets(
+        self, position: Position, offset_count: int, *, may_exceed: bool
+    ) -> Sequence[RecordBatch]:
+        name, offset, size_bytes_max = position
         size_bytes = await self._reader.size_of_fetch(name, offset, size_bytes_max, offset_count)
         if not size_bytes or (size_bytes > size_bytes_max and not may_exceed):
             return ()

@@ -11,7 +11,8 @@ ATTEMPTS_MAX = 20
 """The maximum number of attempts when the same resource's configs change concurrently."""
 
 _encode = msgspec.msgpack.Encoder().encode
-_decode = msgspec.msgpack.Decoder(dict[str, str]).decode
+decode_configs = msgspec.msgpack.Decoder(dict[str, str]).decode
+_NO_CONFIGS = _encode({})
 
 ConfigChange = Callable[[Mapping[str, str]], Mapping[str, str | None]]
 """Computes changes from a resource's current configs; None removes a config."""
@@ -32,8 +33,11 @@ class ConfigDocuments:
 
     def own(self, resource: str) -> dict[str, str]:
         """Return the configs that were set for a resource."""
+        return decode_configs(self._content_of(resource))
+
+    def _content_of(self, resource: str) -> bytes:
         document = self._log.state.shared.by_name.get(self._prefix + resource)
-        return {} if document is None else _decode(document.content)
+        return _NO_CONFIGS if document is None else document.content
 
     def check(self, configs: Mapping[str, str]) -> None:
         """Raise InvalidConfig if the configs conflict. The default implementation does nothing."""

@@ -24,7 +24,7 @@ from tidings.inputs.queues import (
     OFFSET_RESET,
 )
 from tidings.inputs.times import read_duration_ms
-from tidings.kafka.configs.config_documents import ConfigDocuments
+from tidings.kafka.configs.config_documents import ConfigDocuments, decode_configs
 from tidings.kafka.declarations import INT_MAX
 from tidings.kafka.settings import DECLARED_CONFIGS, BrokerSettings, effective_value
 
@@ -325,7 +325,9 @@ class GroupConfigs(GroupConfigRules, ConfigDocuments):
         self.share_sessions_max = settings.group_share_max_share_sessions
         self._changed_defaults: dict[str, str] = {}
         self._settings_with = lru_cache(CACHED_SETTINGS_MAX)(
-            lambda own: _settings_of({**self.defaults, **self._changed_defaults, **dict(own)})
+            lambda own: _settings_of(
+                {**self.defaults, **self._changed_defaults, **decode_configs(own)}
+            )
         )
 
     def set_changed_defaults(self, broker_configs: Mapping[str, str]) -> None:
@@ -339,7 +341,7 @@ class GroupConfigs(GroupConfigRules, ConfigDocuments):
 
     def of(self, group_id: str) -> GroupSettings:
         """Return the effective settings of a group."""
-        return self._settings_with(tuple(self.own(group_id).items()))
+        return self._settings_with(self._content_of(group_id))
 
     async def set(self, group_id: str, configs: Mapping[str, str]) -> None:
         """Validate and set some configs of a group.

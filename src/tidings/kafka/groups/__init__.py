@@ -9,7 +9,8 @@ Members of a share group fetch from partition leaders. `sharing` puts these part
 accepts acknowledgements:
 
 - `session_keeper` opens and ends the `share_sessions`, and so decides when locks end early.
-- `share_delivery` serves fetches. `share_reads` reads as many records as a member can acquire.
+- `share_delivery` serves fetches. `share_reads` reads as many records as a member can acquire, and
+  `share_read_ahead` those of the next deliveries.
   Fetches that find no records wait in the partition's `waiting_line`.
 - `led_partitions` finds the partitions that a request names, `share_partitions` loads them, and
   each `live_share_partition` saves itself.

@@ -42,6 +42,11 @@ class LedPartitions:
         topic = self._log.state.topic_ids.get(name[0])
         return None if topic is None else TopicPartition(topic, name[1])
 
+    def ready(self, group_id: str, name: TopicIdPartition) -> LiveSharePartition | None:
+        """Return the result of `find`, if that is a partition in memory."""
+        live = self.in_memory.loaded((group_id, name[0], name[1]))
+        return live if live and self.is_usable(live) and self.leads(live.name) else None
+
     async def find(
         self, group_id: str, name: TopicIdPartition, settings: GroupSettings
     ) -> LiveSharePartition | ErrorCode:
@@ -67,16 +72,14 @@ class LedPartitions:
 
         try:
             key = ShareKey(group_id, *name)
-            return await self.in_memory.find(key, settings.sharing, first_offset)
+            return await self.in_memory.find(key, topic_partition, settings.sharing, first_offset)
         except TidingsError as error:
             return error_code(error)
 
-    def is_usable(self, live: LiveSharePartition, topic_partition: TopicPartition) -> bool:
+    def is_usable(self, live: LiveSharePartition) -> bool:
         """Whether no other broker has taken a partition over, and its topic still exists."""
         is_current = not live.is_given_up and not live.is_outdated
-        return (
-            is_current and self._log.state.topic_ids.get(live.key.topic_id) == topic_partition.topic
-        )
+        return is_current and self._log.state.topic_ids.get(live.key.topic_id) == live.name.topic
 
 
 async def for_each[T](

@@ -34,6 +34,7 @@ from tidings.core.space import Space
 from tidings.engine.log import NewBatch
 from tidings.errors import Conflict, Indeterminate, TidingsError
 from tidings.topics.share_documents import ShareKey, is_storage_full
+from tidings.types import TopicPartition
 
 WAITING_MAX = 50_000
 """How many records of a partition may wait for a retry, before further ones count as in flight.
@@ -110,6 +111,7 @@ class LiveSharePartition:
     def __init__(
         self,
         key: ShareKey,
+        name: TopicPartition,
         log: ShareLog,
         owner: PartitionOwner,
         partition: SharePartition,
@@ -117,6 +119,8 @@ class LiveSharePartition:
     ) -> None:
         """`stored` is the version and the cuts of the head that `partition` was restored from."""
         self.key = key
+        self.name = name
+        """The partition of the log. A topic id never gets another name."""
         self.partition = partition
         self.line: Line | None = None
         """The fetches that wait for its records, if there are any."""
@@ -187,7 +191,11 @@ class LiveSharePartition:
                 await self._is_settled.wait()
                 continue
             version = self._version
+            self._is_settled.clear()
             try:
+                if runs.held:
+                    # The acknowledgements of other members may have arrived, and share the save.
+                    await asyncio.sleep(0)
                 await self._save((), Space.DRAINING)
             except TidingsError as error:
                 if self._version != version:
@@ -196,6 +204,8 @@ class LiveSharePartition:
                     self.has_failed = True
                     self._owner.note_failure(error)
                 raise
+            finally:
+                self._is_settled.set()
 
     async def save_with_letters(
         self, letters: NewBatch, offsets: Sequence[int], rules: SharingRules
@@ -210,11 +220,13 @@ class LiveSharePartition:
             await self._is_settled.wait()
         self.partition.begin_letters(offsets)
         are_stored = False
+        self._is_settled.clear()
         try:
             # One failed job must not keep a backlog on a full disk, so letters use the reserve.
             await self._save([letters], Space.PASSING)
             are_stored = True
         finally:
+            self._is_settled.set()
             self.partition.end_letters(rules, are_stored=are_stored)
             self.note_change()
 
@@ -233,7 +245,6 @@ class LiveSharePartition:
         count, changed, incidents = runs.change_count, runs.changed, partition.incidents
         runs.changed, partition.incidents = [], []
         self._sent.append(encoded_head)
-        self._is_settled.clear()
         try:
             self._version = await self._log.save_documents(
                 documents, versions={name: self._version}, batches=batches, space=space
@@ -249,8 +260,6 @@ class LiveSharePartition:
             else:
                 self.give_up()
             raise
-        finally:
-            self._is_settled.set()
         self._saved_count, self._sent = count, []
         self._cuts = head.parts.cuts if head.parts else ()
         if parts:

@@ -13,6 +13,7 @@ from tidings.kafka.groups.live_group import loop_now_ms
 from tidings.kafka.groups.live_share_partition import LiveSharePartition, PartitionOwner, ShareLog
 from tidings.pacing import slices, with_pauses
 from tidings.topics.share_documents import STORAGE_FULL, ShareKey, is_storage_full, stored_parts
+from tidings.types import TopicPartition
 
 PARTITIONS_MAX = 20_000
 """The maximum number of share partitions in memory. Those without locks are evicted first."""
@@ -46,7 +47,7 @@ class SharePartitions:
         """`has_rivals` is whether other brokers could lead the same partitions."""
         self._log = log
         self._has_rivals = has_rivals
-        self._live: dict[ShareKey, LiveSharePartition] = {}
+        self._live: dict[tuple[str, bytes, int], LiveSharePartition] = {}
         self._on_incidents = on_incidents
         self._on_failed = on_failed
         self._unsaved: dict[ShareKey, LiveSharePartition] = {}
@@ -63,12 +64,12 @@ class SharePartitions:
         """Return the stored head of a partition."""
         return self._log.state.shared.by_name.get(key.document)
 
-    def loaded(self, key: ShareKey) -> LiveSharePartition | None:
+    def loaded(self, key: tuple[str, bytes, int]) -> LiveSharePartition | None:
         """Return a partition if it is in memory. It may be outdated."""
         return self._live.get(key)
 
     async def find(
-        self, key: ShareKey, rules: SharingRules, first_offset: FirstOffset
+        self, key: ShareKey, name: TopicPartition, rules: SharingRules, first_offset: FirstOffset
     ) -> LiveSharePartition:
         """Return a partition, from memory or from the journal.
 
@@ -86,11 +87,11 @@ class SharePartitions:
             live.give_up()
             live = None
         if live is None:
-            live = await self._load(key, rules, first_offset)
+            live = await self._load(key, name, rules, first_offset)
         return live
 
     async def _load(
-        self, key: ShareKey, rules: SharingRules, first_offset: FirstOffset
+        self, key: ShareKey, name: TopicPartition, rules: SharingRules, first_offset: FirstOffset
     ) -> LiveSharePartition:
         loaded = self._loading[key] = asyncio.Event()
         try:
@@ -98,12 +99,12 @@ class SharePartitions:
             if self._has_rivals:
                 await self._log.barrier()
             if stored := self.stored(key):
-                live = await self._restore(key, stored, rules)
+                live = await self._restore(key, name, stored, rules)
             elif is_storage_full(self._log.state.shared):
                 raise self._refusal(STORAGE_FULL)
             else:
                 partition = SharePartition(await first_offset())
-                live = LiveSharePartition(key, self._log, self, partition, (ABSENT, ()))
+                live = LiveSharePartition(key, name, self._log, self, partition, (ABSENT, ()))
             if self._has_rivals or stored is None:
                 await _take_over(live)
             self._live[key] = live
@@ -116,7 +117,7 @@ class SharePartitions:
             loaded.set()
 
     async def _restore(
-        self, key: ShareKey, stored: SharedDocument, rules: SharingRules
+        self, key: ShareKey, name: TopicPartition, stored: SharedDocument, rules: SharingRules
     ) -> LiveSharePartition:
         head = decode_share_partition(stored.content)
         contents = [*stored_parts(self._log.state.shared, key, head), stored.content]
@@ -124,7 +125,7 @@ class SharePartitions:
         documents = map(decode_share_partition, contents)
         await with_pauses(partition.restore(documents, loop_now_ms(), rules))
         cuts = head.parts.cuts if head.parts else ()
-        live = LiveSharePartition(key, self._log, self, partition, (stored.version, cuts))
+        live = LiveSharePartition(key, name, self._log, self, partition, (stored.version, cuts))
         if partition.start_offset != head.start_offset:
             # The save that stores letters does not move the start offset yet.
             partition.runs.note_change(head.start_offset, partition.start_offset)

@@ -9,26 +9,27 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import NamedTuple
 
 import msgspec
 
-from tidings.core.extents import Extent
-from tidings.core.partition import Partition
 from tidings.core.sharing import Acquired
 from tidings.engine.cache import Cache
 from tidings.engine.log import Log
-from tidings.engine.read.cursor import Cursor, Position, RecordBatch, size_of_batches
+from tidings.engine.read.cursor import Position, RecordBatch
 from tidings.errors import InvalidRequest, OffsetOutOfRange
+from tidings.kafka.groups.share_read_ahead import Origin, ShareReadAhead, Turn
 from tidings.protocol.batches.compression import TooManyBytes
 from tidings.protocol.batches.record_batch import is_compressed, read_header
 from tidings.protocol.batches.slices import IndexedBatch
 from tidings.topics.share_documents import ShareKey
 from tidings.topics.workers import Workers
-from tidings.types import Offset, TopicPartition
+from tidings.types import Offset
 
 BATCHES_MAX = 1000
 """No further read begins once the result has this many batches."""
+
+AHEAD_BYTES_MAX = 8 * 1024 * 1024
+"""The total size of the batches that are read before any member needs them."""
 
 KEPT_BYTES_MAX = 32 * 1024 * 1024
 """The total size of the batches that are kept, because only a part of their records was needed."""
@@ -43,24 +44,10 @@ ON_LOOP_BYTES_MAX = 256 * 1024
 _last_offset_of = attrgetter("last_offset")
 
 
-class Turn(NamedTuple):
-    """A partition, and its place in the pass of a request."""
-
-    name: TopicPartition
-    cursor: Cursor
-    place: int
-
-
 class _Kept(msgspec.Struct):
     batch: RecordBatch
-    origin: Partition
-    """The state has new partitions after the order store has gone back."""
-    extents: tuple[Extent, ...]
+    origin: Origin
     index: IndexedBatch | None = None
-
-    def is_current(self, partition: Partition) -> bool:
-        is_compacted = self.batch.base_offset < partition.compacted_offset
-        return self.origin is partition and (not is_compacted or self.extents is partition.extents)
 
     @property
     def size_bytes(self) -> int:
@@ -74,9 +61,10 @@ class ShareReader:
         self._log = log
         self._workers = workers
         self._kept: Cache[ShareKey, list[_Kept]] = Cache(KEPT_BYTES_MAX)
+        self._ahead = ShareReadAhead(AHEAD_BYTES_MAX)
 
     async def read(
-        self, key: ShareKey, turn: Turn, offsets: range, size_bytes_max: int
+        self, key: ShareKey, turn: Turn, offsets: range, size_bytes_max: int, *, is_retry: bool
     ) -> list[RecordBatch]:
         """Return batches from the first offset on, with about as many records as offsets.
 
@@ -84,21 +72,60 @@ class ShareReader:
         """
         partition = self._log.state.partitions[turn.name]
         # The batches are as current as the partition was before they were read.
-        new_kept = partial(_Kept, origin=partition, extents=partition.extents)
-        offset, batches = offsets[0], []
+        origin = Origin(partition, partition.extents)
+        offset = offsets.start
+        batches: list[RecordBatch] = []
         for kept in self._kept.get(key) or ():
             batch = kept.batch
-            if batch.base_offset <= offset <= batch.last_offset and kept.is_current(partition):
+            if batch.base_offset <= offset <= batch.last_offset and kept.origin.still_has(
+                partition, batch
+            ):
                 if offsets[-1] <= batch.last_offset or len(batch.data) >= size_bytes_max:
                     return [batch]
                 offset, batches = batch.last_offset + 1, [batch]
                 break
-        await _read(turn, range(offset, offsets.stop), size_bytes_max, batches)
-        if batches and offset <= batches[-1].last_offset > batches[-1].base_offset:
-            last = batches[-1]
-            if last.base_offset < offsets[0] or last.last_offset > offsets[-1]:
-                self._keep(key, new_kept(last))
+        rest = range(offset, offsets.stop)
+        has_read_log = await self._extend(key, turn, rest, size_bytes_max, batches)
+        if batches and offset <= (last := batches[-1]).last_offset:
+            is_partial = last.base_offset < offsets.start or last.last_offset >= offsets.stop
+            if is_partial and last.base_offset < last.last_offset:
+                self._keep(key, _Kept(last, origin))
+            if has_read_log and not is_retry:
+                await self._ahead.follow(key, partition, turn, range(offset, last.last_offset + 1))
         return batches
+
+    async def _extend(
+        self,
+        key: ShareKey,
+        turn: Turn,
+        offsets: range,
+        size_bytes_max: int,
+        batches: list[RecordBatch],
+    ) -> bool:
+        """Add batches to a list, and return whether the log was read. Only its first may exceed."""
+        offset, record_count, offsets_per_record = offsets.start, len(offsets), 1
+        size_bytes_max -= len(batches[0].data) if batches else 0
+        has_read_log = False
+        while record_count > 0 and len(batches) < BATCHES_MAX:
+            span = offsets_per_record * record_count
+            partition = self._log.state.partitions.get(turn.name)
+            read = held = self._ahead.held(key, partition, offset, span) if partition else ()
+            if not held:
+                position, has_read_log = Position(turn.name, Offset(offset), size_bytes_max), True
+                read = await _read_from_log(turn, position, span, may_exceed=not batches)
+            for batch in read:
+                size_bytes_max -= len(batch.data)
+                if size_bytes_max < 0 and batches:
+                    return has_read_log
+                batches.append(batch)
+                record_count -= deliverable_count(batch.data)
+            if read and read[-1].last_offset + 1 >= offset + span:
+                # The index counts offsets, but markers and compacted offsets have no record.
+                offsets_per_record *= 2
+            elif not held:
+                break
+            offset = read[-1].last_offset + 1
+        return has_read_log
 
     def _keep(self, key: ShareKey, newest: _Kept) -> None:
         recent, size_bytes = [newest], newest.size_bytes
@@ -112,6 +139,7 @@ class ShareReader:
     def forget(self, key: ShareKey) -> None:
         """Drop the batches of a share partition that has nothing left to deliver."""
         self._kept.drop(key)
+        self._ahead.forget(key)
 
     async def record_ranges(
         self, key: ShareKey, batch: RecordBatch, from_offset: int
@@ -174,32 +202,26 @@ class ShareReader:
         return await self._workers.run(partial(IndexedBatch, data))
 
 
-def containing(batches: Sequence[RecordBatch], acquired: Sequence[Acquired]) -> list[RecordBatch]:
+def deliverable_count(data: bytes) -> int:
+    """Return the number of records in a batch, or 0 if it is a transaction marker."""
+    header = read_header(data)
+    return 0 if header.is_control else header.record_count
+
+
+def containing(batches: list[RecordBatch], acquired: Sequence[Acquired]) -> list[RecordBatch]:
     """Return the whole batches that contain any of these records."""
-    places = (bisect_left(batches, run.first, key=_last_offset_of) for run in acquired)
+    if len(batches) == 1:
+        return batches
+    places = [bisect_left(batches, run.first, key=_last_offset_of) for run in acquired]
     return [batches[place] for place in dict.fromkeys(places)]
 
 
-async def _read(
-    turn: Turn, offsets: range, size_bytes_max: int, batches: list[RecordBatch]
-) -> None:
-    """Add batches to a list. Only its first may exceed the size."""
-    offset, record_count, offsets_per_record = Offset(offsets.start), len(offsets), 1
-    size_bytes_max -= size_of_batches(batches)
-    with suppress(OffsetOutOfRange):
-        while record_count > 0 and len(batches) < BATCHES_MAX:
-            span = offsets_per_record * record_count
-            position = Position(turn.name, offset, size_bytes_max)
-            read = await turn.cursor.read_offsets(
-                turn.place, position, span, may_exceed=not batches
-            )
-            if not read:
-                break
-            batches += read
-            if read[-1].last_offset + 1 < offset + span:
-                break
-            # The index counts offsets, but markers and compacted offsets have no record to deliver.
-            headers = (read_header(batch.data) for batch in read)
-            record_count -= sum(header.record_count for header in headers if not header.is_control)
-            size_bytes_max -= size_of_batches(read)
-            offset, offsets_per_record = Offset(read[-1].last_offset + 1), 2 * offsets_per_record
+async def _read_from_log(
+    turn: Turn, position: Position, offset_count: int, *, may_exceed: bool
+) -> Sequence[RecordBatch]:
+    try:
+        return await turn.cursor.read_offsets(
+            turn.place, position, offset_count, may_exceed=may_exceed
+        )
+    except OffsetOutOfRange:
+        return ()

@@ -87,22 +87,24 @@ class Sharing:
         name: TopicIdPartition,
         acknowledgements: Sequence[Acknowledgement],
     ) -> ErrorCode:
-        settings = self._configs.of(session_key.group_id)
-        live = await self._led.find(session_key.group_id, name, settings)
+        group_id, settings = session_key.group_id, self._configs.of(session_key.group_id)
+        live = self._led.ready(group_id, name) or await self._led.find(group_id, name, settings)
         if isinstance(live, ErrorCode):
             return live
         partition, rules = live.partition, settings.sharing
         verdicts = {verdict for run in acknowledgements for verdict in run.verdicts}
         if AcknowledgeType.RENEW in verdicts and not settings.share_may_renew:
             return ErrorCode.invalid_record_state
-        available = partition.first_available(rules)
+        available = live.line and partition.first_available(rules)
         if not partition.acknowledge(session_key.member_id, acknowledgements, loop_now_ms(), rules):
             # As in Kafka, an offset after those in flight makes the request itself invalid.
             is_beyond = (
                 acknowledgements[-1].last >= partition.runs.end_offset > partition.start_offset
             )
             return ErrorCode.invalid_request if is_beyond else ErrorCode.invalid_record_state
-        if AcknowledgeType.RELEASE in verdicts or partition.first_available(rules) != available:
+        if live.line and (
+            AcknowledgeType.RELEASE in verdicts or partition.first_available(rules) != available
+        ):
             live.wake()
         if verdicts == {AcknowledgeType.RENEW}:
             # Locks are not stored.

@@ -30,13 +30,11 @@ class WaitingLine:
         log: Log,
         partitions: LedPartitions,
         live: LiveSharePartition,
-        name: TopicPartition,
         settings: GroupSettings,
     ) -> None:
         self._log = log
         self._partitions = partitions
         self._live = live
-        self._name = name
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._fetches: OrderedDict[asyncio.Event, None] = OrderedDict()
@@ -47,7 +45,7 @@ class WaitingLine:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
         live.line = self
-        log.watchers.add(self, [name])
+        log.watchers.add(self, [live.name])
 
     def __len__(self) -> int:
         return len(self._fetches)
@@ -67,7 +65,7 @@ class WaitingLine:
     def close(self) -> None:
         """Stop watching the partition."""
         self._live.line = None
-        self._log.watchers.remove(self, [self._name])
+        self._log.watchers.remove(self, [self._live.name])
         for handle in filter(None, (self._step, self._timer)):
             handle.cancel()
 
@@ -108,13 +106,13 @@ class WaitingLine:
         self.resume()
 
     def _is_usable(self) -> bool:
-        return self._partitions.is_usable(self._live, self._name)
+        return self._partitions.is_usable(self._live)
 
     def _has_records(self) -> bool:
         state, settings = self._log.state, self._settings
         end_of = state.stable_offset if settings.share_reads_committed else state.end_offset
         offset = self._live.partition.first_available(settings.sharing)
-        return offset is not None and offset < end_of(self._name)
+        return offset is not None and offset < end_of(self._live.name)
 
     def _set_timer(self) -> None:
         due_ms = self._live.partition.next_expiry_ms

@@ -8,7 +8,7 @@ fields.
 
 import asyncio
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ from tidings.core.membership.assignors import TopicIdPartition
 from tidings.core.sharing import Acknowledgement, AcknowledgeType, Acquired
 from tidings.kafka.broker import Broker, Context
 from tidings.kafka.groups.live_group import loop_now_ms
-from tidings.kafka.groups.share_delivery import FetchedShare, FetchLimits
+from tidings.kafka.groups.share_delivery import FEW_PARTITIONS, FetchedShare, FetchLimits
 from tidings.kafka.groups.share_sessions import (
     BEGINS,
     ENDS,
@@ -30,20 +30,20 @@ from tidings.kafka.groups.share_sessions import (
 from tidings.kafka.handlers.fetch_planning import READING_S_MAX
 from tidings.kafka.known_brokers import partition_key
 from tidings.kafka.security.rights import READ_GROUP, READ_TOPIC
-from tidings.pacing import Pace, slices
+from tidings.pacing import ITEMS_PER_SLICE, STEPS_PER_TURN, Pace
 from tidings.protocol.batches.stamping import stamp_batches
+from tidings.protocol.wire.codec import Encoded, encode_response
+from tidings.protocol.wire.paced_encoding import GROWTH_BYTES
 
 if TYPE_CHECKING:
     from tidings.kafka.messages import (
         ShareAcknowledgeRequest,
         ShareAcknowledgeRequestAcknowledgementBatch,
-        ShareAcknowledgeRequestPartition,
         ShareAcknowledgeResponse,
         ShareAcknowledgeResponsePartition,
         ShareFetchRequest,
         ShareFetchRequestAcknowledgementBatch,
         ShareFetchRequestForgottenTopicsData,
-        ShareFetchRequestPartition,
         ShareFetchResponse,
         ShareFetchResponseCurrentLeader,
         ShareFetchResponsePartition,
@@ -54,6 +54,7 @@ REFUSAL_DELAY_S_MAX = 5.0
 
 _MILLISECOND = timedelta(milliseconds=1)
 _STRICT = 1
+_RENEW, _MOVED = AcknowledgeType.RENEW, ErrorCode.not_leader_or_follower
 _NO_RECORDS = FetchedShare()
 _NO_LEADER: ShareFetchResponseCurrentLeader = {"leader_id": -1, "leader_epoch": -1}
 
@@ -65,25 +66,26 @@ type Acknowledgements = dict[TopicIdPartition, list[Acknowledgement] | None]
 
 async def share_fetch(
     broker: Broker, context: Context, request: ShareFetchRequest
-) -> ShareFetchResponse:
+) -> Encoded | ShareFetchResponse:
     """Apply acknowledgements, and acquire records for the member."""
-    session_key, acknowledgements = (
-        SessionKey(request.group_id or "", request.member_id or ""),
-        await _acknowledgements(request),
-    )
-    if (acknowledgements and request.share_session_epoch == BEGINS) or _renews_and_fetches(request):
-        return await _answer(broker, request, error=ErrorCode.invalid_request)
+    session_key = SessionKey(request.group_id or "", request.member_id or "")
+    named, acknowledgements = await _partitions_in(request)
+    epoch, is_renewal = request.share_session_epoch, getattr(request, "is_renew_ack", False)
+    if (acknowledgements and epoch == BEGINS) or (is_renewal and _asks_for_records(request)):
+        return await _answer(broker, context, request, error=ErrorCode.invalid_request)
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         if session is ErrorCode.share_session_limit_reached:
             # Clients try again at once, so the response is delayed to limit their rate.
             await asyncio.sleep(min(request.max_wait.total_seconds(), REFUSAL_DELAY_S_MAX))
-        return await _answer(broker, request, error=session)
+        return await _answer(broker, context, request, error=session)
     # As in Kafka, the response confirms new partitions, even if they have no records.
     added: dict[TopicIdPartition, FetchedShare] = {}
-    async for chunk in slices(_each_partition(request)):
-        added |= {name: _NO_RECORDS for name, _ in chunk if name not in session.partitions}
-        session.partitions |= dict.fromkeys([name for name, _ in chunk])
+    for count, name in enumerate(named, 1):
+        if name not in session.partitions:
+            session.partitions[name], added[name] = None, _NO_RECORDS
+        if not count % ITEMS_PER_SLICE:
+            await asyncio.sleep(0)
     # Forgotten partitions are removed last, because they may also carry final acknowledgements.
     for topic in request.forgotten_topics_data:
         for name in _names(topic, topic.partitions):
@@ -94,9 +96,9 @@ async def share_fetch(
         # In Kafka such locks stay until they expire, but those of a queue last an hour.
         broker.sharing.keeper.note_dropped(session, added)
     shares: Mapping[TopicIdPartition, FetchedShare] = {}
-    if request.share_session_epoch == ENDS:
+    if epoch == ENDS:
         broker.sharing.keeper.end(session, is_lost=False)
-    elif not getattr(request, "is_renew_ack", False):
+    elif not is_renewal:
         limits = FetchLimits(
             records_max=request.max_records,
             bytes_max=min(request.max_bytes, context.answer_bytes_max),
@@ -106,14 +108,15 @@ async def share_fetch(
             reading_s_max=READING_S_MAX,
         )
         names = [*session.partitions]
-        if not added:
+        if not added and len(names) > FEW_PARTITIONS:
             may_read = partial(_may_read, broker, context)
             shares = await broker.sharing.delivery.fetch_backlog(session, names, limits, may_read)
         shares = shares or await _fetch_all(broker, context, session, names, limits)
-        session.requeue([name for name, share in shares.items() if share.acquired])
-        _note_moves(broker, session, ((name, share.error) for name, share in shares.items()))
+        if len(names) > 1:
+            session.requeue([name for name, share in shares.items() if share.acquired])
+        _note_moves(broker, session, [(name, share.error) for name, share in shares.items()])
         shares = {**added, **shares}
-    return await _answer(broker, request, outcomes=outcomes, handed=shares)
+    return await _answer(broker, context, request, outcomes=outcomes, handed=shares)
 
 
 async def _fetch_all(
@@ -126,12 +129,13 @@ async def _fetch_all(
     """Check every partition of a session, and wait for records if necessary."""
     allowed: list[TopicIdPartition] = []
     refused: dict[TopicIdPartition, FetchedShare] = {}
-    async for chunk in slices(names):
-        for name in chunk:
-            if _may_read(broker, context, name):
-                allowed.append(name)
-            else:
-                refused[name] = FetchedShare(ErrorCode.topic_authorization_failed)
+    for count, name in enumerate(names, 1):
+        if _may_read(broker, context, name):
+            allowed.append(name)
+        else:
+            refused[name] = FetchedShare(ErrorCode.topic_authorization_failed)
+        if not count % ITEMS_PER_SLICE:
+            await asyncio.sleep(0)
     return refused | await broker.sharing.delivery.fetch(session, allowed, limits)
 
 
@@ -139,10 +143,8 @@ async def share_acknowledge(
     broker: Broker, context: Context, request: ShareAcknowledgeRequest
 ) -> ShareAcknowledgeResponse:
     """Apply acknowledgements."""
-    session_key, acknowledgements = (
-        SessionKey(request.group_id or "", request.member_id or ""),
-        await _acknowledgements(request),
-    )
+    session_key = SessionKey(request.group_id or "", request.member_id or "")
+    _, acknowledgements = await _partitions_in(request)
     session = await _session(broker, context, request, session_key)
     if isinstance(session, ErrorCode):
         return await _acknowledged(broker, request, {}, session)
@@ -152,11 +154,9 @@ async def share_acknowledge(
     return await _acknowledged(broker, request, outcomes, ErrorCode.none)
 
 
-def _renews_and_fetches(request: ShareFetchRequest) -> bool:
-    """Whether a request both renews locks and fetches records, which is invalid."""
-    return getattr(request, "is_renew_ack", False) and bool(
-        request.max_records or request.max_bytes or request.min_bytes or request.max_wait
-    )
+def _asks_for_records(request: ShareFetchRequest) -> bool:
+    """Whether a request fetches records, which is invalid if it renews locks."""
+    return bool(request.max_records or request.max_bytes or request.min_bytes or request.max_wait)
 
 
 async def _session(
@@ -184,17 +184,6 @@ def _names(
     return [(topic_id, partition) for partition in partitions]
 
 
-def _each_partition(
-    request: _Request,
-) -> Iterator[
-    tuple[TopicIdPartition, ShareFetchRequestPartition | ShareAcknowledgeRequestPartition]
-]:
-    for topic in request.topics:
-        topic_id = topic.topic_id.bytes if topic.topic_id else bytes(16)
-        for partition in topic.partitions:
-            yield (topic_id, partition.partition_index), partition
-
-
 def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
     partition = broker.sharing.name_of(name)
     return partition is None or context.allows(READ_TOPIC, partition.topic)
@@ -203,34 +192,40 @@ def _may_read(broker: Broker, context: Context, name: TopicIdPartition) -> bool:
 # Acknowledgements -------------------------------------------------------------------------------
 
 
-async def _acknowledgements(request: _Request) -> Acknowledgements:
-    """Return the acknowledgements in a request."""
+async def _partitions_in(request: _Request) -> tuple[list[TopicIdPartition], Acknowledgements]:
+    """Return the partitions that a request names, and its acknowledgements."""
+    names: list[TopicIdPartition] = []
     acknowledgements: Acknowledgements = {}
-    async for chunk in slices(_each_partition(request)):
-        for name, partition in chunk:
-            batches = [_acknowledgement(batch) for batch in partition.acknowledgement_batches]
-            valid = [batch for batch in batches if batch is not None]
-            ends = [-1, *(batch.last for batch in valid)]
-            is_sound = len(valid) == len(batches) and all(
-                batch.first > end for batch, end in zip(valid, ends, strict=False)
-            )
-            if batches:
-                acknowledgements[name] = valid if is_sound else None
-    return acknowledgements
+    for topic in request.topics:
+        topic_id = topic.topic_id.bytes if topic.topic_id else bytes(16)
+        for partition in topic.partitions:
+            names.append(name := (topic_id, partition.partition_index))
+            if partition.acknowledgement_batches:
+                acknowledgements[name] = _acknowledgements_of(partition.acknowledgement_batches)
+            if not len(names) % ITEMS_PER_SLICE:
+                await asyncio.sleep(0)
+    return names, acknowledgements
 
 
-def _acknowledgement(
-    batch: ShareFetchRequestAcknowledgementBatch | ShareAcknowledgeRequestAcknowledgementBatch,
-) -> Acknowledgement | None:
-    types = batch.acknowledge_types
-    size = batch.last_offset - batch.first_offset + 1
-    if size < 1 or len(types) not in (1, size) or any(code not in _VERDICTS for code in types):
-        return None
-    verdicts = [AcknowledgeType(code) for code in types]
-    return Acknowledgement(batch.first_offset, batch.last_offset, verdicts)
+def _acknowledgements_of(
+    batches: Iterable[
+        ShareFetchRequestAcknowledgementBatch | ShareAcknowledgeRequestAcknowledgementBatch
+    ],
+) -> list[Acknowledgement] | None:
+    """Return None unless the ranges ascend, and have one valid verdict, or one for each offset."""
+    valid: list[Acknowledgement] = []
+    end = -1
+    for batch in batches:
+        first, last, codes = batch.first_offset, batch.last_offset, batch.acknowledge_types
+        verdicts = [_VERDICTS[code] for code in codes if code in _VERDICTS]
+        is_complete = len(verdicts) == len(codes) and len(codes) in (1, last - first + 1)
+        if not (end < first <= last and is_complete):
+            return None
+        valid.append(Acknowledgement(first, end := last, verdicts))
+    return valid
 
 
-_VERDICTS = frozenset(int(verdict) for verdict in AcknowledgeType)
+_VERDICTS = {int(verdict): verdict for verdict in AcknowledgeType}
 
 
 async def _acknowledge(
@@ -243,11 +238,13 @@ async def _acknowledge(
     may_renew = getattr(request, "is_renew_ack", False)
     outcomes: dict[TopicIdPartition, ErrorCode] = {}
     allowed: dict[TopicIdPartition, list[Acknowledgement]] = {}
-    async for name, batches in Pace().over(acknowledgements.items()):
+    for count, (name, batches) in enumerate(acknowledgements.items(), 1):
+        if not count % STEPS_PER_TURN:
+            await asyncio.sleep(0)
         if not _may_read(broker, context, name):
             outcomes[name] = ErrorCode.topic_authorization_failed
         elif batches is None or (
-            not may_renew and any(AcknowledgeType.RENEW in batch.verdicts for batch in batches)
+            not may_renew and [batch for batch in batches if _RENEW in batch.verdicts]
         ):
             outcomes[name] = ErrorCode.invalid_request
         else:
@@ -261,7 +258,7 @@ def _note_moves(
     broker: Broker, session: ShareSession, codes: Iterable[tuple[TopicIdPartition, ErrorCode]]
 ) -> None:
     """End a member's locks in the partitions that have moved, because they may move back."""
-    if moved := {name for name, code in codes if code is ErrorCode.not_leader_or_follower}:
+    if moved := {name for name, code in codes if code is _MOVED}:
         broker.sharing.keeper.note_dropped(session, moved)
 
 
@@ -270,39 +267,39 @@ def _note_moves(
 
 async def _answer(
     broker: Broker,
+    context: Context,
     request: ShareFetchRequest,
     *,
     error: ErrorCode = ErrorCode.none,
     outcomes: Mapping[TopicIdPartition, ErrorCode] | None = None,
     handed: Mapping[TopicIdPartition, FetchedShare] | None = None,
-) -> ShareFetchResponse:
-    """Build a ShareFetch response."""
+) -> Encoded | ShareFetchResponse:
+    """Build a ShareFetch response. A small one is encoded at once, which costs much less."""
     acknowledgements, shares = outcomes or {}, handed or {}
     topics: dict[bytes, list[ShareFetchResponsePartition]] = {}
-    async for name in Pace().over(dict.fromkeys((*acknowledgements, *shares))):
-        outcome, share = (
-            acknowledgements.get(name, ErrorCode.none),
-            shares.get(name, FetchedShare()),
-        )
-        has_moved = ErrorCode.not_leader_or_follower in (outcome, share.error)
+    item_count = size_bytes = 0
+    for count, name in enumerate({**acknowledgements, **shares}, 1):
+        if not count % STEPS_PER_TURN:
+            await asyncio.sleep(0)
+        outcome, share = acknowledgements.get(name, ErrorCode.none), shares.get(name, _NO_RECORDS)
+        has_moved = outcome is _MOVED or share.error is _MOVED
+        records = b"".join(stamp_batches(share.batches, 0, sys.maxsize, sys.maxsize)[0])
+        ranges = _merged(share.acquired, request.batch_size)
+        item_count, size_bytes = item_count + 1 + len(ranges), size_bytes + len(records)
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
                 "error_code": share.error,
                 "acknowledge_error_code": outcome,
                 "current_leader": _leader_of(broker, name) if has_moved else _NO_LEADER,
-                "records": _records(share),
+                "records": records,
                 "acquired_records": [
-                    {
-                        "first_offset": acquired.first,
-                        "last_offset": acquired.last,
-                        "delivery_count": acquired.delivery_count,
-                    }
-                    for acquired in _merged(share.acquired, request.batch_size)
+                    {"first_offset": first, "last_offset": last, "delivery_count": delivery_count}
+                    for first, last, delivery_count in ranges
                 ],
             }
         )
-    return {
+    response: ShareFetchResponse = {
         "error_code": error,
         "acquisition_lock_timeout": _lock_timeout_ms(broker, request, error),
         "responses": [
@@ -311,6 +308,9 @@ async def _answer(
         ],
         "node_endpoints": [],
     }
+    if item_count > STEPS_PER_TURN or size_bytes > GROWTH_BYTES:
+        return response
+    return Encoded([encode_response("share_fetch", context.api_version, response)])
 
 
 async def _acknowledged(
@@ -322,7 +322,7 @@ async def _acknowledged(
     """Build a ShareAcknowledge response."""
     topics: dict[bytes, list[ShareAcknowledgeResponsePartition]] = {}
     async for name, outcome in Pace().over(outcomes.items()):
-        has_moved = outcome is ErrorCode.not_leader_or_follower
+        has_moved = outcome is _MOVED
         topics.setdefault(name[0], []).append(
             {
                 "partition_index": name[1],
@@ -373,8 +373,3 @@ def _leader_of(broker: Broker, name: TopicIdPartition) -> ShareFetchResponseCurr
     if partition is None:
         return _NO_LEADER
     return {**_NO_LEADER, "leader_id": broker.brokers.preferred(partition_key(*partition))}
-
-
-def _records(share: FetchedShare) -> bytes:
-    buffers, _, _ = stamp_batches(share.batches, 0, sys.maxsize, sys.maxsize)
-    return b"".join(buffers)
