@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, cast
 
 from tidings.client.errors import check
 from tidings.client.security import OPEN, ClientSecurity
@@ -81,9 +81,6 @@ VERSIONS = {
 by name are used.
 """
 
-_BUFFER_BYTES = 16 * 1024 * 1024
-"""The read buffer is large, so that asyncio does not pause and resume during one response."""
-
 _HEAD = struct.Struct(">hhih")
 _SIZE = struct.Struct(">i")
 
@@ -106,7 +103,7 @@ class Wire(Protocol):
         is called. The function raises these errors:
 
         Raises:
-            OSError, EOFError: The connection was lost.
+            OSError: The connection was lost.
             Unavailable: The other side does not speak Kafka's protocol.
         """
 
@@ -236,7 +233,7 @@ class Connection:
             raise Unavailable(
                 f"{self.address} did not respond within {TIMEOUT_S:g} s to {module}"
             ) from None
-        except (OSError, EOFError) as error:
+        except OSError as error:
             raise Unavailable(
                 f"the connection to {self.address} was lost: {error}{self._advice(module)}"
             ) from error
@@ -272,50 +269,75 @@ class Connection:
         self.close()
 
 
-class _Stream:
-    """A network connection."""
+class _Stream(asyncio.Protocol):
+    """A network connection. It copies a response once, where a `StreamReader` does so thrice."""
 
-    def __init__(
-        self, address: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
+    _transport: asyncio.Transport
+
+    def __init__(self, address: str, *, is_encrypted: bool) -> None:
+        self.is_encrypted = is_encrypted
         self._address = address
-        self._reader = reader
-        self._writer = writer
-        self._unanswered: deque[list[bytes]] = deque()
-        """For each request in flight, the list that gets its response."""
-        self.is_encrypted = writer.get_extra_info("sslcontext") is not None
+        self._unanswered: deque[asyncio.Future[bytes | None]] = deque()
+        self._error: Exception = ConnectionResetError("closed by the broker")
+        """What a request raises if its response is None."""
+        self._parts: list[bytes | memoryview] = []
+        """The bytes so far of the next size prefix or response."""
+        self._missing_bytes = _SIZE.size
+        self._has_size = False
 
     @property
     def is_open(self) -> bool:
-        return not (self._reader.at_eof() or self._writer.is_closing())
+        return not self._transport.is_closing()
 
     def send(self, frame: bytes) -> Callable[[], Awaitable[bytes]]:
-        if self._writer.is_closing():
-            # asyncio would wait for the response, and uvloop would raise RuntimeError.
-            return _refuse
-        self._writer.writelines((_SIZE.pack(len(frame)), frame))
-        self._unanswered.append([])
-        return partial(self._receive, self._unanswered[-1])
+        response: asyncio.Future[bytes | None] = asyncio.get_running_loop().create_future()
+        if self.is_open:
+            self._unanswered.append(response)
+            self._transport.writelines((_SIZE.pack(len(frame)), frame))
+        else:
+            response.set_result(None)
+        return partial(self._receive, response)
 
-    async def _receive(self, response: list[bytes]) -> bytes:
-        while not response:
-            (size,) = _SIZE.unpack(await self._reader.readexactly(_SIZE.size))
-            if not _SIZE.size <= size <= RESPONSE_BYTES_MAX:
-                raise Unavailable(
-                    f"{self._address} does not speak the Kafka protocol. It may require TLS, or be "
-                    "a different service."
-                )
-            data = await self._reader.readexactly(size)
-            self._unanswered.popleft().append(data)
-        return response[0]
+    async def _receive(self, response: Awaitable[bytes | None]) -> bytes:
+        if (data := await response) is None:
+            raise self._error
+        return data
 
     def close(self) -> None:
         # A request that is still in the buffer must not reach the broker later.
-        self._writer.transport.abort()
+        self._transport.abort()
 
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
 
-async def _refuse() -> bytes:
-    raise ConnectionResetError("closed by the broker")
+    def data_received(self, data: bytes) -> None:
+        rest = memoryview(data)
+        while len(rest) >= self._missing_bytes:
+            whole = b"".join([*self._parts, rest[: self._missing_bytes]])
+            rest, self._parts = rest[self._missing_bytes :], []
+            if self._has_size:
+                self._answer(whole)
+            self._has_size = not self._has_size
+            self._missing_bytes = _SIZE.unpack(whole)[0] if self._has_size else _SIZE.size
+            is_valid = self._unanswered and _SIZE.size <= self._missing_bytes <= RESPONSE_BYTES_MAX
+            if self._has_size and not is_valid:
+                self._error = Unavailable(
+                    f"{self._address} does not speak the Kafka protocol. It may require TLS, or be "
+                    "a different service."
+                )
+                self.close()
+                return
+        self._parts.append(rest)
+        self._missing_bytes -= len(rest)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._error = exc or self._error
+        while self._unanswered:
+            self._answer(None)
+
+    def _answer(self, data: bytes | None) -> None:
+        if not (response := self._unanswered.popleft()).cancelled():
+            response.set_result(data)
 
 
 async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Connection:
@@ -328,8 +350,11 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
     address = f"{host}:{port}"
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            reader, writer = await asyncio.open_connection(
-                host, port, ssl=security.tls, limit=_BUFFER_BYTES
+            _, stream = await asyncio.get_running_loop().create_connection(
+                partial(_Stream, address, is_encrypted=security.tls is not None),
+                host,
+                port,
+                ssl=security.tls,
             )
     except ssl.SSLCertVerificationError as error:
         raise Unavailable(
@@ -341,7 +366,7 @@ async def connect(host: str, port: int, security: ClientSecurity = OPEN) -> Conn
         ) from error
     except (OSError, TimeoutError) as error:
         raise Unavailable(f"no broker can be reached at {address}: {error}") from error
-    connection = Connection(address, _Stream(address, reader, writer), security.client_id)
+    connection = Connection(address, stream, security.client_id)
     try:
         await connection.learn_versions()
         if security.login is not None:

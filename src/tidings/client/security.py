@@ -9,7 +9,6 @@ from tidings.errors import InvalidRequest
 from tidings.inputs.config_files import read_config_text
 from tidings.inputs.paths import read_path
 from tidings.inputs.properties import read_properties
-from tidings.protocol.security.certificates import load_authorities, load_certificate
 from tidings.protocol.security.jaas import read_options
 from tidings.protocol.security.protocols import SecurityProtocol
 from tidings.protocol.security.settings import PemSource, PemText
@@ -78,11 +77,13 @@ def client_context(
     Raises:
         InvalidRequest: A certificate or key is unusable; the message says why.
     """
+    from tidings.protocol.security import certificates  # noqa: PLC0415 -- slow to import
+
     context = ssl.create_default_context() if authorities is None else _without_authorities()
     if authorities is not None:
-        load_authorities(context, authorities, authorities_password)
+        certificates.load_authorities(context, authorities, authorities_password)
     if certificate is not None:
-        load_certificate(context, certificate, key, key_password)
+        certificates.load_certificate(context, certificate, key, key_password)
     context.check_hostname = checks_name
     return context
 

@@ -19,6 +19,7 @@ from tidings.cli.option_list import CommandBySection
 from tidings.cli.output import is_terminal
 from tidings.cli.security_options import CONNECTION_OPTIONS
 from tidings.cli.settings.values import FilePath
+from tidings.cli.startup import import_without_gc
 from tidings.client.cluster import Cluster
 from tidings.client.topic_source import ClusterSource
 from tidings.data.sql.async_session import open_session
@@ -105,9 +106,10 @@ def sql(
                 "The query on standard input is not UTF-8. Save it as UTF-8."
             ) from error
 
-    async def act(session: QuerySession) -> None:
-        from tidings.cli.records.sql_results import run_query  # noqa: PLC0415 -- slow to import
+    import_without_gc("tidings.cli.records.sql_results")
+    from tidings.cli.records.sql_results import run_query  # noqa: PLC0415 -- slow to import
 
+    async def act(session: QuerySession) -> None:
         if query is not None:
             await run_query(session, query, chosen, file, exact_csv=exact_csv)
             return

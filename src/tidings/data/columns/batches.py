@@ -49,7 +49,7 @@ class Stored(NamedTuple):
 
     partition: int
     base_offset: int
-    data: bytes
+    data: bytes | memoryview
 
 
 def known_times(times: pa.Array) -> pa.Array:

@@ -5,7 +5,6 @@ from itertools import islice
 from pathlib import Path
 
 import pyarrow as pa
-import pyarrow.parquet as pq
 
 from tidings.data.columns.batches import RAW
 from tidings.data.columns.converter import Converter
@@ -65,6 +64,8 @@ def read_spool(spool: Path) -> Iterator[pa.RecordBatch]:
 
 def _write(file: Path, schema: pa.Schema, batches: Iterator[pa.RecordBatch]) -> int:
     count = 0
+    import pyarrow.parquet as pq  # noqa: PLC0415 -- slow to import, and queries need only spools
+
     with pq.ParquetWriter(file, schema, compression="zstd") as writer:
         for batch in batches:
             writer.write_batch(batch)

@@ -106,6 +106,6 @@ def _within(times: TimeRange, batch: pa.RecordBatch) -> pa.RecordBatch:
 def stored_in(parts: Iterable[Part]) -> Iterator[Stored]:
     """Yield the stored batches, skipping those of open and aborted transactions."""
     for part in parts:
-        for base_offset, data in batches_of(part.data):
+        for base_offset, data in batches_of(memoryview(part.data)):
             if base_offset not in part.uncommitted:
                 yield Stored(part.partition, base_offset, data)

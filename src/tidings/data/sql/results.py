@@ -13,7 +13,6 @@ from typing import IO, Any
 import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.parquet as pq
 
 from tidings.data.sql.projection import POSITION, TWIN, VALUE
 from tidings.errors import InvalidRequest
@@ -224,6 +223,8 @@ def write_parquet(rows: pa.RecordBatchReader, file: IO[bytes]) -> None:
     Raises:
         InvalidRequest: A column has a type that Parquet cannot store.
     """
+    import pyarrow.parquet as pq  # noqa: PLC0415 -- slow to import
+
     try:
         with pq.ParquetWriter(file, rows.schema, compression="zstd") as writer:
             for batch in rows:

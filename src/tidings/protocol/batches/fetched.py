@@ -26,7 +26,7 @@ def naming_partition(name: TopicPartition) -> Iterator[None]:
         raise OldFormat(f"partition {name.partition} of {name.topic}: {error}") from None
 
 
-def batches_of(data: bytes) -> Iterator[tuple[int, bytes]]:
+def batches_of[Data: (bytes, memoryview)](data: Data) -> Iterator[tuple[int, Data]]:
     """Yield (base offset, batch) for each complete batch.
 
     A truncated batch at the end is skipped; the next fetch returns it again.
@@ -39,7 +39,7 @@ def end_of(data: bytes) -> int:
     return max((end_offset for _, end_offset, _, _ in _bounds(data)), default=0)
 
 
-def _bounds(data: bytes) -> Iterator[tuple[int, int, int, int]]:
+def _bounds(data: bytes | memoryview) -> Iterator[tuple[int, int, int, int]]:
     """Yield the base offset, the end offset, and the two positions of each complete batch."""
     start, size = 0, len(data)
     while start + AT_MAGIC < size:

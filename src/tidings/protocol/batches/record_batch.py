@@ -147,7 +147,7 @@ class Refusal(NamedTuple):
     """Errors for the first invalid records, if the batch was rejected because of its records."""
 
 
-def read_header(data: bytes) -> BatchHeader:
+def read_header(data: bytes | memoryview) -> BatchHeader:
     """Return the header of a stored batch."""
     return BatchHeader._make(_HEADER.unpack_from(data))
 
