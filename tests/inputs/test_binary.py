@@ -48,7 +48,7 @@ TEXT = {
 
 def lines_of(data, chunk_bytes=100_000, **options):
     runs = read_line_runs(io.BytesIO(data), None, chunk_bytes, **options)
-    return [line for _, lines in runs for line in lines]
+    return [line for _, text in runs for line in text.split(b"\n")[:-1]]
 
 
 @pytest.mark.parametrize("chunk_bytes", [1, 100_000])

@@ -15,6 +15,7 @@ START = b"first\n"
 @pytest.fixture(params=[1, 2, 3])
 def _small_chunks(request, monkeypatch):
     monkeypatch.setattr(lines, "CHUNK_BYTES", request.param)
+    monkeypatch.setattr(lines, "WHOLE_LINES_BYTES", request.param)
 
 
 @pytest.mark.usefixtures("_small_chunks")

@@ -65,6 +65,17 @@ cdef inline int put_part(uint8_t[::1] target, Py_ssize_t position, const uint8_t
     return 0
 
 
+cdef inline int put_piece(uint8_t[::1] target, Py_ssize_t position, bytes data, Py_ssize_t start, Py_ssize_t end) except -1:
+    cdef char *first
+    cdef Py_ssize_t size
+    PyBytes_AsStringAndSize(data, &first, &size)
+    _check(start, end, size)
+    _check(position, position + end - start, target.shape[0])
+    if end > start:
+        memmove(&target[position], first + start, end - start)
+    return 0
+
+
 @cython.overflowcheck(False)
 cdef inline Py_ssize_t find(bytes data, bytes wanted, Py_ssize_t start) except -2:
     cdef char *first

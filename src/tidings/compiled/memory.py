@@ -39,6 +39,11 @@ def put_part(target: bytearray, position: int, data: Bytes, start: int, end: int
     target[position : position + end - start] = data[start:end]
 
 
+def put_piece(target: bytearray, position: int, data: bytes, start: int, end: int) -> None:
+    """Like `put_part`, for data that the caller has no view of."""
+    target[position : position + end - start] = data[start:end]
+
+
 def find(data: bytes, wanted: bytes, start: int) -> int:
     """Return the first position of `wanted` from `start` on, or -1."""
     return data.find(wanted, start)

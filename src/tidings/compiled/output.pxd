@@ -14,6 +14,7 @@ cdef class Output:
     cpdef bytes take(self)
     cdef int add_bytes(self, bytes data) except -1
     cdef int add_part(self, const uint8_t[::1] data, Py_ssize_t start, Py_ssize_t end) except -1
+    cdef int add_piece(self, bytes data, Py_ssize_t start, Py_ssize_t end) except -1
     cdef int add_byte(self, uint8_t byte) except -1
     cdef int add_number(self, Py_ssize_t size, int64_t value) except -1
     cdef int set_number(self, Py_ssize_t position, Py_ssize_t size, int64_t value) except -1

@@ -36,6 +36,11 @@ class Output:
         position = self._extend(end - start)
         memory.put_part(self._buffer, position, data, start, end)
 
+    def add_piece(self, data: bytes, start: int, end: int) -> None:
+        """Like `add_part`, for data that the caller has no view of."""
+        position = self._extend(end - start)
+        memory.put_piece(self._buffer, position, data, start, end)
+
     def add_byte(self, byte: int) -> None:
         """Append one byte."""
         position = self._extend(1)

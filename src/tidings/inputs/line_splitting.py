@@ -1,5 +1,7 @@
 """Splits text into lines, and lines into keys and values."""
 
+from collections.abc import Sequence
+
 from tidings.compiled import memory
 from tidings.errors import InvalidRequest
 
@@ -16,29 +18,72 @@ def split_at_newlines(text: bytes) -> list[bytes]:
     return lines
 
 
-def split_keys(
-    first_number: int, lines: list[bytes], separator: bytes
-) -> tuple[list[int], list[bytes | None], list[bytes | None]]:
-    """Return the numbers, the keys and the values of the lines that are not blank.
+def count_newlines(text: bytes) -> int:
+    r"""Return `text.count(b"\n")`, which is slower too."""
+    count, end = 0, -1
+    while (end := memory.find(text, b"\n", end + 1)) >= 0:
+        count += 1
+    return count
+
+
+def split_records(
+    first_number: int,
+    text: bytes,
+    separator: bytes | None,
+    only_examples: bool,  # noqa: FBT001 -- Cython has no keyword-only C functions
+) -> tuple[list[bytes | None], list[bytes | None], Sequence[int], int]:
+    """Return the keys, the values and the numbers of the records, and the count of blank lines.
+
+    Each line must end with a newline. Without `separator`, there are no keys. With `only_examples`,
+    most records are left out, but not the largest one, nor the first with each combination of an
+    empty or filled key and value.
 
     Raises:
         InvalidRequest: A line lacks the separator.
     """
-    numbers: list[int] = []
     keys: list[bytes | None] = []
     values: list[bytes | None] = []
-    for index in range(len(lines)):
-        line = lines[index]
-        position = memory.find(line, separator, 0)
-        begins_with_text = position > 0 and line[0] > 0x20
-        if not begins_with_text and not line.replace(separator, b"").strip():
-            continue  # This is how spreadsheets save an empty row.
-        if position < 0:
-            raise InvalidRequest(
-                f"line {first_number + index} has no {separator.decode(errors='replace')!r} "
-                f"between key and value: {line[:_SHOWN_BYTES].decode(errors='replace')!r}"
-            )
-        numbers.append(first_number + index)
-        keys.append(memory.piece(line, 0, position))
-        values.append(memory.piece(line, position + len(separator), len(line)))
-    return numbers, keys, values
+    numbers: list[int] = []
+    size, separator_bytes = len(text), 0 if separator is None else len(separator)
+    number, end, position = first_number - 1, -1, -1
+    blank_count = largest = kinds = 0
+    while end + 1 < size:
+        number, start = number + 1, end + 1
+        end = memory.find(text, b"\n", start)
+        assert end >= 0, "the last line has its end"
+        if separator is None:
+            position = start
+        elif position < start:
+            position = memory.find(text, separator, start) % (size + 1)  # or else `size`
+        value_start = position + separator_bytes
+        if start == end or (
+            separator is not None
+            and not (start < position and value_start <= end and text[start] > 0x20)
+            # This is how spreadsheets save an empty row.
+            and not memory.piece(text, start, end).replace(separator, b"").strip()
+        ):
+            if not (blank_count or only_examples):
+                numbers += range(first_number, number)
+            blank_count += 1
+            continue
+        if value_start > end:
+            raise _missing(number, memory.piece(text, start, end), separator or b"")
+        if only_examples:
+            kind = 1 << (2 * (position > start) + (end > value_start))
+            if kinds & kind and end - start <= largest:
+                continue
+            kinds, largest = kinds | kind, max(largest, end - start)
+        if blank_count or only_examples:
+            numbers.append(number)
+        if separator is not None:
+            keys.append(memory.piece(text, start, position))
+        values.append(memory.piece(text, value_start, end))
+    is_listed = blank_count or only_examples
+    return keys, values, numbers if is_listed else range(first_number, number + 1), blank_count
+
+
+def _missing(number: int, line: bytes, separator: bytes) -> InvalidRequest:
+    return InvalidRequest(
+        f"line {number} has no {separator.decode(errors='replace')!r} "
+        f"between key and value: {line[:_SHOWN_BYTES].decode(errors='replace')!r}"
+    )

@@ -6,7 +6,7 @@ from typing import BinaryIO
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.binary import SAMPLE_BYTES, check_text
-from tidings.inputs.line_splitting import split_at_newlines
+from tidings.inputs.line_splitting import count_newlines, split_at_newlines
 from tidings.inputs.text import CHUNK_BYTES, as_utf8, utf8_chunks
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
@@ -14,6 +14,9 @@ LINE_BYTES_MAX = 16 * 1024 * 1024
 
 RUN_BYTES = 768 * 1024
 """The size of a read whose lines become records. They then usually fit in one record batch."""
+
+WHOLE_LINES_BYTES = 32 * 1024
+"""The size of a read whose lines become cells, so that all these objects fit in the CPU's cache."""
 
 _UTF16 = re.compile(rb"(?:[\t-~]\0){4}|(?:\0[\t-~]){4}")
 
@@ -23,7 +26,7 @@ def read_lines(
 ) -> Iterator[list[tuple[int, bytes]]]:
     """Yield batches of numbered lines; see `read_line_runs`."""
     runs = read_line_runs(source, encoding, CHUNK_BYTES, line_bytes_max)
-    return (list(enumerate(lines, number)) for number, lines in runs)
+    return ([*enumerate(split_at_newlines(text)[:-1], numbers.start)] for numbers, text in runs)
 
 
 def read_line_runs(
@@ -33,8 +36,10 @@ def read_line_runs(
     line_bytes_max: int | None = None,
     *,
     requires_text: bool = False,
-) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield lines, after the number of the first one. Each read yields a run, which may be empty.
+) -> Iterator[tuple[range, bytes]]:
+    """Yield the numbers and the text of whole lines, each ending with LF.
+
+    Each read yields a run, which may be empty.
 
     A line ends with LF or CRLF. A lone CR is data, as in HL7 messages, unless the input has no LF
     in its first `LINE_BYTES_MAX` bytes. Text is converted to UTF-8 if `encoding` or a byte-order
@@ -61,28 +66,32 @@ def read_line_runs(
         if not has_line_end and len(partial) + len(new) <= wait_bytes_max:
             partial += new
             follows_cr = follows_cr and not chunk
-            yield number, []
+            yield range(0), b""
             continue  # Scanning a long line again for each chunk would take quadratic time.
         if requires_text:
             check_text(start)
             requires_text = len(start) < SAMPLE_BYTES
-        text = b"".join((partial, new))
-        if number == 1 and len(text) > LINE_BYTES_MAX and b"\n" not in text:
+        if number == 1 and len(partial) + len(new) > LINE_BYTES_MAX and b"\n" not in new:
             cr_ends_line = True
-        follows_cr = cr_ends_line and text.endswith(b"\r")
+        follows_cr = cr_ends_line and new.endswith(b"\r")
+        if cr_ends_line:
+            new = b"".join((partial, new)).replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+            partial.clear()
+        end = new.rfind(b"\n") + 1
+        text = b"".join((partial, memoryview(new)[:end])) if end else b""
+        partial[0 if end else len(partial) :] = new[end:]
         if b"\r" in text:  # This test is much faster than the replacement.
             text = text.replace(b"\r\n", b"\n")
-        lines = split_at_newlines(text.replace(b"\r", b"\n") if cr_ends_line else text)
-        partial[:] = lines.pop()
-        yield number, lines
-        number += len(lines)
+        numbers = range(number, number + count_newlines(text))
+        yield numbers, text
+        number = numbers.stop
         _check_length(number, partial, line_bytes_max)
     if partial:
         rest = bytes(partial)
         if requires_text and (number > 1 or b"\r" in rest):
             check_text(start)
         lines = rest.splitlines() if number == 1 else [rest.removesuffix(b"\r")]
-        yield number, lines
+        yield range(number, number + len(lines)), b"\n".join([*lines, b""])
 
 
 def read_whole_lines(file: BinaryIO, encoding: str | None = None) -> Iterator[list[bytes]]:
@@ -90,7 +99,7 @@ def read_whole_lines(file: BinaryIO, encoding: str | None = None) -> Iterator[li
     stream = as_utf8(file, encoding)
     partial = bytearray()
     number = 1
-    while chunk := stream.read(CHUNK_BYTES):
+    while chunk := stream.read(WHOLE_LINES_BYTES):
         if number == 1 and not partial and encoding is None:
             check_not_utf16(chunk)
         # Only the last byte of an unfinished line is scanned again: it may be a line end.

@@ -39,7 +39,7 @@ def values(file: RowFile) -> list:
 @pytest.mark.parametrize("seed", range(20))
 def test_csv_cells_round_trip(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = Random(seed)
-    monkeypatch.setattr(lines, "CHUNK_BYTES", rng.choice([1, 7, 100, 10_000]))
+    monkeypatch.setattr(lines, "WHOLE_LINES_BYTES", rng.choice([1, 7, 100, 10_000]))
     rows = [[rng.choice(cells) for cells in COLUMNS.values()] for _ in range(100)]
     rows.insert(50, [""] * len(COLUMNS))
     assert any(row[-1] == "1\x002" for row in rows)

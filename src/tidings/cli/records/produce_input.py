@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from itertools import compress, islice
+from itertools import islice
 from typing import BinaryIO, NamedTuple, cast
 
 import msgspec
@@ -20,6 +20,7 @@ from tidings.client.loading.outgoing import (
     Encoders,
     Outgoing,
     Survey,
+    estimated_survey,
     in_chunks,
     open_file,
     plain_chunks,
@@ -32,7 +33,7 @@ from tidings.client.loading.spool import SPOOL_BYTES_MAX, Spool
 from tidings.client.record_lines import is_record_line, read_record
 from tidings.errors import InvalidRequest
 from tidings.inputs.binary import BinaryInput
-from tidings.inputs.line_splitting import split_keys
+from tidings.inputs.line_splitting import split_records
 from tidings.inputs.lines import read_line_runs, read_lines
 from tidings.inputs.rows.formats import ROW_FORMATS, check_no_csv_options, detect_format
 from tidings.inputs.rows.json_rows import json_line
@@ -168,23 +169,22 @@ class Input:
 
     def estimate(self) -> Survey | None:
         """Return a survey with an upper bound for sizes, if all records are known to be valid."""
-        summary = self._rows.summary if self._rows else None
-        if summary is None or self.encoders != Encoders() or self._key is not None:
+        if self._rows is None or any(self.encoders) or self._key is not None:
             return None
-        if self._key_field is not None and self._key_field not in summary.filled_fields:
-            return None
-        key = None if self._key_field is None else b""
-        survey = Survey([Outgoing(summary.first_number, key, b"")] if summary.row_count else ())
-        survey.count, survey.is_estimate = summary.row_count, True
-        # A key is no larger than its row.
-        survey.largest = 2 * summary.bytes_max, summary.first_number
-        return survey
+        return estimated_survey(self._rows.summary, self._key_field)
 
     def survey(self) -> Survey:
         """Validate all records of a repeatable input. See `chunks`."""
         survey, spool, self._spool = Survey(), None, None
-        # Splitting lines again is cheaper than keeping them.
-        if self._format not in (LINES, WHOLE) or any(self.encoders):
+        if self._format == LINES and not any(self.encoders):
+            # Splitting lines again is cheaper than keeping them.
+            self._rewind()
+            for count, numbers, keys, values in self._split_lines(only_examples=True):
+                examples = [*map(Outgoing, numbers, keys, values)]
+                survey.add(examples)
+                survey.count += count - len(examples)
+            return survey
+        if self._format != WHOLE or any(self.encoders):
             with suppress(OSError):
                 file = self._cleanup.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115
                 spool = Spool(file, self._spool_bytes_max)
@@ -211,15 +211,17 @@ class Input:
             yield chunk
         self.blank_lines, self.uncommitted = self._totals
 
-    def _read(self) -> Iterator[Sequence[Outgoing]]:
+    def _rewind(self) -> None:
         if self._start is not None:
             self._source.seek(self._start)
             self._stream = LingeringStream(self._source)
+
+    def _read(self) -> Iterator[Sequence[Outgoing]]:
+        self._rewind()
         if self._rows is not None:
-            rows = self._rows.rows()
             if (self._key_field, self._key, self.encoders.value) == (None, None, None):
-                return row_chunks(rows)
-            return in_chunks(map(self._row_record, rows))
+                return row_chunks(self._rows.blocks())
+            return in_chunks(map(self._row_record, self._rows.rows()))
         if self._format == WHOLE:
             return self._whole_chunks()
         if self._format == LINES:
@@ -262,22 +264,7 @@ class Input:
             )
 
     def _plain_chunks(self) -> Iterator[Sequence[Outgoing]]:
-        self.blank_lines = 0
-        settings = self._settings
-        for first, lines in self._line_runs():
-            if self._may_be_records and lines:
-                self._check_not_records(lines[0])
-            numbers: Sequence[int] = range(first, first + len(lines))
-            if settings.key_separator is not None:
-                numbers, keys, values = split_keys(first, lines, settings.key_separator)
-            else:
-                values = [*filter(None, lines)]
-                keys = [self._constant_key()] * len(values)
-                if len(values) < len(lines):
-                    numbers = [*compress(numbers, lines)]
-            self.blank_lines += len(lines) - len(values)
-            if settings.has_nulls:
-                keys, values = [key or None for key in keys], [value or None for value in values]
+        for _, numbers, keys, values in self._split_lines(only_examples=False):
             if not values:
                 yield []
             elif any(self.encoders):
@@ -285,7 +272,26 @@ class Input:
             else:
                 yield from plain_chunks(numbers, keys, values)
 
-    def _line_runs(self) -> Iterator[tuple[int, list[bytes]]]:
+    def _split_lines(
+        self, *, only_examples: bool
+    ) -> Iterator[tuple[int, Sequence[int], list[bytes | None], list[bytes | None]]]:
+        """Yield the count of each run's records, and their columns; see `split_records`."""
+        self.blank_lines = 0
+        settings = self._settings
+        for lines, text in self._line_runs():
+            if self._may_be_records and text:
+                self._check_not_records(text[: text.index(b"\n")])
+            keys, values, numbers, blank_count = split_records(
+                lines.start, text, settings.key_separator, only_examples
+            )
+            self.blank_lines += blank_count
+            if settings.key_separator is None:
+                keys = [self._constant_key()] * len(values)
+            if settings.has_nulls:
+                keys, values = [key or None for key in keys], [value or None for value in values]
+            yield len(lines) - blank_count, numbers, keys, values
+
+    def _line_runs(self) -> Iterator[tuple[range, bytes]]:
         settings = self._settings
         try:
             yield from read_line_runs(

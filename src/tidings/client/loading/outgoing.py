@@ -1,7 +1,8 @@
 """Turns the rows of a file into records, for `tidings produce` and the console."""
 
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import chain
+from itertools import accumulate, chain
 from typing import BinaryIO, NamedTuple, Protocol, overload
 from zlib import crc32
 
@@ -13,7 +14,7 @@ from tidings.client.record_lines import NULL, RecordLine, bytes_of, text_documen
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import RUN_BYTES
 from tidings.inputs.rows.formats import open_rows
-from tidings.inputs.rows.model import Row, RowFile, RowOptions, field_of
+from tidings.inputs.rows.model import Row, RowBlock, RowFile, RowOptions, Summary, field_of
 from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.headers import Headers
 from tidings.system import extras
@@ -325,20 +326,35 @@ def plain_chunks(
     return (records[start : start + CHUNK_RECORDS] for start in starts)
 
 
-def row_chunks(rows: Iterable[Row]) -> Iterator[Sequence[Outgoing]]:
+def row_chunks(blocks: Iterable[RowBlock]) -> Iterator[Sequence[Outgoing]]:
     """Return chunks of records that have only the documents of rows."""
     numbers: list[int] = []
-    values: list[bytes | None] = []
+    values: list[bytes] = []
     size = 0
-    for row in rows:
-        numbers.append(row.number)
-        values.append(row.document)
-        size += len(row.document)
-        if size >= CHUNK_BYTES or len(values) == CHUNK_RECORDS:
-            yield SimilarRecords(numbers, [None] * len(values), values)
-            numbers, values, size = [], [], 0
+    for block in blocks:
+        numbers += block.numbers
+        values += block.documents
+        size += sum(map(len, block.documents))
+        while size >= CHUNK_BYTES or len(values) >= CHUNK_RECORDS:
+            ends = [*accumulate(map(len, values[:CHUNK_RECORDS]))]
+            count = min(bisect_left(ends, CHUNK_BYTES) + 1, len(ends))
+            yield SimilarRecords(numbers[:count], [None] * count, [*values[:count]])
+            del numbers[:count], values[:count]
+            size -= ends[count - 1]
     if values:
-        yield SimilarRecords(numbers, [None] * len(values), values)
+        yield SimilarRecords(numbers, [None] * len(values), [*values])
+
+
+def estimated_survey(summary: Summary | None, key_field: str | None) -> Survey | None:
+    """Return a survey with an upper bound for sizes, if all rows are known to be valid records."""
+    if summary is None or (key_field is not None and key_field not in summary.filled_fields):
+        return None
+    key = None if key_field is None else b""
+    survey = Survey([Outgoing(summary.first_number, key, b"")] if summary.row_count else ())
+    survey.count, survey.is_estimate = summary.row_count, True
+    # A key is no larger than its row.
+    survey.largest = 2 * summary.bytes_max, summary.first_number
+    return survey
 
 
 class Survey:

@@ -36,14 +36,14 @@ _NUMBERS = {
 }
 """The syntax of a number, by decimal mark."""
 
-_SMALL_INTEGER = re.compile(rf"-?[1-9][0-9]{{0,{DIGITS_MAX - 1}}}|0")
+_SMALL_INTEGER = re.compile(rf"-?[1-9][0-9]{{0,{DIGITS_MAX - 1}}}+|0")
 _PLAIN_DECIMAL = re.compile(r"-?(?:0|[1-9][0-9]*)([.,])[0-9]+")
 _SEPARATOR = "\0"
 """Joins many cells, so that one search checks them all."""
 _ALL_PLAIN = {
-    marks: re.compile(rf"(?:(?:{decimal}{_SMALL_INTEGER.pattern}|)\0)*")
+    marks: re.compile(rf"(?:(?:{decimal}{_SMALL_INTEGER.pattern}|)\0)*+")
     for marks in ("", ".", ",", ".,")
-    for decimal in [rf"-?(?:0|[1-9][0-9]*)[{marks}][0-9]+|" if marks else ""]
+    for decimal in [rf"-?(?:0|[1-9][0-9]*+)[{marks}][0-9]++|" if marks else ""]
 }
 """Matches joined cells that are empty, small integers, or plain decimals with these marks."""
 _ALL_DIGITS = re.compile(r"[0-9\0]*")
@@ -206,8 +206,8 @@ class Column:
         return []
 
 
-Converter = Callable[[Sequence[str]], list[bytes]]
-"""Converts cells to JSON. Raises ValueError for a cell of the wrong type."""
+Converter = Callable[[Sequence[str]], bytes]
+"""Converts cells to JSON Lines. Raises ValueError for a cell of the wrong type."""
 
 
 def _all_match(pattern: re.Pattern[str], cells: Sequence[str]) -> bool:
@@ -215,23 +215,23 @@ def _all_match(pattern: re.Pattern[str], cells: Sequence[str]) -> bool:
     return pattern.fullmatch(joined) is not None and joined.count(_SEPARATOR) == len(cells)
 
 
-def _to_strings(cells: Sequence[str], *, is_nullable: bool) -> list[bytes]:
+def _to_strings(cells: Sequence[str], *, is_nullable: bool) -> bytes:
     values = [cell or None for cell in cells] if is_nullable and "" in cells else cells
-    return _encode_lines(values).split(b"\n")[:-1]
+    return _encode_lines(values)
 
 
 def converter(kind: str, mark: str) -> Converter:
     """Return the converter for a column's type and decimal mark."""
 
-    def to_numbers(cells: Sequence[str]) -> list[bytes]:
+    def to_numbers(cells: Sequence[str]) -> bytes:
         if not _all_match(_ALL_PLAIN[mark], cells):
-            return [*map(to_number, cells)]
-        numbers = _SEPARATOR.join(cells).replace(",", ".").encode().split(b"\0")
-        return [number or b"null" for number in numbers] if "" in cells else numbers
+            return b"\n".join([*map(to_number, cells), b""])
+        numbers = [cell or "null" for cell in cells] if "" in cells else cells
+        return "\n".join([*numbers, ""]).replace(",", ".").encode()
 
-    def to_booleans(cells: Sequence[str]) -> list[bytes]:
-        values = {cell: to_boolean(cell) for cell in dict.fromkeys(cells)}
-        return [*map(values.__getitem__, cells)]
+    def to_booleans(cells: Sequence[str]) -> bytes:
+        values = {cell: to_boolean(cell) + b"\n" for cell in dict.fromkeys(cells)}
+        return b"".join(map(values.__getitem__, cells))
 
     def to_number(cell: str) -> bytes:
         cell = cell.strip()

@@ -18,7 +18,8 @@ from tidings.inputs.lines import read_line_runs, read_whole_lines
 from tidings.inputs.rows.cells import Block, Cells, MalformedRow, is_blank, split_blocks
 from tidings.inputs.rows.columns import NUMBER, STRING, Column, Converter, converter
 from tidings.inputs.rows.layout import declared_delimiter, detect_dialect, find_header, sample_rows
-from tidings.inputs.rows.model import Row, RowFile, RowOptions, Summary, object_template
+from tidings.inputs.rows.model import RowBlock, RowFile, RowOptions, Summary
+from tidings.inputs.rows.objects import join_columns, member_starts
 from tidings.inputs.text import decode_line
 
 SAMPLE_LINES = 200
@@ -42,13 +43,13 @@ def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
     if options.delimiter is None:  # A chosen one may be a control character.
         file.seek(0)
         runs = read_line_runs(file, options.encoding, SAMPLE_BYTES, requires_text=True)
-        next((lines for _, lines in runs if lines), None)
+        next((text for _, text in runs if text), None)
     table, columns = _profiled(file, options)
     notes = list(table.notes)
     converters = _converters(columns, table.dialect.delimiter, options, notes)
-    template = object_template(columns[index].name for index in converters)
+    starts = member_starts([columns[index].name for index in converters])
 
-    def converted(block: Block) -> Iterator[Row]:
+    def converted(block: Block) -> RowBlock:
         cells = [*zip(*block.rows, strict=True)]
         values = []
         for index, convert in converters.items():
@@ -57,19 +58,19 @@ def open_delimited(file: BinaryIO, options: RowOptions) -> RowFile:
             except ValueError:
                 _raise_for_cell(columns[index].name, convert, block.lines, cells[index])
                 raise
-        members = zip(*values, strict=True) if values else [()] * len(block.lines)
-        return map(Row, block.lines, map(template.__mod__, members))
+        return RowBlock(block.lines, join_columns(starts, values, len(block.lines)))
 
     summary = Summary(
         table.row_count,
         table.first_line,
-        len(template) + _ESCAPE_BYTES * sum(column.longest + 1 for column in columns),
+        len(b"{%b}" % b"".join(starts))
+        + _ESCAPE_BYTES * sum(column.longest + 1 for column in columns),
         [column.name for column in columns if column.filled == table.row_count],
     )
     # Only a type that was not inferred can fail for a cell.
     is_valid = not options.types and not options.schema_types
     return RowFile(
-        lambda: chain.from_iterable(map(converted, table.body())),
+        lambda: map(converted, table.body()),
         notes,
         summary=summary if is_valid else None,
     )
@@ -118,8 +119,9 @@ class _Table:
         )
         self._header_line = 0
         self._names = [name.strip() for name in options.columns] or self._read_header(sample)
+        first_indexes: dict[str, int] = {}
         for index, name in enumerate(self._names):
-            if name and name in self._names[:index]:
+            if name and first_indexes.setdefault(name, index) != index:
                 raise InvalidRequest(f"two columns are named {name!r}. Rename one of them.")
 
     def _read_header(self, sample: Sequence[str]) -> list[str]:
@@ -167,7 +169,8 @@ class _Table:
             if block.lines[0] > self._header_line and all(
                 map(str.strip, map(itemgetter(0), block.rows))
             ):
-                lines, rows = lines + block.lines, rows + block.rows
+                lines += block.lines
+                rows += block.rows
             else:
                 for line, cells in zip(*block, strict=True):
                     if line > self._header_line and self._is_kept(line, cells):
@@ -176,7 +179,7 @@ class _Table:
             count = len(rows) - (self._options.skip_footer or 0)
             if count > 0:
                 yield self._with_full_width(Block(lines[:count], rows[:count]))
-                lines, rows = lines[count:], rows[count:]
+                del lines[:count], rows[:count]
 
     def _is_kept(self, line: int, cells: list[str]) -> bool:
         """Return whether a row is sent, and count it if it is a row of empty cells."""

@@ -11,7 +11,7 @@ import msgspec
 
 from tidings.errors import InvalidRequest
 from tidings.inputs.lines import check_not_utf16, read_lines
-from tidings.inputs.rows.model import Row, RowFile
+from tidings.inputs.rows.model import Row, RowBlock, RowFile
 from tidings.inputs.text import CHUNK_BYTES, as_utf8, decode_line, not_utf8
 
 DOCUMENT_BYTES_MAX = 100 * 1024 * 1024
@@ -28,12 +28,13 @@ _SHOWN_BYTES = 80
 def open_json_lines(file: BinaryIO, encoding: str | None) -> RowFile:
     """Open a file with one JSON document on each line."""
 
-    def rows() -> Iterator[Row]:
+    def blocks() -> Iterator[RowBlock]:
         file.seek(0)
         for lines in read_lines(file, encoding):
-            yield from (json_line(number, line) for number, line in lines if line.strip())
+            rows = [json_line(number, line) for number, line in lines if line.strip()]
+            yield RowBlock([row.number for row in rows], [row.document for row in rows])
 
-    return RowFile(rows)
+    return RowFile(blocks)
 
 
 def starts_with_json_lines(sample: bytes) -> bool:
@@ -66,7 +67,12 @@ def open_json(file: BinaryIO, encoding: str | None) -> RowFile:
         InvalidRequest: The file has an invalid encoding.
     """
     notes = _Documents(file, encoding).notes()
-    return RowFile(lambda: _Documents(file, encoding).rows(), notes)
+
+    def blocks() -> Iterator[RowBlock]:
+        rows = _Documents(file, encoding).rows()
+        return (RowBlock([row.number], [row.document]) for row in rows)
+
+    return RowFile(blocks, notes)
 
 
 def _wrapper_notes(document: bytes) -> list[str]:

@@ -1,7 +1,8 @@
 """Rows, and the options for reading them."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import NamedTuple
 
 import msgspec
@@ -24,6 +25,17 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     """The line on which the row starts, or the row number in a Parquet file."""
     document: bytes
     """The row as JSON."""
+
+
+class RowBlock(msgspec.Struct, frozen=True, gc=False):
+    """Consecutive rows, without an object for each. The fields are those of `Row`."""
+
+    numbers: Sequence[int]
+    documents: Sequence[bytes]
+
+    def rows(self) -> Iterator[Row]:
+        """Return the rows as objects."""
+        return map(Row, self.numbers, self.documents)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +74,7 @@ class Summary(NamedTuple):
 class RowFile(NamedTuple):
     """An open file."""
 
-    rows: Callable[[], Iterator[Row]]
+    blocks: Callable[[], Iterator[RowBlock]]
     """Reads the rows from the start. Raises InvalidRequest for an invalid row."""
     notes: Sequence[str] = ()
     """How the file was interpreted, for the user to check."""
@@ -70,12 +82,9 @@ class RowFile(NamedTuple):
     """The unit of `Row.number`: `line` or `row`."""
     summary: Summary | None = None
 
-
-def object_template(names: Iterable[str]) -> bytes:
-    """Return a JSON object with these members, whose values the `%` operator fills in."""
-    return b"{%b}" % b",".join(
-        msgspec.json.encode(name).replace(b"%", b"%%") + b":%b" for name in names
-    )
+    def rows(self) -> Iterator[Row]:
+        """Like `blocks`, but yield one row at a time."""
+        return chain.from_iterable(map(RowBlock.rows, self.blocks()))
 
 
 def read_delimiter(text: str) -> str:

@@ -7,7 +7,6 @@ numbers. Non-finite floats become "NaN", "Infinity" and "-Infinity".
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from decimal import Decimal
-from itertools import chain
 from typing import Any, BinaryIO
 
 import msgspec
@@ -15,7 +14,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from tidings.errors import InvalidRequest
-from tidings.inputs.rows.model import Row, RowFile, object_template
+from tidings.inputs.rows.model import RowBlock, RowFile
+from tidings.inputs.rows.objects import join_columns, member_starts
 from tidings.inputs.times import EPOCH
 
 BATCH_ROWS = 2000
@@ -30,27 +30,27 @@ _ENCODER = msgspec.json.Encoder(decimal_format="number")
 def open_parquet(file: BinaryIO) -> RowFile:
     """Open a Parquet file."""
 
-    def blocks() -> Iterator[Iterator[Row]]:
+    def blocks() -> Iterator[RowBlock]:
         count = 0
         try:
             parquet = pq.ParquetFile(file)
             _conversion(pa.struct(list(parquet.schema_arrow)))  # This checks the names.
-            template = object_template(parquet.schema_arrow.names)
+            starts = member_starts(parquet.schema_arrow.names)
             converters = [_conversion(field.type)[1] for field in parquet.schema_arrow]
             batches = _batches(parquet)
             if any(column.physical_type == "INT96" for column in parquet.schema):
                 coarse = pq.ParquetFile(file, coerce_int96_timestamp_unit="us")
                 batches = map(_unwrapped, batches, _batches(coarse))
             for columns in batches:
-                members = zip(*map(_documents, columns, converters), strict=True)
-                documents = [*map(template.__mod__, members)]
-                yield map(Row, range(count + 1, count + 1 + len(documents)), documents)
+                lines = [*map(_json_lines, columns, converters)]
+                documents = join_columns(starts, lines, len(columns[0]) if columns else 0)
+                yield RowBlock(range(count + 1, count + 1 + len(documents)), documents)
                 count += len(documents)
         except (pa.ArrowException, OSError, ValueError, TypeError, OverflowError) as error:
             after = f" in the {BATCH_ROWS:,} rows after row {count}" if count else ""
             raise InvalidRequest(f"cannot read the Parquet file{after}: {error}") from error
 
-    return RowFile(lambda: chain.from_iterable(blocks()), unit="row")
+    return RowFile(blocks, unit="row")
 
 
 def _batches(parquet: pq.ParquetFile) -> Iterator[list[list[Any]]]:
@@ -63,9 +63,9 @@ def _batches(parquet: pq.ParquetFile) -> Iterator[list[list[Any]]]:
         ]
 
 
-def _documents(values: list[Any], convert: _Convert) -> list[bytes]:
+def _json_lines(values: list[Any], convert: _Convert) -> bytes:
     converted = values if convert is _unchanged else [*map(convert, values)]
-    return _ENCODER.encode_lines(converted).split(b"\n")[:-1]
+    return _ENCODER.encode_lines(converted)
 
 
 def _unchanged(value: object) -> object:

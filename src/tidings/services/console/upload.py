@@ -2,10 +2,10 @@
 
 import asyncio
 import io
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 
 import msgspec
 from starlette.concurrency import run_in_threadpool
@@ -20,16 +20,18 @@ from tidings.client.kcat_lines import is_from_kcat, with_base64
 from tidings.client.loading.dead_letters import failure_of, marked_if_bare, resent
 from tidings.client.loading.file_check import SurveyedFile, check_files
 from tidings.client.loading.guard import Guard, Remedies
-from tidings.client.loading.loader import Loader
+from tidings.client.loading.loader import Loader, RecordRefused
 from tidings.client.loading.outgoing import (
     RESEND_RECORDS,
     Encoders,
     Outgoing,
     Survey,
+    estimated_survey,
     in_chunks,
     open_file,
     record_of_line,
     record_of_row,
+    row_chunks,
 )
 from tidings.client.loading.resume_point import read_position
 from tidings.client.loading.target import Target
@@ -38,7 +40,7 @@ from tidings.clock import SystemClock
 from tidings.errors import InvalidRequest, TidingsError
 from tidings.inputs.quantities import counted
 from tidings.inputs.rows.formats import ROW_FORMATS, detect_format
-from tidings.inputs.rows.model import RowFile, RowOptions, read_delimiter, read_types
+from tidings.inputs.rows.model import RowBlock, RowFile, RowOptions, read_delimiter, read_types
 from tidings.inputs.text import as_utf8, read_encoding
 from tidings.protocol.batches.headers import Headers
 from tidings.services.connection_pool import ConnectionPool
@@ -156,8 +158,14 @@ async def _load(
         start=read_position(position) if position else None,
         on_refusal=skipped.append if skips else None,
     )
-    survey = await run_in_threadpool(Survey, file.records())
-    await loader.check(survey)
+    survey = file.estimate() or await run_in_threadpool(file.survey)
+    try:
+        await loader.check(survey)
+    except RecordRefused:
+        if not survey.is_estimate:
+            raise
+        survey = await run_in_threadpool(file.survey)
+        await loader.check(survey)
     await check_files(
         loader, guard, [SurveyedFile(file.unit, survey, survey.examples(), file.chunks)]
     )
@@ -204,7 +212,7 @@ class _Upload:
         )
         self._keeps_timestamps = is_on(request, "keeps_timestamps")
         self.uncommitted = 0
-        """The number of records that `records` has left out because of their transactions."""
+        """The number of records that `chunks` has left out because of their transactions."""
         self._failure_headers: dict[str, None] = {}
         self._is_from_here = self._has_decoded_keys = False
         self._topic = request.path_params["topic"]
@@ -256,7 +264,28 @@ class _Upload:
             schema_types=encoder.field_types() if encoder else {},
         )
 
-    def records(self) -> Iterator[Outgoing]:
+    def estimate(self) -> Survey | None:
+        """Return a survey without reading the file again, if that is possible."""
+        if self._rows is None or any(self._encoders):
+            return None
+        survey = estimated_survey(self._rows.summary, self._key)
+        return survey if survey and survey.bytes_max <= EXPANDED_BYTES_MAX else None
+
+    def survey(self) -> Survey:
+        survey = Survey()
+        for chunk in self.chunks():
+            survey.add(chunk)
+        return survey
+
+    def _blocks(self) -> Iterator[RowBlock]:
+        size = 0
+        for block in self._rows.blocks() if self._rows else ():
+            size += sum(map(len, block.documents))
+            if size > EXPANDED_BYTES_MAX:
+                raise InvalidRequest("The file has too many records. Use `tidings produce --file`.")
+            yield block
+
+    def _records(self) -> Iterator[Outgoing]:
         if not self._data:
             return
         if self._rows is None:
@@ -264,11 +293,8 @@ class _Upload:
             self._check_elements(1, self._data)
             yield Outgoing(1, key, self._encoders.value_bytes(self._data))
             return
-        size = self.uncommitted = 0
-        for row in self._rows.rows():
-            size += len(row.document)
-            if size > EXPANDED_BYTES_MAX:
-                raise InvalidRequest("The file has too many records. Use `tidings produce --file`.")
+        self.uncommitted = 0
+        for row in chain.from_iterable(block.rows() for block in self._blocks()):
             self._check_elements(row.number, row.document)
             if self._has_records:
                 line = read_record(row.number, row.document)
@@ -290,8 +316,10 @@ class _Upload:
         if self._encoders.value and has_too_many_elements(document):
             raise InvalidRequest(f"Cannot serialize {self.unit} {number}: {TOO_MANY_ELEMENTS}.")
 
-    def chunks(self) -> Iterator[list[Outgoing]]:
-        return in_chunks(self.records(), RESEND_RECORDS if self._has_records else None)
+    def chunks(self) -> Iterator[Sequence[Outgoing]]:
+        if self._rows and not (self._has_records or self._key or any(self._encoders)):
+            return row_chunks(self._blocks())
+        return in_chunks(self._records(), RESEND_RECORDS if self._has_records else None)
 
     def _learn(self, headers: Headers) -> None:
         found = failure_of(headers)
@@ -307,7 +335,7 @@ class _Upload:
             fields = list(msgspec.json.decode(first, type=dict[str, msgspec.Raw]))
         except ValueError, RecursionError:
             fields = []
-        count = Survey(self.records()).count
+        count = self.survey().count
         warnings = [f"Warning: {warning}" for warning in self._encoders.warnings()]
         if self._has_records:
             fields, warnings = [], [_RECORDS_NOTES[self._keeps_timestamps], *warnings]
