@@ -31,6 +31,7 @@ from tidings.services.rest_proxy.messages import (
 )
 from tidings.services.rest_proxy.produce_body import (
     RECORDS_MAX,
+    SLICE_BYTES,
     NewRecords,
     RequestRecord,
     decode_records,
@@ -47,6 +48,9 @@ RECORDS_IN_PROGRESS_MAX = 2 * RECORDS_MAX
 SERIALIZED_BYTES_MAX = 64 * 1024 * 1024
 """The maximum size of a request's keys and values. Avro's defaults can multiply it."""
 
+INLINE_RECORDS_MAX = 4000
+"""A body of one slice is handled on the event loop if `estimate_records` gives no more."""
+
 _CLEAR_STEP = 10_000
 
 _STORED = b'{"partition":%d,"offset":%b,"error_code":null,"error":null}'
@@ -62,14 +66,19 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     async def produce(request: Request) -> Response:
         form = format_of(request.headers.get("content-type", ""))
         data = await read_body(request)
-        async with budget.holding(await _in_thread(estimate_records, data)):
-            return await send(request, form, await _in_thread(decode_records, data))
+        is_short = len(data) <= SLICE_BYTES
+        count = await _run(is_short, estimate_records, data)
+        is_small = is_short and count <= INLINE_RECORDS_MAX
+        async with budget.holding(count):
+            return await send(
+                request, form, await _run(is_small, decode_records, data), is_small=is_small
+            )
 
-    async def send(request: Request, form: Format, body: NewRecords) -> Response:
+    async def send(request: Request, form: Format, body: NewRecords, *, is_small: bool) -> Response:
         topic = request.path_params["topic"]
-        await _in_thread(_check_schemas, form, body)
-        partitions = await _in_thread(
-            _partitions, body.records, request.path_params.get("partition")
+        await _run(is_small, _check_schemas, form, body)
+        partitions = await _run(
+            is_small, _partitions, body.records, request.path_params.get("partition")
         )
         async with pool.cluster() as cluster:
             leaders = await cluster.leaders(topic, creates=True)
@@ -84,13 +93,17 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
                 partial(to_bytes, form) if schema is None else schema.serialize
                 for schema in (key_schema, value_schema)
             )
-            records = await _in_thread(_serialize, body.records, key, value, SystemClock().now_ms())
+            # A schema can take any time for a short value.
+            is_quick = is_small and key_schema is None and value_schema is None
+            records = await _run(
+                is_quick, _serialize, body.records, key, value, SystemClock().now_ms()
+            )
             producer = Producer(
                 cluster, topic, leaders, Compression.NONE, skipped_max=len(partitions)
             )
             results = await producer.send(records, partitions)
-        offsets = await _in_thread(_results, results, len(partitions))
-        await _in_thread(_clear, body.records, records.keys, records.values)
+        offsets = await _run(is_small, _results, results, len(partitions))
+        await _run(is_small, _clear, body.records, records.keys, records.values)
         return json_response(
             {
                 "offsets": offsets,
@@ -105,8 +118,10 @@ def routes(pool: ConnectionPool, schemas: ProxySchemas) -> list[Route]:
     ]
 
 
-async def _in_thread[T](function: Callable[..., T], *arguments: object) -> T:
-    """Run a loop over the records of a request, which would hold the event loop for too long."""
+async def _run[T](is_quick: bool, function: Callable[..., T], *arguments: object) -> T:  # noqa: FBT001
+    """Run a loop over a request's records, in a thread if it would hold the event loop too long."""
+    if is_quick:
+        return function(*arguments)
     return await asyncio.get_running_loop().run_in_executor(None, function, *arguments)
 
 
@@ -137,30 +152,28 @@ def _partitions(records: Sequence[RequestRecord], in_path: int | None) -> list[i
 def _serialize(
     records: Sequence[RequestRecord], key: _Serialize, value: _Serialize, now_ms: int
 ) -> RecordColumns:
-    size_bytes = 0
-
-    def convert(serialize: _Serialize, content: msgspec.Raw, index: int, part: str) -> bytes | None:
-        nonlocal size_bytes
-        if content == NULL:
-            return None
+    count, size_bytes = len(records), 0
+    columns = RecordColumns([now_ms] * count, [None] * count, [None] * count, [()] * count)
+    keys, values = columns.keys, columns.values
+    for index, record in enumerate(records):
+        part = "key"
         try:
-            data = serialize(bytes(content))
+            if record.key != NULL:
+                data = keys[index] = key(bytes(record.key))
+                size_bytes += len(data)
+            part = "value"
+            if record.value != NULL:
+                data = values[index] = value(bytes(record.value))
+                size_bytes += len(data)
         except (ValueError, RecursionError) as error:
             path = f"records[{index}].{part}"
             raise Failure(NOT_CONVERTED, f"Cannot convert {path}: {error}") from error
-        size_bytes += len(data)
         if size_bytes > SERIALIZED_BYTES_MAX:
             raise Failure(
                 413,
                 f"The serialized records are too large (limit: {SERIALIZED_BYTES_MAX} bytes). "
                 "Nothing was stored. Send them in several requests.",
             )
-        return data
-
-    columns = RecordColumns([now_ms] * len(records), [], [], [()] * len(records))
-    for index, record in enumerate(records):
-        columns.keys.append(convert(key, record.key, index, "key"))
-        columns.values.append(convert(value, record.value, index, "value"))
     return columns
 
 
