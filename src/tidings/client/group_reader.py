@@ -251,11 +251,7 @@ class GroupReader:
             if topic_id in names
             for number in numbers
         ]
-        retained = {
-            partition: offset
-            for partition, offset in self.positions.items()
-            if partition in partitions
-        }
+        retained = {key: self.positions[key] for key in partitions if key in self.positions}
         begins = await self._begins(
             [partition for partition in partitions if partition not in retained]
         )

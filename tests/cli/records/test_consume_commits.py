@@ -115,3 +115,24 @@ def test_committed_offset_out_of_range_is_an_error_with_a_remedy(run, kafka, off
 @pytest.mark.parametrize("option", ["--commit", "--no-commit"])
 def test_choice_requires_a_group(run, option):
     assert "require --group" in run("consume", "news", option, status=2).stderr
+
+
+@pytest.mark.parametrize(("interval_s", "sizes"), [(3600, [3, 1, 1]), (0, [3, 3, 3])])
+def test_later_commits_have_only_the_partitions_that_moved(
+    run, kafka, monkeypatch, interval_s, sizes
+):
+    kafka.create_topic("wide", partitions=3)
+    for partition in range(3):
+        kafka.append("wide", [b"one"], partition=partition)
+    commit, commits = consume.admin.commit, []
+
+    async def note(cluster, group, topic, offsets):
+        commits.append(len(offsets))
+        await commit(cluster, group, topic, offsets)
+
+    monkeypatch.setattr(consume.admin, "commit", note)
+    monkeypatch.setattr(consume, "COMMIT_EVERY", 1)
+    monkeypatch.setattr(consume, "RENEWAL_INTERVAL_S", interval_s)
+    command = "consume", "wide", "--group", "g", "--commit"
+    assert (run(*command).stdout, run(*command).stdout) == ("one\n" * 3, "")
+    assert commits == sizes

@@ -1,5 +1,6 @@
 """`tidings consume`: prints records."""
 
+import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -43,6 +44,9 @@ from tidings.inputs.times import ALL_TIMES
 from tidings.protocol.batches.columns import RecordColumns
 from tidings.protocol.batches.fetched import end_of
 from tidings.system import extras
+
+RENEWAL_INTERVAL_S = 60.0
+"""How often a commit includes the partitions that have not moved, whose offsets would expire."""
 
 COMMIT_EVERY = 1000
 """The number of offsets read between commits."""
@@ -206,6 +210,8 @@ class _Cursor:
     """Where reading stops: the end offset, or the first offset of an open transaction."""
     snapshot: MarkedReader | None
     """Reads the committed records, if reading may pass open transactions."""
+    renewal_s: float = 0.0
+    """The loop's time from which a commit includes all partitions."""
 
 
 class _Reader:
@@ -366,7 +372,12 @@ class _Reader:
             except OSError:
                 self._group = None  # The next sync would succeed, although the records are lost.
                 raise
-            await admin.commit(self._cluster, self._group, cursor.topic, cursor.positions)
+            now_s, offsets = asyncio.get_running_loop().time(), cursor.positions
+            if now_s < cursor.renewal_s:
+                offsets = {n: at for n, at in offsets.items() if at != cursor.committed.get(n)}
+            else:
+                cursor.renewal_s = now_s + RENEWAL_INTERVAL_S
+            await admin.commit(self._cluster, self._group, cursor.topic, offsets)
             cursor.committed = dict(cursor.positions)
 
     async def _poll(

@@ -36,9 +36,9 @@ def start_of(sources: Sequence[BinaryIO], position: Position | None) -> Position
     """Return where a load starts, or raise UsageError if its inputs have no plain meaning."""
     if len(sources) == 1:
         return position
-    identities = [*map(_identity, sources)]
+    first_indexes: dict[tuple[int, int] | None, int] = {}
     for index, source in enumerate(sources):
-        if identities[index] in identities[:index]:
+        if first_indexes.setdefault(_identity(source), index) != index:
             raise click.UsageError(
                 f"--file names {_name_of(source)} twice. To send it twice, run the command twice."
             )

@@ -7,7 +7,7 @@ All readers that apply the same records arrive at the same schemas, ids and sett
         highest id.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -160,17 +160,22 @@ class Catalog:
         """Return the names of all contexts that have subjects."""
         return sorted({DEFAULT_CONTEXT, *(context_of(subject) for subject in self.subjects)})
 
-    def referring(self, subject: str, version: int) -> list[SchemaVersion]:
-        """Return the versions that reference the given version, including soft-deleted ones."""
-        return [
-            schema
+    def referring(
+        self, targets: Iterable[SchemaVersion]
+    ) -> Iterator[tuple[SchemaVersion, SchemaVersion]]:
+        """Yield each version that references a target, even a soft-deleted one, and its target.
+
+        It reads the whole catalog, so pass all targets at once.
+        """
+        wanted = {(target.subject, target.version) for target in targets}
+        return (
+            (schema, target)
             for versions in self.subjects.values()
             for schema in versions.values()
             for reference in schema.references
-            if reference.version == version
-            and (target := self.referred(schema.subject, reference)) is not None
-            and target.subject == subject
-        ]
+            if (target := self.referred(schema.subject, reference)) is not None
+            and (target.subject, target.version) in wanted
+        )
 
     # Writing ------------------------------------------------------------------------------------
 

@@ -133,7 +133,7 @@ class Writer:
                 await self._look(topic)
             await self._repair_one(tables)
             await self._drop_old(tables)
-            await self._tidy(tables)
+            await self._tidy(set(tables))
 
     async def _repair_one(self, tables: list[str]) -> None:
         """Begin to repair a table that an earlier version wrote, unless any table is held."""
@@ -159,7 +159,7 @@ class Writer:
             return False
         return abs(self._clock.now_ms() - document.held_ms) < 1000 * WIDENING_S_MAX
 
-    async def _tidy(self, tables: list[str]) -> None:
+    async def _tidy(self, tables: set[str]) -> None:
         """Drop the state of disabled tables, delete unneeded files, and stop an idle worker."""
         for topic in [
             name

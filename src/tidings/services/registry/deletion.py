@@ -92,11 +92,10 @@ def _check_unused(
     If `is_permanent` is true, references from soft-deleted schemas count too.
     """
     leaving = {(schema.subject, schema.version) for schema in versions}
-    for version in versions:
-        for user in registry.catalog.referring(version.subject, version.version):
-            if (user.subject, user.version) not in leaving and (is_permanent or not user.deleted):
-                raise RegistryError(
-                    42206,
-                    f"Version {version.version} of subject '{version.subject}' is referenced by "
-                    f"version {user.version} of subject '{user.subject}'",
-                )
+    for user, version in registry.catalog.referring(versions):
+        if (user.subject, user.version) not in leaving and (is_permanent or not user.deleted):
+            raise RegistryError(
+                42206,
+                f"Version {version.version} of subject '{version.subject}' is referenced by "
+                f"version {user.version} of subject '{user.subject}'",
+            )

@@ -135,7 +135,6 @@ def _clearing(registry: Registry, subject: str | None) -> dict[RecordKey, Json]:
         for candidate in catalog.subjects
         if (context_of(candidate) == context_of(subject) if is_context else candidate == subject)
     ]
-    removals: dict[RecordKey, Json] = {}
     for name in names:
         if catalog.live(name):
             raise RegistryError(
@@ -143,14 +142,15 @@ def _clearing(registry: Registry, subject: str | None) -> dict[RecordKey, Json]:
                 f"Cannot import since found existing subjects: '{name}' has schemas. Add "
                 "force=true if their ids are those of the other registry",
             )
-        for schema in catalog.subjects[name].values():
-            users = catalog.referring(name, schema.version)
-            if any(user.subject not in names for user in users):
-                raise RegistryError(
-                    42206, f"Version {schema.version} of subject '{name}' is referenced by another"
-                )
-            removals[RecordKey(SCHEMA, name, schema.version)] = None
-    return removals
+    leaving = [schema for name in names for schema in catalog.subjects[name].values()]
+    subjects = set(names)
+    for user, schema in catalog.referring(leaving):
+        if user.subject not in subjects:
+            raise RegistryError(
+                42206,
+                f"Version {schema.version} of subject '{schema.subject}' is referenced by another",
+            )
+    return {RecordKey(SCHEMA, schema.subject, schema.version): None for schema in leaving}
 
 
 def delete_mode(registry: Registry, _request: Request, subject: str | None = None) -> Reply:

@@ -197,7 +197,7 @@ def version_text(registry: Registry, request: Request, subject: str, version: st
 def referenced_by(registry: Registry, request: Request, subject: str, version: str) -> Reply:
     """Return the ids of the schemas that refer to a version."""
     target = registry.version(subject, version, deleted=True)
-    referring = _shown(request, registry.catalog.referring(subject, target.version))
+    referring = _shown(request, [user for user, _ in registry.catalog.referring([target])])
     return Reply(request.page(sorted({schema.id for schema in referring})))
 
 

@@ -3,6 +3,7 @@
 import io
 import json
 from datetime import datetime
+from unittest.mock import Mock
 
 import fastavro
 import pytest
@@ -10,6 +11,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from tests.support.sweeps import sample
+from tidings.data.schemas.avro import compatibility
 from tidings.data.schemas.avro import reader as avro_reader
 from tidings.data.schemas.avro.example import example_payload
 from tidings.data.schemas.avro.schema import AvroSchema
@@ -259,3 +261,15 @@ def test_example_has_every_field_and_can_be_produced():
 @pytest.mark.parametrize("kind", ["R", fixed(2**30)])
 def test_endless_or_huge_type_has_no_example(kind):
     assert example_payload(parse(record({"name": "a", "type": kind})).schema) is None
+
+
+def test_union_member_is_compared_only_with_those_that_have_its_name(monkeypatch):
+    members = [{"type": "record", "name": f"R{n}", "fields": []} for n in range(100)]
+    renamed = {**members[0], "name": "New", "aliases": ["R0"]}
+    compare = Mock(wraps=compatibility._names)
+    monkeypatch.setattr(compatibility, "_names", compare)
+    assert parse([*members[1:], renamed]).misreads(parse(members)) == []
+    assert compare.call_count <= 2 * len(members)
+    assert parse(members[1:]).misreads(parse(members)) == [
+        "#: no branch of the union can read the record R0"
+    ]

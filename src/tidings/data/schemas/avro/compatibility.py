@@ -37,6 +37,7 @@ class _Check:
     def __init__(self) -> None:
         # Results by pair. A pair counts as compatible while it is being checked.
         self._known: dict[tuple[int, int], list[str]] = {}
+        self._members: dict[int, dict[tuple[str, str], list[int]]] = {}
 
     def problems(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
         pair = id(reader), id(writer)
@@ -70,7 +71,8 @@ class _Check:
                     f"{where}/size: the writer has {writer.size} bytes, the reader {reader.size}"
                 )
             case "enum" if reader.default is None:
-                missing = [symbol for symbol in writer.symbols if symbol not in set(reader.symbols)]
+                symbols = set(reader.symbols)
+                missing = [symbol for symbol in writer.symbols if symbol not in symbols]
                 if missing:
                     problems.append(
                         f"{where}/symbols: {', '.join(missing[:PROBLEMS_MAX])} may have been "
@@ -84,17 +86,44 @@ class _Check:
 
     def _branches(self, union: AvroType, writer: AvroType, where: str) -> list[str]:
         """Return nothing if a branch can read a type, or else the problems of its successor."""
-        problems = [
-            self.problems(member, writer, f"{where}/{index}")
-            for index, member in enumerate(union.parts)
+        members = self._members_of(union)
+        alike = members.get((writer.kind, ""), [])
+        if writer.kind in NAMED:
+            # A union may have thousands of named types, but another name never fits.
+            names = writer.short_name, writer.name
+            near = sorted({i for name in names for i in members.get((writer.kind, name), ())})
+        else:
+            near = members.get(("", ""), [])
+        named = [
+            index
+            for index in near
+            if union.parts[index].kind == writer.kind
+            and not _names(union.parts[index], writer, where)
         ]
-        if not all(problems):
+        successor = named[:1] or (alike if len(alike) == 1 else [])
+        problems = {
+            index: self.problems(union.parts[index], writer, f"{where}/{index}")
+            for index in (*near, *successor)
+        }
+        if not all(problems.values()):
             return []
-        alike = [index for index, member in enumerate(union.parts) if member.kind == writer.kind]
-        named = [index for index in alike if not _names(union.parts[index], writer, where)]
-        if named or len(alike) == 1:
-            return problems[(named or alike)[0]]
+        if successor:
+            return problems[successor[0]]
         return [f"{where}: no branch of the union can read {_description(writer)}"]
+
+    def _members_of(self, union: AvroType) -> dict[tuple[str, str], list[int]]:
+        """Return the indexes of a union's members by kind and name, where "" stands for any name.
+
+        The kind "" has the members that are not named types.
+        """
+        if id(union) not in self._members:
+            members = self._members[id(union)] = {}
+            for index, member in enumerate(union.parts):
+                names = (member.short_name, *member.aliases)
+                keys = [(member.kind, n) for n in names] if member.kind in NAMED else [("", "")]
+                for key in dict.fromkeys([(member.kind, ""), *keys]):
+                    members.setdefault(key, []).append(index)
+        return self._members[id(union)]
 
     def _fields(self, reader: AvroType, writer: AvroType, where: str) -> list[str]:
         problems = []

@@ -121,14 +121,11 @@ class _Rules:
             case "number":
                 yield from _numbers(new.rules, old.rules, where)
             case "const":
-                if not _is_equal(new.rules["value"], old.rules["value"]):
+                if _canonical(new.rules["value"]) != _canonical(old.rules["value"]):
                     yield f"{where}/const: the value changed"
             case "enum":
-                lost = [
-                    value
-                    for value in old.rules["values"]
-                    if not any(_is_equal(value, other) for other in new.rules["values"])
-                ]
+                kept = {*map(_canonical, new.rules["values"])}
+                lost = [value for value in old.rules["values"] if _canonical(value) not in kept]
                 if lost:
                     yield f"{where}/enum: {lost[0]!r} was removed"
             case "not":
@@ -409,8 +406,8 @@ def _matches(pattern: str, name: str) -> bool:
         return False  # Python does not support the pattern.
 
 
-def _is_equal(first: Json, other: Json) -> bool:
-    return compact(first, is_sorted=True) == compact(other, is_sorted=True)
+def _canonical(value: Json) -> str:
+    return compact(value, is_sorted=True)
 
 
 def _description(part: SchemaNode) -> str:

@@ -5,7 +5,7 @@ compares the result with the descriptor, to ensure that the meaning is unchanged
 """
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 
 from google.protobuf import text_format
@@ -99,9 +99,10 @@ class _Writer:
             limits = _range(extensible.start, extensible.end - 1, _END - 1)
             yield f"extensions {limits}{_bracketed(self._options(extensible))};"
         # The fields of a oneof must be adjacent. The others keep their order.
-        groups = {field.type_name for field in message.field if field.type == _GROUP}
+        groups = {_last_name(field) for field in message.field if field.type == _GROUP}
+        inner = {nested.name: nested for nested in message.nested_type}
         for choice, fields in self._by_choice(message):
-            lines = list(chain.from_iterable(self._field(field, message) for field in fields))
+            lines = list(chain.from_iterable(self._field(field, inner) for field in fields))
             if choice is None:
                 yield from lines
             else:
@@ -112,8 +113,7 @@ class _Writer:
                 yield from _indented(chain(options, lines))
                 yield "}"
         for nested in message.nested_type:
-            is_group = any(name.endswith(f".{nested.name}") for name in groups)
-            if not nested.options.map_entry and not is_group:
+            if not nested.options.map_entry and nested.name not in groups:
                 yield from self._message(nested)
         for enum in message.enum_type:
             yield from self._enum(enum)
@@ -124,27 +124,16 @@ class _Writer:
         message: DescriptorProto,
     ) -> Iterator[tuple[int | None, list[FieldDescriptorProto]]]:
         """Yield the fields, with each oneof's fields grouped at the position of its first field."""
-        seen = set()
-        for field in message.field:
-            if not field.HasField("oneof_index") or field.proto3_optional:
-                yield None, [field]
-            elif field.oneof_index not in seen:
-                choice = field.oneof_index
-                seen.add(choice)
-                yield (
-                    choice,
-                    [
-                        member
-                        for member in message.field
-                        if member.HasField("oneof_index") and member.oneof_index == choice
-                    ],
-                )
+        runs: dict[tuple[int | None, int], list[FieldDescriptorProto]] = {}
+        for index, field in enumerate(message.field):
+            is_alone = not field.HasField("oneof_index") or field.proto3_optional
+            runs.setdefault((None, index) if is_alone else (field.oneof_index, 0), []).append(field)
+        return ((choice, fields) for (choice, _), fields in runs.items())
 
-    def _field(self, field: FieldDescriptorProto, message: DescriptorProto | None) -> Iterator[str]:
-        nested = (
-            {inner_type.name: inner_type for inner_type in message.nested_type} if message else {}
-        )
-        inner = nested.get(field.type_name.rpartition(".")[2])
+    def _field(
+        self, field: FieldDescriptorProto, nested: Mapping[str, DescriptorProto]
+    ) -> Iterator[str]:
+        inner = nested.get(_last_name(field))
         label = self._label(field)
         options = list(self._options(field))
         if field.HasField("default_value"):
@@ -169,12 +158,12 @@ class _Writer:
     def _extensions(
         self, extensions: Sequence[FieldDescriptorProto], nested: Sequence[DescriptorProto]
     ) -> Iterator[str]:
-        holder = DescriptorProto(nested_type=nested)
+        inner = {message.name: message for message in nested}
         for extended in dict.fromkeys(extension.extendee for extension in extensions):
             yield f"extend {extended} {{"
             for field in extensions:
                 if field.extendee == extended:
-                    yield from _indented(self._field(field, holder))
+                    yield from _indented(self._field(field, inner))
             yield "}"
 
     # Enums and services -------------------------------------------------------------------------
@@ -231,6 +220,10 @@ def _indented(lines: Iterator[str] | Sequence[str]) -> Iterator[str]:
 def _bracketed(options: Iterator[str] | Sequence[str]) -> str:
     text = ", ".join(options)
     return f" [{text}]" if text else ""
+
+
+def _last_name(field: FieldDescriptorProto) -> str:
+    return field.type_name.rpartition(".")[2]
 
 
 def _kind(field: FieldDescriptorProto) -> str:
