@@ -30,6 +30,10 @@ _CELL = re.compile(rb"(\d+)(?:-([0-9a-f]+)%s)?" % _LEVEL_NOTE.encode())
 _encode = msgspec.msgpack.Encoder().encode
 
 
+_EMPTY_DIGEST = blake2b(digest_size=HISTORY_BYTES)
+"""Copying this is faster than creating a hash with a size."""
+
+
 def extend_history(history: str, entry: Entry) -> str:
     """Return the history of a journal after one more entry.
 
@@ -39,7 +43,9 @@ def extend_history(history: str, entry: Entry) -> str:
     for submission in entry.submissions:
         submissions.append((submission.origin, submission.number))  # noqa: PERF401 -- faster
     identity = _encode((history, entry.publisher, entry.published_ms, submissions))
-    return blake2b(identity, digest_size=HISTORY_BYTES).hexdigest()
+    digest = _EMPTY_DIGEST.copy()
+    digest.update(identity)
+    return digest.hexdigest()
 
 
 def page_blob(number: int, history: str) -> str:

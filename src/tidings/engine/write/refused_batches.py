@@ -146,7 +146,7 @@ class RefusedBatches:
 
         `results` has one item per operation.
         """
-        if Refused not in {*map(type, results)}:
+        if Refused not in map(type, results):
             return results
         reviewed = list(results)
         for position, _, keys, batch in _batches_of(requests):

@@ -218,8 +218,9 @@ class ProduceRounds:
         if plans.has_quotas:
             charging = _charging(broker, peer, request, size_bytes, broker.holds.now_s() - begun_s)
         current.members.append((request, requester, ticket, charging))
-        current.appends += request.appends
-        current.senders += (peer.turn if request.wants_response else None,) * len(request.appends)
+        # `+=` would also assign the attribute, which is slow for a struct.
+        current.appends.extend(appends := request.appends)
+        current.senders.extend((peer.turn if request.wants_response else None,) * len(appends))
         current.size_bytes += size_bytes
         if is_large:
             broker.holds.note(_PRODUCE.module, broker.holds.now_s() - begun_s)
