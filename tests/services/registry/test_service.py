@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 
 from tidings.clock import SystemClock
+from tidings.core.state import State
 from tidings.data.schemas.topic_records import TOPIC
 from tidings.deployment.standalone import ENGINE, NoPeers
 from tidings.embedded import EmbeddedLog, NewRecord
@@ -187,14 +188,13 @@ def test_registry_retries_after_concurrent_write():
     asyncio.run(main())
 
 
-def test_open_transaction_blocks_registry_writes_but_not_reads():
+def test_open_transaction_blocks_registry_writes_but_not_reads(monkeypatch):
     async def main():
         async with services(1) as (service,):
             await call(service, "POST", "subjects/a/versions", schema("A"))
-            state = service._engine.state
-            end = state.end_offset
+            end = State.end_offset
             # Simulate an uncommitted record at the end of the topic.
-            state.end_offset = lambda name: end(name) + 1
+            monkeypatch.setattr(State, "end_offset", lambda state, name: end(state, name) + 1)
             assert await call(service, "GET", "subjects") == ["a"]
             assert await call(service, "POST", "subjects/a/versions", schema("A")) == {"id": 1}
             with pytest.raises(Unavailable, match="transaction is open"):
