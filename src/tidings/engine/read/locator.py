@@ -102,7 +102,8 @@ class Locator:
         the result may be empty although there are batches.
         """
         chosen: list[IndexEntry] = []
-        count_left = self._settings.fetch_batches_max
+        # Each batch has at least one offset.
+        count_left = int(min(self._settings.fetch_batches_max, end_offset - offset))
         topic = self._journal.state.topics.get(name.topic)
         # A retry has the limit 0, and must not meet an outdated location in a run.
         fetch = Position(name, offset, size_bytes_max)

@@ -58,7 +58,7 @@ PARTY_MIN: Final = 2
 PARTY_MAX: Final = 2048
 """The numbers of partitions in a party."""
 
-FETCH_SECTIONS: Final = 400
+FETCH_SECTIONS: Final = 350
 """A fetch from a local store takes about as long as loading a page with this many sections."""
 
 BALANCED_PARTY_MIN: Final = 64
