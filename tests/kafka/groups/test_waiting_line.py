@@ -97,9 +97,9 @@ def test_slow_read_wakes_no_further_workers_until_it_ends(monkeypatch):
         reader = busy.queue.leader.sharing.delivery._reader
         read = reader.read
 
-        async def read_slowly(*arguments):
+        async def read_slowly(*arguments, **options):
             await asyncio.sleep(0.5)
-            return await read(*arguments)
+            return await read(*arguments, **options)
 
         monkeypatch.setattr(reader, "read", read_slowly)
         polls = await line_up()
