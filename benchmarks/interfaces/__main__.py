@@ -21,7 +21,9 @@ from pathlib import Path
 import psutil
 
 from benchmarks.interfaces.inputs import SHAPES, Shape, write_inputs
-from benchmarks.interfaces.rows import PREPARATIONS, Row, rows_of
+from benchmarks.interfaces.rows import PREPARATIONS, ROUND_TRIP_MS, Row, rows_of
+from tests.support.servers import relay
+from tests.support.servers.ports import free_port
 
 
 class Bench:
@@ -67,16 +69,24 @@ def bench_for(shape: Shape, count: int) -> Iterator[Bench]:
     with tempfile.TemporaryDirectory() as folder:
         write_inputs(Path(folder), shape, count)
         options = [f"--data={folder}/data", f"--partitions={shape.partitions}", "--log-format=json"]
-        options += ["--port=0", "--console-port=0", "--schema-registry-port=0", "--no-tables"]
+        options += ["--console-port=0", "--schema-registry-port=0", "--no-tables"]
         options += ["--rest-proxy", "--rest-proxy-port=0"]
+        far, behind = (f"127.0.0.1:{free_port()}" for _ in range(2))
+        options += [f"--listen=127.0.0.1:0,FAR={behind}", f"--advertise=FAR={far}"]
         command = [sys.executable, "-m", "tidings", "serve", *options]
-        with psutil.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as broker:
+        delay = [sys.executable, "-m", relay.__name__, far, behind, str(ROUND_TRIP_MS / 1000)]
+        with (
+            psutil.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as broker,
+            subprocess.Popen(delay, stdout=subprocess.PIPE) as link,
+        ):
             try:
+                link.stdout.readline()
                 ready = json.loads(broker.stdout.readline())
                 variables = {
                     "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
                     "PROGRAMS": str(Path(__file__).with_name("programs.py")),
                     "TIDINGS_BROKER": ready["address"],
+                    "FAR": far,
                     "OPTIONS": shape.options,
                     **{name.upper(): ready[name] for name in ("console", "rest_proxy")},
                     "REGISTRY": ready["schema_registry"],
@@ -84,6 +94,7 @@ def bench_for(shape: Shape, count: int) -> Iterator[Bench]:
                 yield Bench(folder, broker, variables)
             finally:
                 broker.terminate()
+                link.terminate()
 
 
 def compare(bench: Bench, row: Row, rounds: int) -> str:

@@ -8,6 +8,9 @@ READ = f"{KCAT} -C -e -q -t orders"
 RUN = "python $PROGRAMS"
 SUM = "select {0}city, sum({0}total) from {1} group by 1"
 
+ROUND_TRIP_MS = 50
+"""The delay of the responses at the address `$FAR`. Its bandwidth has no limit."""
+
 PREPARATIONS = {
     "scratch": "rm -rf scratch*; tidings topics delete scratch --yes"
     "; tidings topics create scratch",
@@ -65,6 +68,11 @@ def _other_commands() -> Iterator[Row]:
     send = f"{KCAT} -P -t scratch"
     plain = "< orders.jsonl"
     yield Row("`produce`", f"tidings produce scratch {plain}", "kcat", f"{send} {plain}")
+    command = "cat orders.jsonl | tidings produce scratch"
+    yield Row("`produce`, a pipe", command, "kcat", f"cat orders.jsonl | {send}")
+    for name, rest in (("`produce`", plain), ("`produce -K`", r"-K '\t' < keyed.txt")):
+        commands = f"tidings produce -b $FAR scratch {rest}", f"kcat -b $FAR -P -t scratch {rest}"
+        yield Row(f"{name}, {ROUND_TRIP_MS} ms away", commands[0], "kcat", commands[1])
     yield Row("`produce`, one line", "echo a | tidings produce scratch", "kcat", f"echo a | {send}")
     command = "tidings produce scratch --json < records.jsonl"
     peer_command = rf"""jq -r '.key + "\t" + .value' records.jsonl | {send} -K '\t'"""

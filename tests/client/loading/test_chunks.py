@@ -110,3 +110,8 @@ def test_gathered_chunks_have_the_same_records_and_true_samples(runs):
 def test_keyed_chunks_grow_with_the_partitions_up_to_a_limit(key, partition_count, sizes):
     chunks = [SimilarRecords(range(100), [key] * 100, [b"v"] * 100)] * 25
     assert [len(chunk) for chunk in gathered(chunks, partition_count)] == sizes
+
+
+def test_keyed_chunks_are_joined_in_pairs_even_for_few_partitions():
+    chunks = [SimilarRecords(range(500), [b"k"] * 500, [b"v"] * 500)] * 3
+    assert [len(chunk) for chunk in gathered(chunks, 2)] == [1000, 500]

@@ -290,3 +290,15 @@ def test_upload_with_a_schema_refuses_a_value_with_too_many_elements(kafka, cons
     data = b'{"cents": [%b]}' % b",".join([b"{}"] * 500_001)
     result = upload(console, new_topic(kafka), data, subject="payments-value", format=form)
     assert "too many commas and brackets" in result["error"]
+
+
+@pytest.mark.parametrize("size", [500, 2000])
+def test_csv_upload_is_refused_in_advance_only_for_the_true_size_of_a_row(kafka, console, size):
+    topic = new_topic(kafka)
+    run(kafka, "topics", "alter", topic, "--config", "max.message.bytes=1000")
+    result = upload(console, topic, f"id,note\n1,a\n2,{'x' * size}\n".encode(), name="a.csv")
+    if size < 1000:
+        assert result["records"] == len(kafka.records(topic)) == 2
+    else:
+        assert "line 3 has about" in result["error"]
+        assert not kafka.records(topic)

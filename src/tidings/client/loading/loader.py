@@ -42,7 +42,7 @@ SKIPPED_MAX = 1000
 """The number of refused records after which a load stops skipping them."""
 
 PENDING_CHUNKS_MAX = 8
-PENDING_BYTES_MAX = 8 * 1024 * 1024
+PENDING_BYTES_MAX = 10 * 1024 * 1024
 """The limits for the chunks that wait for responses while the next is read. One may be larger."""
 
 _INTERRUPTED = SendOutcome(-1, error=Indeterminate("interrupted"))

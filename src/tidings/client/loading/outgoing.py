@@ -24,8 +24,12 @@ CHUNK_RECORDS = 10_000
 """The size limits of a chunk. All records in a chunk are read before any of them is sent."""
 
 PARTITION_RECORDS = 100
+GATHERED_CHUNKS_MIN = 2
 GATHERED_CHUNKS_MAX = 20
-"""`gathered` aims at that many records for each partition, and joins at most that many chunks."""
+"""`gathered` aims at that many records for each partition, and joins that many chunks.
+
+A partition has only five batches in flight, so larger ones are faster on a slow link.
+"""
 
 RESEND_RECORDS = 500
 """The limit for records that are resent. A failure scatters the outcomes of one chunk over the
@@ -293,6 +297,7 @@ def gathered(
             held = []
         held.append(chunk)
         is_enough = sum(map(len, held)) >= PARTITION_RECORDS * partition_count
+        is_enough &= len(held) >= min(GATHERED_CHUNKS_MIN, partition_count)
         if not is_spread or is_enough or len(held) == GATHERED_CHUNKS_MAX:
             yield _joined(held)
             held = []
