@@ -167,7 +167,7 @@ async def test_fetch_does_not_wait_for_a_depth_first_walk_from_its_offset(store)
 async def test_parties_of_one_reader_have_equal_sizes(store):
     async with written(store, SHAPE) as (broker, _, _):
         reader = broker.log._reader
-        with mock.patch.object(type(reader.walks), "_members_max", len(NAMES) - 5):
+        with mock.patch.object(reader.walks, "_members_max", return_value=len(NAMES) - 5):
             reader.form_party(Position(name, 0, MIB) for name in NAMES)
         assert sum(reader.needs_party(name, 0) for name in NAMES) == len(NAMES) // 2
 

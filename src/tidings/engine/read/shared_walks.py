@@ -150,14 +150,13 @@ class SharedWalks:
         runs = self.runs
         return int(max(WALK_SHARE * runs.free_bytes(), WALK_SHARE_MIN * runs.size_bytes_max))
 
-    @property
-    def _members_max(self) -> int:
+    def _members_max(self, walk_bytes: int) -> int:
         # Even without entries, a run takes memory.
-        count = self._walk_bytes // RUN_BYTES
+        count = walk_bytes // RUN_BYTES
         if not self._is_remote:
             # A larger party loads each page for more partitions, but its runs are shorter, and each
             # costs a fetch. The sum is lowest where both costs are equal.
-            entry_count = self._walk_bytes // ENTRY_BYTES
+            entry_count = walk_bytes // ENTRY_BYTES
             partition_count = len(self._journal.state.partitions)
             balanced = math.isqrt(partition_count * entry_count // FETCH_SECTIONS)
             count = min(count, max(BALANCED_PARTY_MIN, balanced))
@@ -217,7 +216,10 @@ class SharedWalks:
         """Choose the members of a party. There are none if a party would gain little."""
         members: dict[_Start, Position] = {}
         count = all_bytes = size_bytes = 0
-        members_max, window = self._members_max, [*islice(fetches, PARTY_MAX)]
+        # A local party forms while its reader still has runs, and shrinks before it walks.
+        most_bytes = int(WALK_SHARE * self.runs.size_bytes_max)
+        members_max = self._members_max(self._walk_bytes if self._is_remote else most_bytes)
+        window = [*islice(fetches, PARTY_MAX)]
         if members_max < len(window) < PARTY_MAX:
             # Parties of equal size get longer runs than full parties and a remainder.
             members_max = math.ceil(len(window) / math.ceil(len(window) / members_max))
@@ -262,7 +264,8 @@ class SharedWalks:
 
     def _open_for(self, count: int) -> _Party:
         """Return the open party. Open another one if it has no room for further members."""
-        if self._open is None or len(self._open.fetches) + count > self._members_max:
+        members_max = self._members_max(self._walk_bytes)
+        if self._open is None or len(self._open.fetches) + count > members_max:
             self._open = _Party()
         return self._open
 
@@ -287,7 +290,7 @@ class SharedWalks:
 
     def _shrink(self, party: _Party) -> None:
         """Leave members to a later party, if other walks have taken the memory since it formed."""
-        for start in [*islice(party.fetches, self._members_max, None)]:
+        for start in [*islice(party.fetches, self._members_max(self._walk_bytes), None)]:
             if start not in party.begun:
                 del party.fetches[start]
                 self._parties.drop(start)
