@@ -14,19 +14,27 @@ def member_starts(names: list[str]) -> list[bytes]:
     ]
 
 
+class _Column:
+    """Reads the lines of a column."""
+
+    def __init__(self, start: bytes, lines: bytes) -> None:
+        self._start, self._lines, self._position = start, lines, 0
+
+    def add_next(self, out: Output) -> None:
+        end = memory.find(self._lines, b"\n", self._position)
+        assert end >= 0, "each column has a line for each row"
+        out.add_bytes(self._start)
+        out.add_piece(self._lines, self._position, end)
+        self._position = end + 1
+
+
 def join_columns(starts: list[bytes], columns: list[bytes], count: int) -> list[bytes]:
     """Return the objects of `count` rows. A column has one line of JSON for each row."""
-    objects, positions, out = [], [0] * len(columns), Output(1024)
+    objects, readers, out = [], list(map(_Column, starts, columns)), Output(1024)
     for _ in range(count):
         out.add_bytes(b"{")
-        for index in range(len(columns)):
-            column = columns[index]
-            start = positions[index]
-            end = memory.find(column, b"\n", start)
-            assert end >= 0, "each column has a line for each row"
-            out.add_bytes(starts[index])
-            out.add_piece(column, start, end)
-            positions[index] = end + 1
+        for reader in readers:
+            reader.add_next(out)
         out.add_bytes(b"}")
         objects.append(out.take())
     return objects
