@@ -3,7 +3,6 @@
 import pyarrow as pa
 import pytest
 
-from tidings.data.columns import json_records
 from tidings.data.columns.arrays import Irregular
 from tidings.data.columns.json_records import parse_objects
 from tidings.data.columns.types import DOUBLE, Struct
@@ -27,16 +26,3 @@ def test_eighteen_digits_are_irregular_wherever_the_point_is(whole_digits):
 def test_exponent_or_rounding_does_not_hide_lost_digits(number):
     with pytest.raises(Irregular):
         parse(number)
-
-
-@pytest.mark.parametrize("window_bytes", [1, 40])
-def test_windows_of_a_slice_keep_their_order_and_their_check_of_digits(monkeypatch, window_bytes):
-    monkeypatch.setattr(json_records, "WINDOW_BYTES", window_bytes)
-    monkeypatch.setattr(json_records, "_FIELD_BYTES", 0)
-    too_long, struct = b'{"a":0.123456789012345678901}', Struct({"a": DOUBLE})
-    records = pa.array([too_long, *(b'{"a":\n%d.5}' % n for n in range(10)), too_long])
-    parsed = parse_objects(records[1:-1], struct)
-    assert parsed.to_pylist() == [{"a": n + 0.5} for n in range(10)]
-    for part in (records[:-1], records[1:]):
-        with pytest.raises(Irregular):
-            parse_objects(part, struct)

@@ -18,11 +18,6 @@ _TOO_MANY_DIGITS = r"\.0*[1-9]\d{{17}}|[1-9](?:{})".format(
 _TINY = r"[:,\[]\s*-?[\d.]+[eE]-\d{3}"
 """Matches the numbers that a double may round to zero."""
 
-WINDOW_BYTES = 256 * 1024
-"""How much is parsed at once. The parser is faster if its buffers stay in the CPU's cache."""
-
-_FIELD_BYTES = 16 * 1024
-
 _PARSED = (types.BOOLEAN, types.LONG, types.DOUBLE, types.STRING, types.TEXT)
 """The types for which pyarrow's parser gives the same results as `Fitter`."""
 
@@ -42,15 +37,18 @@ def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
     Raises:
         Irregular, ArrowException: A record has unexpected fields or types, or may have lost digits.
     """
-    options = pj.ParseOptions(
-        pa.schema(list(_parser_type(struct))), unexpected_field_behavior="error"
+    # Each record begins and ends with a brace, and JSON strings contain no line breaks. So two
+    # records never parse as one, and the row count reveals a record that parses as two.
+    bounds = pa.array([0, len(records)], pa.int32())
+    lines = pc.binary_join(pa.ListArray.from_arrays(bounds, records.cast(pa.string())), "\n")
+    data = lines[0].as_buffer()
+    table = pj.read_json(
+        pa.BufferReader(data),
+        pj.ReadOptions(use_threads=False, block_size=data.size + 1),
+        pj.ParseOptions(pa.schema(list(_parser_type(struct))), unexpected_field_behavior="error"),
     )
-    texts = records.cast(pa.string())
-    # Each call also takes time for each field.
-    window_bytes = max(WINDOW_BYTES, _FIELD_BYTES * types.width(struct))
-    count = max(len(texts) * window_bytes // max(texts.nbytes, 1), 1)
-    windows = (texts[start : start + count] for start in range(0, len(texts), count))
-    table = pa.concat_tables(_parse_window(window, options) for window in windows)
+    if table.num_rows != len(records) or not table.num_columns:
+        raise Irregular
     columns = [column.combine_chunks() for column in table.columns]
     objects = pa.StructArray.from_arrays(columns, fields=list(table.schema))
     objects.validate()
@@ -58,36 +56,15 @@ def parse_objects(records: pa.BinaryArray, struct: Struct) -> pa.StructArray:
     largest = [number for number in largest if number is not None]
     if largest and (
         any(number >= types.EXACT_MAX for number in largest)
-        or _may_have_lost_digits(_as_one(texts), largest)
+        or _may_have_lost_digits(lines, largest)
     ):
         raise Irregular
     return objects
 
 
-def _as_one(texts: pa.StringArray) -> pa.StringArray:
-    """Concatenate strings without a copy."""
-    _, offsets, data = texts.buffers()
-    ends = pa.Array.from_buffers(pa.int32(), len(texts) + 1, [None, offsets], offset=texts.offset)
-    return pa.Array.from_buffers(
-        pa.string(), 1, [None, ends.take([0, len(texts)]).buffers()[1], data]
-    )
-
-
-def _parse_window(texts: pa.StringArray, options: pj.ParseOptions) -> pa.Table:
-    # Each record begins and ends with a brace, and JSON strings contain no line breaks. So two
-    # records never parse as one, and the row count reveals a record that parses as two.
-    bounds = pa.array([0, len(texts)], pa.int32())
-    data = pc.binary_join(pa.ListArray.from_arrays(bounds, texts), "\n")[0].as_buffer()
-    reading = pj.ReadOptions(use_threads=False, block_size=data.size + 1)
-    table = pj.read_json(pa.BufferReader(data), reading, options)
-    if table.num_rows != len(texts) or not table.num_columns:
-        raise Irregular
-    return table
-
-
-def _may_have_lost_digits(text: pa.StringArray, largest: Iterable[float]) -> bool:
+def _may_have_lost_digits(lines: pa.StringArray, largest: Iterable[float]) -> bool:
     def has(pattern: str) -> bool:
-        return bool(pc.match_substring_regex(text, pattern)[0].as_py())
+        return bool(pc.match_substring_regex(lines, pattern)[0].as_py())
 
     # Without a negative exponent, such a number has this many decimals. A pattern that begins with
     # a fixed byte is found ten times as fast.
