@@ -105,7 +105,7 @@ async def test_another_member_takes_over_a_cancelled_walk(store):
 async def test_waiting_members_get_their_runs_although_those_are_evicted_at_once(store):
     async with written(store, SHAPE, page_cache_bytes=1) as (broker, _, blobs):
         reader = broker.log._reader
-        with mock.patch.object(type(reader.walks), "_members_max", len(NAMES)):
+        with mock.patch.object(reader.walks, "_members_max", return_value=len(NAMES)):
             form_party(broker.log)
         with mock.patch.object(reader.walks.runs, "add"):
             async with asyncio.TaskGroup() as tasks:
