@@ -233,3 +233,15 @@ def test_refusal_is_reported_while_the_pipe_is_quiet(kafka, tail, encoding):
         process.stdin.write(f"1\n{2:02000}\n{tail}".encode(encoding))
         assert process.wait(60) == 1
         assert b"--resume-at 2." in process.stderr.read()
+
+
+def test_skipped_record_does_not_move_the_position_over_unsent_ones(run, kafka):
+    kafka.create_topic("orders", partitions=2)
+    lines = f"k:1\nk:2\nk:{'3' * 3_000_000}\nk:4\n"
+    options = ("produce", "orders", "-K:", "--skip-refused")
+    kafka.fail("Produce", "TOPIC_AUTHORIZATION_FAILED")
+    error = run(*options, stdin=lines, status=1).stderr
+    assert "line 3 is skipped" in error
+    position = re.search(r"--resume-at (\S+)\.|$", error)[1] or "1"
+    run(*options, "--resume-at", position, stdin=lines)
+    assert stored(kafka) == [1, 2, 4]
