@@ -163,7 +163,9 @@ def test_finder_selects_records_with_a_position_or_a_possible_schema_id(compress
 @given(st.lists(st.integers(0, 12)), st.integers(0, 20), st.integers(1, 4))
 def test_runs_are_as_long_as_their_limits_allow(sizes, bytes_max, count_max):
     indexes = list(range(len(sizes)))[::-1]
-    runs = agreed(columns, lambda form: form.cut(indexes, sizes, bytes_max, count_max))
+    sized_runs = agreed(columns, lambda form: form.cut(indexes, sizes, bytes_max, count_max))
+    runs = [run for run, _ in sized_runs]
+    assert all(total == sum(sizes[index] for index in run) for run, total in sized_runs)
 
     def fits(run):
         return len(run) <= count_max and sum(sizes[index] for index in run) <= bytes_max
