@@ -90,8 +90,9 @@ class ShareReader:
             is_partial = last.base_offset < offsets.start or last.last_offset >= offsets.stop
             if is_partial and last.base_offset < last.last_offset:
                 self._keep(key, _Kept(last, origin))
-            if has_read_log and not is_retry:
-                await self._ahead.follow(key, partition, turn, range(offset, last.last_offset + 1))
+            current = self._log.state.partitions.get(turn.name)
+            if has_read_log and current and not is_retry:
+                await self._ahead.follow(key, current, turn, range(offset, last.last_offset + 1))
         return batches
 
     async def _extend(
