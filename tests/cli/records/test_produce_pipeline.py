@@ -16,7 +16,7 @@ from tests.support.servers import brokers
 from tests.support.servers.skipping import skip_if_missing
 from tidings.cli import main
 from tidings.client import producer
-from tidings.client.loading import loader, outgoing
+from tidings.client.loading import outgoing
 from tidings.errors import Unavailable
 
 pytestmark = pytest.mark.real
@@ -89,15 +89,14 @@ def test_batches_follow_each_other_only_if_the_broker_keeps_their_order(
     assert stored(kafka) == [*range(1, COUNT + 1)]
 
 
-def test_position_lists_the_lines_that_other_partitions_stored_after_a_refusal(run, kafka):
+def test_load_without_keys_continues_after_the_refused_line_is_removed(run, kafka):
     kafka.create_topic("orders", partitions=3, configs={"max.message.bytes": "1000"})
     invalid = LINES.replace("\n105\n", f"\n{105:02000}\n")
     error = run("produce", "orders", stdin=invalid, status=1).stderr
-    position = re.search(r"--resume-at (105(,\d+-\d+)+)\.\n", error)[1]
-    assert number_in(error, r"(\d+) records acknowledged") == len(stored(kafka)) > 104
-    assert max(stored(kafka)) <= 110 + 10 * loader.PENDING_CHUNKS_MAX
-    run("produce", "orders", "--resume-at", position, stdin=LINES)
-    assert sorted(stored(kafka)) == [*range(1, COUNT + 1)]
+    position = re.search(r"--resume-at (\S+)\.\n", error)[1]
+    run("produce", "orders", "--resume-at", position, stdin=LINES.replace("\n105\n", "\n"))
+    assert sorted(stored(kafka)) == [*range(1, 105), *range(106, COUNT + 1)]
+    assert position == "105"
 
 
 @pytest.mark.parametrize("retry_timeout", ["0s", "60s"])

@@ -45,7 +45,11 @@ async def send_all(inputs: Sequence[OpenInput], destination: Destination, loader
                 for chunk in _chunks(records, survey, destination, loader):
                     if chunk:
                         await loader.start(chunk)
-                    if destination.resends or _is_scattered(chunk) or not records.is_ready():
+                    if (
+                        destination.resends
+                        or _is_scattered(chunk, loader)
+                        or not records.is_ready()
+                    ):
                         await loader.flush()
                     if signals.received:
                         break
@@ -108,8 +112,14 @@ def _has_offsets(chunk: Sequence[Outgoing]) -> bool:
     return bool(chunk) and chunk[0].source is not None
 
 
-def _is_scattered(chunk: Sequence[Outgoing]) -> bool:
-    """Whether a failed partition would scatter the source offsets, which makes a long position."""
+def _is_scattered(chunk: Sequence[Outgoing], loader: Loader) -> bool:
+    """Whether the next chunk must wait, because a failure would scatter the unsent records.
+
+    Source offsets would make a long position. Records without a key would need spans of numbers,
+    which name other records once the user has removed a refused line.
+    """
+    if chunk and loader.partition_count > 1 and loader.partition_of(chunk[0]) is None:
+        return True
     return _has_offsets(chunk) and chunk[0].is_placed_by_key
 
 
